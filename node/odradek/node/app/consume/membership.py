@@ -5,13 +5,14 @@ the coordinator's; to it, and to the Kafka clients in the group, this is one mor
 
 Errors: ConsumeError where the coordinator rejects this member, or does not answer within `PATIENCE_S`.
 
-Source: KIP-62, KIP-345 (static members), KIP-394; AbstractCoordinator and ConsumerCoordinator of kafka-clients.
+Source: KIP-62, KIP-345 (static members), KIP-394, KIP-814; AbstractCoordinator and ConsumerCoordinator of kafka-clients.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Set
+import zlib
+from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Final
 
 from odradek.node.app.consume.values import ConsumeError, Subscription, TopicPartition
@@ -86,7 +87,8 @@ class Membership:
         """Others may have had its partitions since the last join. The caller resets it after it has handled that."""
         self.failure: ConsumeError | None = None
         self._joined_topics: frozenset[str] = frozenset()
-        self._counted: dict[str, int] | None = None  # what was divided, if this member did
+        self._counted: dict[str, int] | None = None  # partitions of the group's topics, if this member leads
+        self._is_outdated = False  # the assignment was made for other partitions than `_counted`
         self._timer: asyncio.TimerHandle | None = None
         self._beating: asyncio.Task[None] | None = None
         self._joining: asyncio.Future[JoinResult] | None = None
@@ -156,8 +158,14 @@ class Membership:
     async def _sync(self, joined: JoinResult) -> list[TopicPartition] | ErrorCode:
         assignments: dict[str, bytes] = {}
         self._counted = None
-        if joined.leader_id == joined.member_id and not joined.skip_assignment:
-            assignments = self._divide(joined)
+        if joined.leader_id == joined.member_id:
+            subscriptions = {
+                one.member_id: subscribed_topics(one.metadata) or frozenset() for one in joined.members
+            }
+            wanted = frozenset[str]().union(*subscriptions.values())
+            self._counted = {topic: self._partition_count(topic) for topic in wanted}
+            if not joined.skip_assignment:
+                assignments = _divide(joined, subscriptions, self._counted)
         synced = await self._coordinators.sync(
             SyncGroup(
                 self._subscription.group_id,
@@ -171,6 +179,9 @@ class Membership:
         )
         if synced.error is not ErrorCode.NONE:
             return synced.error
+        self._is_outdated = joined.skip_assignment and not synced.assignment.endswith(
+            _checksum(self._counted or {})
+        )
         try:
             assignment = decode_assignment(synced.assignment)
         except MalformedAssignmentError as error:
@@ -179,18 +190,6 @@ class Membership:
                 f"the leader of group {self._subscription.group_id} sent an invalid assignment: {error}",
             ) from None
         return [(topic, partition) for topic, indexes in assignment.items() for partition in indexes]
-
-    def _divide(self, joined: JoinResult) -> dict[str, bytes]:
-        subscriptions = {
-            one.member_id: subscribed_topics(one.metadata) or frozenset() for one in joined.members
-        }
-        order = {one.member_id: place_of(one.member_id, one.instance_id) for one in joined.members}
-        wanted = frozenset[str]().union(*subscriptions.values())
-        self._counted = {topic: self._partition_count(topic) for topic in wanted}
-        counts = {topic: count for topic, count in self._counted.items() if count}
-        assign = ASSIGNORS[joined.protocol_name or ""]
-        divided = assign(order, subscriptions, counts)
-        return {member: encode_assignment(assignment) for member, assignment in divided.items()}
 
     def _forget(self) -> None:
         """The coordinator does not know this member."""
@@ -210,7 +209,7 @@ class Membership:
             self._counted is not None
             and any(self._partition_count(topic) != count for topic, count in self._counted.items())
         )
-        if is_stale:
+        if is_stale or self._is_outdated:
             self.must_rejoin = True
             self._wake()
 
@@ -284,6 +283,29 @@ class Membership:
             self.member_id = ""
         if joining is not None:
             joining.cancel()
+
+
+def _divide(
+    joined: JoinResult, subscriptions: Mapping[str, Set[str]], counted: Mapping[str, int]
+) -> dict[str, bytes]:
+    """The assignment of each member. That of the leader ends with the checksum of `counted`.
+
+    A static leader that comes back gets only its own old assignment. The checksum tells it whether topics have changed
+    while it was away.
+    """
+    order = {one.member_id: place_of(one.member_id, one.instance_id) for one in joined.members}
+    counts = {topic: count for topic, count in counted.items() if count}
+    divided = ASSIGNORS[joined.protocol_name or ""](order, subscriptions, counts)
+    return {
+        member: encode_assignment(assignment, _checksum(counted) if member == joined.member_id else None)
+        for member, assignment in divided.items()
+    }
+
+
+def _checksum(counted: Mapping[str, int]) -> bytes:
+    return zlib.crc32(
+        " ".join(f"{topic}:{count}" for topic, count in sorted(counted.items())).encode()
+    ).to_bytes(4)
 
 
 def beat_pause_s(session_timeout_ms: int, missed: int) -> float:

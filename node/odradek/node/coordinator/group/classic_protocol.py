@@ -36,6 +36,7 @@ from odradek.node.coordinator.group.commands import (
 )
 from odradek.node.coordinator.group.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
 from odradek.node.coordinator.group.stored import group_record
+from odradek.node.coordinator.group.subscription import subscribed_topics
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -205,6 +206,7 @@ class ClassicProtocol:
         old_leader = group.leader_id or ""
         old_id = group.static_members[command.instance_id]
         old = group.members[old_id]
+        old_topics = _topics_of(group, old)
         fenced = ErrorCode.FENCED_INSTANCE_ID
         self._rebalances.answer_join(group, old, JoinResult(fenced, old_id), out)
         self._rebalances.answer_sync(old, SyncResult(fenced), out)
@@ -217,6 +219,9 @@ class ClassicProtocol:
             self._rebalances.maybe_complete_join(group, now, out)
         elif group.is_in(COMPLETING) or group.select_protocol() != group.protocol_name:
             # In CompletingRebalance the leader may already be assigning to the old id.
+            self._rebalances.prepare(group, now, out)
+        elif _topics_of(group, member) != old_topics:
+            # The stored assignment is for the old subscription.
             self._rebalances.prepare(group, now, out)
         else:
             result = self._rebalances.current_generation(group, member)
@@ -344,3 +349,7 @@ class ClassicProtocol:
                 return error
         self._rebalances.drop(group, member_id, out)
         return ErrorCode.NONE
+
+
+def _topics_of(group: ClassicGroup, member: Member) -> frozenset[str] | None:
+    return subscribed_topics(member.metadata(group.protocol_name)) if group.uses_consumer_protocol else None

@@ -27,12 +27,13 @@ def encode_subscription(topics: Iterable[str]) -> bytes:
     return b"".join([_HEAD.pack(0, len(names)), *map(_string, names), _NO_USER_DATA])
 
 
-def encode_assignment(assignment: Assignment) -> bytes:
+def encode_assignment(assignment: Assignment, user_data: bytes | None = None) -> bytes:
+    """`user_data` is the last field. Only the member that gets the assignment reads it."""
     out = [_HEAD.pack(0, len(assignment))]
     for topic, partitions in sorted(assignment.items()):
         out.append(_string(topic))
         out.append(struct.pack(f">i{len(partitions)}i", len(partitions), *partitions))
-    out.append(_NO_USER_DATA)
+    out.append(_NO_USER_DATA if user_data is None else _INT.pack(len(user_data)) + user_data)
     return b"".join(out)
 
 

@@ -46,13 +46,13 @@ class OneMember:
         return self.answers.pop(0)
 
 
-def member_of(coordinator: OneMember, wake: asyncio.Event) -> Membership:
+def member_of(coordinator: OneMember, wake: asyncio.Event, count=lambda _: 2) -> Membership:
     return Membership(
         RequestContext(None, "User:ANONYMOUS", "PLAINTEXT", "localhost", 1, "connection", "localhost"),
         cast(Coordinators, coordinator),
         Subscription(frozenset(("numbers",)), group_id="group", instance_id="me", session_timeout_ms=HOUR_MS),
         lambda: frozenset(("numbers",)),
-        lambda _: 2,
+        count,
         wake.set,
     )
 
@@ -96,3 +96,33 @@ def test_names_are_subscribed_to_before_they_exist_and_patterns_match_whole_name
     assert matching(Subscription(frozenset("a")), ["b"]) == {"a"}
     pattern = Subscription(frozenset(), re.compile("a."))
     assert matching(pattern, ["a", "ab", "abc"]) == {"ab"}
+
+
+class KeptPlace(OneMember):
+    """Answers a static leader that comes back with its old assignment."""
+
+    stored = None
+
+    async def join(self, context, command):
+        return (await super().join(context, command))._replace(skip_assignment=self.stored is not None)
+
+    async def sync(self, command):
+        self.stored = self.stored or await super().sync(command)
+        return self.stored
+
+
+@pytest.mark.parametrize(
+    ("before", "at_return", "later", "rejoins"),
+    [(2, 2, 2, False), (2, 2, 3, True), (2, 3, 3, True), (0, 0, 1, True), (0, 1, 1, True)],
+)
+async def test_a_static_leader_that_comes_back_notices_new_partitions(before, at_return, later, rejoins):
+    coordinator, counts = KeptPlace(), {"numbers": before}
+    first, second = (member_of(coordinator, asyncio.Event(), counts.get) for _ in range(2))
+    await first.join()
+    first.stop()
+    counts["numbers"] = at_return
+    assert len(await second.join()) == before
+    counts["numbers"] = later
+    second.on_metadata()
+    second.stop()
+    assert second.must_rejoin is rejoins
