@@ -4,12 +4,15 @@ say to each other in `odradek/proto/v1`.
     python proto/tools/compile_protos.py            write (make generate)
     python proto/tools/compile_protos.py --check    only compare: exit code 1 and the names of stale files
 
-Needs grpcio-tools in the version that pyproject.toml names, so that everybody generates the same bytes. No gRPC stubs
-are generated: they would be untyped, would fix the serialisers, and are two lines of code where they are needed.
+Needs grpcio-tools in the version that pyproject.toml names, so that everybody generates the same bytes.
+
+The services of the public API also get `*_pb2_grpc.py`, for the programs of users. Node and client do not import
+these stubs, because they have no types and fix the serialisers.
 """
 
 from __future__ import annotations
 
+import fnmatch
 import sys
 import tempfile
 from importlib import resources
@@ -17,7 +20,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 FOLDERS = (ROOT / "odradek" / "v1", ROOT / "odradek" / "proto" / "v1")
-SUFFIXES = ("_pb2.py", "_pb2.pyi")
+SUFFIXES = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py")
 
 
 def generated() -> dict[Path, bytes]:
@@ -29,15 +32,12 @@ def generated() -> dict[Path, bytes]:
     )
     well_known = str(resources.files("grpc_tools") / "_proto")
     with tempfile.TemporaryDirectory() as target:
-        arguments = [
-            "protoc",
-            f"-I{ROOT}",
-            f"-I{well_known}",
-            f"--python_out={target}",
-            f"--pyi_out={target}",
-        ]
-        if protoc.main([*arguments, *sources]) != 0:
-            raise SystemExit("protoc refused the sources")
+        for arguments in (
+            [f"--python_out={target}", f"--pyi_out={target}", *sources],
+            [f"--grpc_python_out={target}", *fnmatch.filter(sources, "odradek/v1/*_service.proto")],
+        ):
+            if protoc.main(["protoc", f"-I{ROOT}", f"-I{well_known}", *arguments]) != 0:
+                raise SystemExit("protoc refused the sources")
         return {
             ROOT / path.relative_to(target): path.read_bytes()
             for path in sorted(Path(target).rglob("*"))

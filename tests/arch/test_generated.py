@@ -41,3 +41,12 @@ def test_the_oldest_protobuf_allowed_can_load_what_is_generated() -> None:
     for path in (ROOT / "proto/odradek").rglob("*_pb2.py"):
         made_for = re.search(r"^# Protobuf Python Version: (\S+)$", path.read_text(encoding="utf-8"), re.M)
         assert made_for is not None and made_for[1] == oldest[1], path
+
+
+def test_every_public_service_has_stubs_for_the_oldest_grpcio_allowed():
+    oldest = re.search(r'"grpcio>=([0-9.]+)', (ROOT / "pyproject.toml").read_text(encoding="utf-8"))[1]
+    sources = [
+        path for path in (ROOT / "proto/odradek/v1").glob("*.proto") if "\nservice " in path.read_text()
+    ]
+    stubs = [importlib.import_module(f"odradek.v1.{path.stem}_pb2_grpc") for path in sources]
+    assert {module.GRPC_GENERATED_VERSION for module in stubs} == {oldest}

@@ -1,7 +1,7 @@
 """Calls to the nodes of a cluster: one channel for each address, and the order in which addresses are tried.
 
 Decides: which node gets a call that any node can answer, and when the next node is tried. Does not decide what a call
-means: the caller gives the method (`Method`), because no stubs are generated.
+means: the caller gives the method (`Method`).
 
 A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`. Every
 failure is raised as an `OdradekError`.
