@@ -268,6 +268,8 @@ async def test_an_instance_takes_the_place_of_its_predecessor(
     view = await kafka.describe(group)
     assert view.state == "Stable" and [one.instance_id for one in view.members] == ["one", "two"]
     await new.leave()
+    await other.next("revoking")
+    await other.acknowledge(*((topic, partition, 0) for partition in range(4)))
     await other.until_assigned(4)
     await other.leave()
 

@@ -76,7 +76,7 @@ class PublishedRange(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., record_count: _Optional[int] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("subscribe", "assign", "acknowledge", "commit", "seek", "pause", "resume", "credit")
+    __slots__ = ("subscribe", "assign", "acknowledge", "commit", "seek", "pause", "resume", "release", "credit", "credit_bytes")
     SUBSCRIBE_FIELD_NUMBER: _ClassVar[int]
     ASSIGN_FIELD_NUMBER: _ClassVar[int]
     ACKNOWLEDGE_FIELD_NUMBER: _ClassVar[int]
@@ -84,7 +84,9 @@ class ConsumeRequest(_message.Message):
     SEEK_FIELD_NUMBER: _ClassVar[int]
     PAUSE_FIELD_NUMBER: _ClassVar[int]
     RESUME_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
     CREDIT_FIELD_NUMBER: _ClassVar[int]
+    CREDIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     subscribe: Subscribe
     assign: Assign
     acknowledge: Acknowledge
@@ -92,11 +94,13 @@ class ConsumeRequest(_message.Message):
     seek: Seek
     pause: Pause
     resume: Resume
+    release: Release
     credit: int
-    def __init__(self, subscribe: _Optional[_Union[Subscribe, _Mapping]] = ..., assign: _Optional[_Union[Assign, _Mapping]] = ..., acknowledge: _Optional[_Union[Acknowledge, _Mapping]] = ..., commit: _Optional[_Union[Commit, _Mapping]] = ..., seek: _Optional[_Union[Seek, _Mapping]] = ..., pause: _Optional[_Union[Pause, _Mapping]] = ..., resume: _Optional[_Union[Resume, _Mapping]] = ..., credit: _Optional[int] = ...) -> None: ...
+    credit_bytes: int
+    def __init__(self, subscribe: _Optional[_Union[Subscribe, _Mapping]] = ..., assign: _Optional[_Union[Assign, _Mapping]] = ..., acknowledge: _Optional[_Union[Acknowledge, _Mapping]] = ..., commit: _Optional[_Union[Commit, _Mapping]] = ..., seek: _Optional[_Union[Seek, _Mapping]] = ..., pause: _Optional[_Union[Pause, _Mapping]] = ..., resume: _Optional[_Union[Resume, _Mapping]] = ..., release: _Optional[_Union[Release, _Mapping]] = ..., credit: _Optional[int] = ..., credit_bytes: _Optional[int] = ...) -> None: ...
 
 class Subscribe(_message.Message):
-    __slots__ = ("topics", "topic_pattern", "group_id", "instance_id", "offset_reset", "session_timeout_ms", "rebalance_timeout_ms", "commit_interval_ms", "isolation_level")
+    __slots__ = ("topics", "topic_pattern", "group_id", "instance_id", "offset_reset", "session_timeout_ms", "rebalance_timeout_ms", "commit_interval_ms", "isolation_level", "explicit_release")
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     TOPIC_PATTERN_FIELD_NUMBER: _ClassVar[int]
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
@@ -106,6 +110,7 @@ class Subscribe(_message.Message):
     REBALANCE_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     COMMIT_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    EXPLICIT_RELEASE_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     topic_pattern: str
     group_id: str
@@ -115,7 +120,8 @@ class Subscribe(_message.Message):
     rebalance_timeout_ms: int
     commit_interval_ms: int
     isolation_level: _record_pb2.IsolationLevel
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., topic_pattern: _Optional[str] = ..., group_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., offset_reset: _Optional[_Union[OffsetReset, str]] = ..., session_timeout_ms: _Optional[int] = ..., rebalance_timeout_ms: _Optional[int] = ..., commit_interval_ms: _Optional[int] = ..., isolation_level: _Optional[_Union[_record_pb2.IsolationLevel, str]] = ...) -> None: ...
+    explicit_release: bool
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., topic_pattern: _Optional[str] = ..., group_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., offset_reset: _Optional[_Union[OffsetReset, str]] = ..., session_timeout_ms: _Optional[int] = ..., rebalance_timeout_ms: _Optional[int] = ..., commit_interval_ms: _Optional[int] = ..., isolation_level: _Optional[_Union[_record_pb2.IsolationLevel, str]] = ..., explicit_release: _Optional[bool] = ...) -> None: ...
 
 class Assign(_message.Message):
     __slots__ = ("partitions", "group_id", "offset_reset", "commit_interval_ms", "isolation_level")
@@ -191,6 +197,12 @@ class Resume(_message.Message):
     partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartition]
     def __init__(self, partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartition, _Mapping]]] = ...) -> None: ...
 
+class Release(_message.Message):
+    __slots__ = ("generation",)
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    generation: int
+    def __init__(self, generation: _Optional[int] = ...) -> None: ...
+
 class ConsumeResponse(_message.Message):
     __slots__ = ("records", "assigned", "revoking", "committed", "seeked", "reset")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -214,16 +226,18 @@ class Records(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionRecords, _Mapping]]] = ...) -> None: ...
 
 class PartitionRecords(_message.Message):
-    __slots__ = ("topic", "partition", "high_watermark", "records")
+    __slots__ = ("topic", "partition", "high_watermark", "records", "size_bytes")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     high_watermark: int
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., high_watermark: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ...) -> None: ...
+    size_bytes: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., high_watermark: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., size_bytes: _Optional[int] = ...) -> None: ...
 
 class Assigned(_message.Message):
     __slots__ = ("partitions", "member_id", "generation")

@@ -69,7 +69,10 @@ class ResponseSink:
         partitions = response.records.partitions
         for one in delivered:
             message = partitions.add(
-                topic=one.topic, partition=one.partition, high_watermark=one.high_watermark
+                topic=one.topic,
+                partition=one.partition,
+                high_watermark=one.high_watermark,
+                size_bytes=one.size_bytes,
             )
             add_consumed(message.records, one.records)
         await self._stream.write(response)
@@ -95,7 +98,10 @@ async def serve(service: ConsumeService, call: Call, stream: Stream) -> None:
         raise invalid(
             "credit is 0: grant some in the first request, for example 1000; the node sends no records without"
         )
+    _check_credit(first)
     consumer = service.open(call.context, what, ResponseSink(stream))
+    if first.credit_bytes:
+        consumer.limit_bytes(first.credit_bytes)
     consumer.grant(first.credit)
     # Why a task of its own: what the reader asks for counts also while it is being written to.
     reading = asyncio.get_running_loop().create_task(_read(stream, consumer))
@@ -137,9 +143,15 @@ async def _read(stream: Stream, consumer: Consumer) -> None:
         consumer.fail(ConsumeError(ErrorCode.NETWORK_EXCEPTION, f"the stream cannot be read: {error!r}"))
 
 
-def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> None:
+def _check_credit(request: pb.ConsumeRequest) -> None:
     if request.credit < 0:
         raise invalid(f"credit {request.credit}: must not be negative")
+    if request.credit_bytes < 0:
+        raise invalid(f"credit_bytes {request.credit_bytes}: must not be negative")
+
+
+def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> None:
+    _check_credit(request)
     action = request.WhichOneof("action")
     if action == "acknowledge":
         for record in request.acknowledge.records:
@@ -157,10 +169,12 @@ def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> None:
     elif action in ("pause", "resume"):
         partitions = request.pause.partitions if action == "pause" else request.resume.partitions
         consumer.pause([(one.topic, one.partition) for one in partitions], is_paused=action == "pause")
+    elif action == "release":
+        consumer.release(request.release.generation)
     elif action is not None:
         raise invalid(f"{action} is allowed only in the first request of a stream: open another stream")
-    if request.credit:
-        consumer.grant(request.credit)
+    if request.credit or request.credit_bytes:
+        consumer.grant(request.credit, request.credit_bytes)
 
 
 def what_of(first: pb.ConsumeRequest) -> Subscription | Assignment:
@@ -194,6 +208,7 @@ def _subscription(asked: pb.Subscribe) -> Subscription:
         _at_least("rebalance_timeout_ms", asked.rebalance_timeout_ms, 1, REBALANCE_TIMEOUT_MS),
         _at_least("commit_interval_ms", asked.commit_interval_ms, COMMIT_INTERVAL_MS_MIN, COMMIT_INTERVAL_MS),
         isolation_of(asked.isolation_level),
+        asked.explicit_release,
     )
 
 

@@ -61,7 +61,7 @@ def test_a_whole_subscription() -> None:
     )
     assert isinstance(what, Subscription) and what.pattern is not None
     assert what.pattern.fullmatch("abc") and not what.pattern.fullmatch("ba")
-    assert what[2:] == ("g", "i", OffsetReset.NONE, 1, 2, 100, 1)
+    assert what[2:] == ("g", "i", OffsetReset.NONE, 1, 2, 100, 1, False)
 
 
 def test_an_assignment() -> None:

@@ -1,6 +1,6 @@
 """One reader at work: from a subscription and a way back to records, until it ends.
 
-Decides: when to fetch and from whom, what is delivered against credit, what a rebalance waits for, where to read in a
+Decides: when to fetch, what is delivered against credit, what a rebalance waits for, where to read in a
 partition that has no position. Invariants: nothing is read from disk or from other nodes without credit, and what is
 read and not covered by credit is dropped; each partition is delivered in order and without gaps from its position on;
 a partition is delivered only while it is assigned.
@@ -14,12 +14,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence, Set
 from typing import Any, Final, NamedTuple, TypeVar
 
 from odradek.node.app.consume.commits import Commits, Identity, ToCommit
-from odradek.node.app.consume.lanes import LANE_BYTES_MAX, Lanes
+from odradek.node.app.consume.lanes import RETRY_PAUSE_S, Lanes
 from odradek.node.app.consume.membership import Membership, matching
 from odradek.node.app.consume.positions import Positions
 from odradek.node.app.consume.progress import PartitionProgress, Progress
@@ -44,18 +45,14 @@ from odradek.node.app.context import RequestContext
 from odradek.node.app.coordinators import Coordinators
 from odradek.node.app.fetch import FetchedPartition
 from odradek.node.app.leaders import Leaders
-from odradek.node.partition.fetch_session import FetchPartition
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import InvalidBatchError
 
 MESSAGE_BYTES_MAX: Final = 1024 * 1024
 """Of records in one delivery, unless one record is larger; well below what clients of gRPC take."""
-REVOKE_WAIT_MS_MAX: Final = 5_000
-RETRY_PAUSE_S: Final = 0.1
 CREDIT_MAX: Final = 1 << 31
 REMAINDER_S: Final = 1.0
 """How long the decoded rest of a batch waits for credit: a reader that stops holds nothing."""
-_NO_TOPIC_ID: Final = bytes(16)
 
 log = logging.getLogger(__name__)
 
@@ -81,6 +78,8 @@ class Consumer:
         self._loop = asyncio.get_running_loop()
         self._progress = Progress()
         self._credit = 0
+        self._credit_bytes = math.inf
+        self._is_released = False
         self._outbox: deque[Event] = deque()
         self._seeks: deque[tuple[TopicPartition, Position, int]] = deque()
         self._awake: asyncio.Future[None] | None = None
@@ -119,9 +118,20 @@ class Consumer:
 
     # -- what the reader asks for
 
-    def grant(self, credit: int) -> None:
+    def limit_bytes(self, credit_bytes: int) -> None:
+        """Before `run`: deliveries also need credit in bytes, of which this is the first grant."""
+        self._credit_bytes = credit_bytes
+
+    def grant(self, credit: int, credit_bytes: int = 0) -> None:
         self._credit = min(self._credit + credit, CREDIT_MAX)
+        self._credit_bytes += credit_bytes
         self.wake()
+
+    def release(self, generation: int) -> None:
+        """The answer to `Revoking`: the rebalance need not wait any longer."""
+        if self.membership is not None and self.membership.generation == generation:
+            self._is_released = True
+            self.wake()
 
     def acknowledge(self, topic: str, partition: int, offset: int) -> None:
         if self._progress.acknowledge((topic, partition), offset):
@@ -130,8 +140,6 @@ class Consumer:
                 self.wake()
 
     def commit(self, offsets: ToCommit, request_id: int) -> None:
-        if offsets:
-            self._progress.tells_what_is_done = True
         self._spawn(self._commit(offsets, request_id))
 
     def seek(self, topic: str, partition: int, position: Position, request_id: int) -> None:
@@ -240,8 +248,11 @@ class Consumer:
 
     async def _rebalance(self, membership: Membership) -> None:
         self._lanes.cancel()
-        if self._progress.tells_what_is_done and not self._progress.is_settled and not membership.was_lost:
-            await self._let_finish(membership)
+        self._is_released = False
+        if self._is_reader_busy() and not membership.was_lost and not await membership.is_alone():
+            await self._let_finish()
+        if self._tasks:  # commits of the reader, which the next generation would reject
+            await asyncio.wait(self._tasks)
         await self._commits.commit_all()
         partitions = await self._unless_ending(membership.join())
         if partitions is not None:
@@ -265,18 +276,26 @@ class Consumer:
         finally:
             task.cancel()
 
-    async def _let_finish(self, membership: Membership) -> None:
+    def _is_reader_busy(self) -> bool:
+        assert isinstance(self._what, Subscription)
+        if self._is_released or not self._progress:
+            return False
+        return self._what.explicit_release or not self._progress.is_settled
+
+    async def _let_finish(self) -> None:
         """Announce the revocation to the client, which has a while to acknowledge what it holds."""
         assert isinstance(self._what, Subscription)
-        wait_ms = min(REVOKE_WAIT_MS_MAX, self._what.rebalance_timeout_ms // 2)
+        wait_ms = self._what.rebalance_timeout_ms
         await self._sink.tell(Revoking(wait_ms))
-        until_s = self._loop.time() + wait_ms / 1000
-        timer = self._loop.call_at(until_s, self.wake)
+        timer = self._loop.create_task(asyncio.sleep(wait_ms / 1000))
+        timer.add_done_callback(lambda _: self.wake())
         try:
-            while not self._progress.is_settled and not self._is_ending and self._loop.time() < until_s:
+            while self._is_reader_busy() and not self._is_ending and not timer.done():
                 self._raise_failure()
                 if self._outbox:
                     await self._sink.tell(self._outbox.popleft())
+                elif self._seeks:  # the reader may wait for the answer before it finishes
+                    await self._seek(*self._seeks.popleft())
                 else:
                     await self._wait()
         finally:
@@ -318,43 +337,9 @@ class Consumer:
     # -- records
 
     def _fetch(self) -> None:
-        if self._credit <= 0:
+        if self._credit <= 0 or self._credit_bytes <= 0:
             return
-        now_s = self._loop.time()
-        readable: dict[int, list[PartitionProgress]] = {}
-        incomplete: set[int] = set()
-        retry_at_s = 0.0
-        for one in self._progress:
-            if one.is_paused or one.position < 0 or one.retry_at_s > now_s:
-                if one.retry_at_s > now_s and not one.is_paused:
-                    retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
-                continue
-            leader = self._around.leaders.leader_of(one.topic, one.index)
-            if leader is None:
-                one.retry_at_s = now_s + RETRY_PAUSE_S
-                retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
-                continue
-            readable.setdefault(leader, []).append(one)
-            if not self._lanes.is_asked(leader, one.key):
-                incomplete.add(leader)
-        # A fetch that waits for the other partitions of its leader may wait long: it is asked anew, for all of them.
-        epoch_of = self._around.leaders.leader_epoch_of
-        self._lanes.fetch(
-            {
-                leader: [
-                    FetchPartition(
-                        one.topic,
-                        _NO_TOPIC_ID,
-                        one.index,
-                        one.position,
-                        LANE_BYTES_MAX,
-                        epoch_of(one.topic, one.index),
-                    )
-                    for one in readable[leader]
-                ]
-                for leader in sorted(incomplete)
-            }
-        )
+        retry_at_s = self._lanes.follow(self._progress, self._loop.time())
         if retry_at_s:
             self._wake_at(retry_at_s)
 
@@ -366,20 +351,20 @@ class Consumer:
             waiting: list[Delivered] = []
             size = 0
             for fetched in answer:
-                for delivered, more in self._take(fetched):
-                    if waiting and size + more > MESSAGE_BYTES_MAX:
+                for delivered in self._take(fetched):
+                    if waiting and size + delivered.size_bytes > MESSAGE_BYTES_MAX:
                         await self._sink.deliver(waiting)
                         waiting, size = [], 0
                     waiting.append(delivered)
-                    size += more
+                    size += delivered.size_bytes
             if waiting:
                 await self._sink.deliver(waiting)
             if self._failure is not None:
                 break
         return is_there
 
-    def _take(self, fetched: FetchedPartition) -> list[tuple[Delivered, int]]:
-        """What of an answer may be delivered now, in pieces that fit into a message, with their sizes."""
+    def _take(self, fetched: FetchedPartition) -> list[Delivered]:
+        """What of an answer may be delivered now, in pieces that fit into a message."""
         asked = fetched.asked
         progress = self._progress.get((asked.topic, asked.index))
         if progress is None or progress.is_paused or progress.position != asked.fetch_offset:
@@ -388,7 +373,7 @@ class Consumer:
             self._on_fetch_error(progress, fetched)
             return []
         progress.retry_at_s = 0.0
-        if not len(fetched.records):
+        if not len(fetched.records) or self._credit_bytes <= 0:
             return []
         try:
             records, position = take(
@@ -399,13 +384,17 @@ class Consumer:
             return []
         if not self._remainder.is_empty:
             self._drop_later()
-        progress.on_delivered(position, has_records=bool(records))
-        self._credit -= len(records)
+        taken: list[Delivered] = []
+        for piece, size in pieces(records, MESSAGE_BYTES_MAX):
+            if self._credit_bytes <= 0:  # a small compressed batch can hold many pieces
+                position = taken[-1].records[-1].offset + 1
+                break
+            self._credit -= len(piece)
+            self._credit_bytes -= size
+            taken.append(Delivered(asked.topic, asked.index, fetched.high_watermark, piece, size))
+        progress.on_delivered(position, has_records=bool(taken))
         self._progress.on_served(progress)
-        return [
-            (Delivered(asked.topic, asked.index, fetched.high_watermark, piece), size)
-            for piece, size in pieces(records, MESSAGE_BYTES_MAX)
-        ]
+        return taken
 
     def _drop_later(self) -> None:
         if self._dropping is not None:

@@ -1,7 +1,7 @@
 """Fetches that are under way for one reader: one for each node that leads partitions of it.
 
 A lane waits at the leader (a parked fetch here, a long poll elsewhere) and keeps at most one answer, of at most
-`LANE_BYTES_MAX`. Decides nothing: the reader says what to fetch, and takes or drops what came.
+`LANE_BYTES_MAX`. Decides which node is asked for which partitions. The reader says when, and takes or drops what came.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
+from odradek.node.app.consume.progress import PartitionProgress, Progress
 from odradek.node.app.consume.values import TopicPartition
 from odradek.node.app.context import RequestContext
 from odradek.node.app.fetch import FetchedPartition, FetchResult
@@ -20,6 +21,8 @@ from odradek.node.runtime.deferred import Deferred
 LANE_BYTES_MAX: Final = 256 * 1024
 """Of records in one answer: what is decoded at once holds up the event loop."""
 WAIT_MS: Final = 30_000
+RETRY_PAUSE_S: Final = 0.1
+_NO_TOPIC_ID: Final = bytes(16)
 
 
 class Lane:
@@ -62,6 +65,44 @@ class Lanes:
             if lane.result is not None and self._lanes.get(node_id) is lane:
                 del self._lanes[node_id]
                 yield lane.result
+
+    def follow(self, progress: Progress, now_s: float) -> float:
+        """Fetch each readable partition from its position. Returns when to retry the others, or 0."""
+        readable: dict[int, list[PartitionProgress]] = {}
+        incomplete: set[int] = set()
+        retry_at_s = 0.0
+        for one in progress:
+            if one.is_paused or one.position < 0 or one.retry_at_s > now_s:
+                if one.retry_at_s > now_s and not one.is_paused:
+                    retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
+                continue
+            leader = self._leaders.leader_of(one.topic, one.index)
+            if leader is None:
+                one.retry_at_s = now_s + RETRY_PAUSE_S
+                retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
+                continue
+            readable.setdefault(leader, []).append(one)
+            if not self.is_asked(leader, one.key):
+                incomplete.add(leader)
+        # A fetch that waits for the other partitions of its leader may wait long: it is asked anew, for all of them.
+        epoch_of = self._leaders.leader_epoch_of
+        self.fetch(
+            {
+                leader: [
+                    FetchPartition(
+                        one.topic,
+                        _NO_TOPIC_ID,
+                        one.index,
+                        one.position,
+                        LANE_BYTES_MAX,
+                        epoch_of(one.topic, one.index),
+                    )
+                    for one in readable[leader]
+                ]
+                for leader in sorted(incomplete)
+            }
+        )
+        return retry_at_s
 
     def fetch(self, wanted: Mapping[int, Sequence[FetchPartition]]) -> None:
         """Ask nodes, for this instead of what they are being asked for."""

@@ -5,7 +5,8 @@ the coordinator's; to it, and to the Kafka clients in the group, this is one mor
 
 Errors: ConsumeError where the coordinator rejects this member, or does not answer within `PATIENCE_S`.
 
-Source: KIP-62, KIP-345 (static members), KIP-394, KIP-814; AbstractCoordinator and ConsumerCoordinator of kafka-clients.
+Source: KIP-62, KIP-345 and KIP-814 (static members), KIP-394; AbstractCoordinator and ConsumerCoordinator of
+kafka-clients.
 """
 
 from __future__ import annotations
@@ -39,6 +40,9 @@ from odradek.proto.kafka.errors import ErrorCode
 
 PAUSE_S: Final = 0.1
 PATIENCE_S: Final = 30.0
+PARKED_S: Final = 10.0
+"""A join that took longer has waited for slow members. That time does not count against `PATIENCE_S`."""
+_INT32_MAX: Final = (1 << 31) - 1
 _FATAL: Final = frozenset(
     (
         ErrorCode.FENCED_INSTANCE_ID,
@@ -88,6 +92,7 @@ class Membership:
         self.failure: ConsumeError | None = None
         self._joined_topics: frozenset[str] = frozenset()
         self._counted: dict[str, int] | None = None  # partitions of the group's topics, if this member leads
+        self._joined_alone = False
         self._is_outdated = False  # the assignment was made for other partitions than `_counted`
         self._timer: asyncio.TimerHandle | None = None
         self._beating: asyncio.Task[None] | None = None
@@ -103,10 +108,12 @@ class Membership:
         loop = asyncio.get_running_loop()
         give_up_s = loop.time() + PATIENCE_S
         while True:
+            asked_s = loop.time()
             joined = await self._ask_to_join()
             error = joined.error
-            if error is ErrorCode.NONE:
+            if error is ErrorCode.NONE or loop.time() - asked_s > PARKED_S:
                 give_up_s = loop.time() + PATIENCE_S
+            if error is ErrorCode.NONE:
                 if 0 <= self._held_generation < joined.generation - 1:
                     self.was_lost = True  # partitions were divided without this member meanwhile
                 self.member_id, self.generation = joined.member_id, joined.generation
@@ -150,7 +157,8 @@ class Membership:
             self._context.client_id or "odradek-grpc",
             f"/{self._context.client_host}",  # Java's way of writing an address, which Kafka's tools show
             subscription.session_timeout_ms,
-            subscription.rebalance_timeout_ms,
+            # The reader has all of its timeout. The rest is the time to notice the rebalance, and to commit.
+            min(subscription.rebalance_timeout_ms + subscription.session_timeout_ms, _INT32_MAX),
             CONSUMER_PROTOCOL_TYPE,
             tuple(GroupProtocol(name, metadata) for name in ASSIGNORS),
         )
@@ -158,6 +166,7 @@ class Membership:
     async def _sync(self, joined: JoinResult) -> list[TopicPartition] | ErrorCode:
         assignments: dict[str, bytes] = {}
         self._counted = None
+        self._joined_alone = len(joined.members) == 1
         if joined.leader_id == joined.member_id:
             subscriptions = {
                 one.member_id: subscribed_topics(one.metadata) or frozenset() for one in joined.members
@@ -196,6 +205,10 @@ class Membership:
         self.member_id, self.generation, self.was_lost = "", -1, True
 
     # -- staying
+
+    async def is_alone(self) -> bool:
+        """Whether the group has no other member, so that a rebalance cannot move a partition away."""
+        return self._joined_alone and await self._coordinators.heartbeat(self._beat) is ErrorCode.NONE
 
     def divides(self, topics: Set[str]) -> bool:
         """Whether it has divided the partitions of one of these among the members."""
@@ -245,7 +258,7 @@ class Membership:
         if self._is_over or self.must_rejoin:
             return
         if answer is ErrorCode.REBALANCE_IN_PROGRESS:
-            self.must_rejoin = True
+            self.must_rejoin, self._joined_alone = True, False
         elif answer in _LOST:
             self._forget()
             self.must_rejoin = True

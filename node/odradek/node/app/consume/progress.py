@@ -57,7 +57,9 @@ class PartitionProgress:
 
     def seek(self, offset: int) -> None:
         self.position = offset
-        self.delivered = self.acknowledged = self.committed = _NOTHING
+        if not self.committed < self.acknowledged <= offset:  # records before the new position stay done
+            self.acknowledged = _NOTHING
+        self.delivered = self.committed = _NOTHING
         self.retry_at_s = 0.0
         self.seeks += 1
 
@@ -67,8 +69,6 @@ class Progress:
 
     def __init__(self) -> None:
         self._partitions: dict[TopicPartition, PartitionProgress] = {}
-        self.tells_what_is_done = False
-        """The reader acknowledges or commits, so it is worth waiting for that."""
 
     def __len__(self) -> int:
         return len(self._partitions)
@@ -100,7 +100,6 @@ class Progress:
 
     def acknowledge(self, key: TopicPartition, offset: int) -> bool:
         """The record at `offset` and all before it are dealt with. True when there is something new to commit."""
-        self.tells_what_is_done = True
         partition = self._partitions.get(key)
         if partition is None or offset + 1 <= partition.acknowledged:
             return False

@@ -47,6 +47,7 @@ class Subscription(NamedTuple):
     rebalance_timeout_ms: int = 60_000
     commit_interval_ms: int = 1_000
     isolation_level: int = 0
+    explicit_release: bool = False
 
 
 class Assignment(NamedTuple):
@@ -66,6 +67,7 @@ class Delivered(NamedTuple):
     partition: int
     high_watermark: int
     records: Sequence[Record]
+    size_bytes: int
 
 
 class Assigned(NamedTuple):

@@ -271,7 +271,7 @@ async def test_a_rebalance_waits_for_what_was_delivered(how: str) -> None:
     await world.settle()
     membership = world.consumer.membership
     assert membership is not None
-    membership.must_rejoin = True
+    membership._on_beat(E.REBALANCE_IN_PROGRESS)
     world.consumer.wake()
     await world.settle()
     assert isinstance(world.reader.events[-1], Revoking) and len(world.coordinator.joins) == 1
@@ -294,7 +294,7 @@ async def test_commits_are_answered_while_others_keep_a_rebalance_waiting() -> N
     world.coordinator.gate = asyncio.Event()
     membership = world.consumer.membership
     assert membership is not None
-    membership.must_rejoin = True
+    membership._on_beat(E.REBALANCE_IN_PROGRESS)
     world.consumer.wake()
     await world.until(lambda: len(world.coordinator.joins) == 2)
     world.consumer.commit([("t", 0, 0, "")], 9)
@@ -314,7 +314,7 @@ async def test_a_reader_that_ends_while_it_joins_waits_for_nobody() -> None:
 
 
 async def test_a_missed_generation_means_to_begin_where_the_group_is() -> None:
-    world = World(group())
+    world = World(group(rebalance_timeout_ms=1))
     world.write(0, b"a", b"b", b"c")
     world.consumer.grant(100)
     await world.until(lambda: len(world.reader.offsets) == 3)
@@ -322,7 +322,7 @@ async def test_a_missed_generation_means_to_begin_where_the_group_is() -> None:
     assert membership is not None
     world.coordinator.committed_offsets["t", 0] = 1  # by whoever had it meanwhile
     world.coordinator.generation += 1
-    membership.must_rejoin = True
+    membership._on_beat(E.REBALANCE_IN_PROGRESS)
     world.consumer.wake()
     await world.until(lambda: len(world.reader.offsets) == 5)
     assert world.reader.offsets[3:] == [(0, 1), (0, 2)]
@@ -384,3 +384,69 @@ async def test_a_member_that_joined_after_all_leaves() -> None:
     await world.settle()
     await world.consumer.farewell("the stream broke", leaves=True)
     assert world.coordinator.leaves[0].members[0].member_id == MEMBER
+
+
+async def revoking(*values, **settings):
+    """A member that got these records and has acknowledged none, when a rebalance begins."""
+    world = World(group(**settings))
+    for value in values:
+        world.write(0, value)
+    world.consumer.grant(100)
+    await world.until(lambda: world.reader.events and len(world.reader.offsets) == len(values))
+    world.consumer.membership._on_beat(E.REBALANCE_IN_PROGRESS)
+    world.consumer.wake()
+    await world.settle()
+    return world
+
+
+async def test_a_rebalance_waits_the_whole_timeout_for_a_first_acknowledgement():
+    world = await revoking(b"a")
+    assert world.reader.events[-1] == Revoking(60_000)
+    (join,) = world.coordinator.joins
+    assert join.rebalance_timeout_ms > 60_000 + join.session_timeout_ms / 3
+    world.consumer.acknowledge("t", 0, 0)
+    await world.until(lambda: len(world.coordinator.joins) == 2)
+    await world.end()
+
+
+async def test_a_rebalance_continues_after_its_timeout():
+    world = await revoking(b"a", rebalance_timeout_ms=20)
+    await world.until(lambda: len(world.coordinator.joins) == 2)
+    await world.end()
+
+
+@pytest.mark.parametrize(("values", "explicit_release"), [([b"a"], False), ([], True)])
+async def test_a_release_of_this_generation_ends_the_wait(values, explicit_release):
+    world = await revoking(*values, explicit_release=explicit_release)
+    world.consumer.release(0)
+    world.consumer.seek("t", 1, Position(0), 7)
+    await world.settle()
+    assert world.reader.events[-2:] == [Revoking(60_000), Seeked(7, "t", 1, 0)]
+    assert len(world.coordinator.joins) == 1
+    world.consumer.release(1)
+    await world.until(lambda: len(world.coordinator.joins) == 2)
+    await world.end()
+
+
+async def test_credit_in_bytes_stops_inside_a_batch():
+    world = World()
+    world.consumer.limit_bytes(1_000_000)
+    world.write(0, *[bytes(600_000)] * 5)
+    for credit_bytes, count in ((0, 2), (100_000, 2), (200_000, 3), (10_000_000, 5)):
+        world.consumer.grant(100, credit_bytes)
+        await world.settle()
+        assert world.reader.offsets == [(0, offset) for offset in range(count)]
+    await world.end()
+
+
+async def test_a_commit_before_the_release_ends_before_the_join():
+    world = await revoking(b"a", explicit_release=True)
+    answer = asyncio.get_running_loop().create_future()
+    world.coordinator.commit = lambda _: answer
+    world.consumer.commit([("t", 0, 1, "")], 1)
+    world.consumer.release(1)
+    await world.settle()
+    assert len(world.coordinator.joins) == 1
+    answer.set_result([E.NONE])
+    await world.until(lambda: len(world.coordinator.joins) == 2)
+    await world.end()

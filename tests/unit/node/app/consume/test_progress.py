@@ -83,3 +83,13 @@ def test_who_was_served_comes_last() -> None:
     progress = progress_of(A, B)
     progress.on_served(at(progress, A))
     assert [one.key for one in progress] == [B, A]
+
+
+def test_a_seek_keeps_the_acknowledgements_before_its_offset():
+    progress = Progress()
+    (partition,) = progress.replace([("t", 0)], keeps=False)
+    progress.acknowledge(("t", 0), 4)
+    partition.seek(5)
+    assert progress.to_commit() == {("t", 0): 5}
+    partition.seek(4)
+    assert progress.to_commit() == {}
