@@ -1,5 +1,7 @@
 """The Python client of Odradek: producer, consumer and admin over gRPC, for asyncio.
 
+`odradek.client.sync` has the same three for code without asyncio.
+
 Names are imported at first use, so that importing an error does not load gRPC. Guide: docs/python.md.
 """
 
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
         ClosedError,
         CommitFailedError,
         DeliveryTimeoutError,
+        DeserializationError,
         FencedError,
         GroupNotEmptyError,
         InvalidRecordError,
@@ -34,6 +37,7 @@ if TYPE_CHECKING:
     )
     from odradek.client.producer import Producer as Producer
     from odradek.client.records import ConsumerRecord, Position, RecordMetadata, TopicPartition
+    from odradek.client.serializers import json_deserializer, json_serializer
 
 __all__ = [
     "AccessDeniedError",
@@ -44,6 +48,7 @@ __all__ = [
     "Consumer",
     "ConsumerRecord",
     "DeliveryTimeoutError",
+    "DeserializationError",
     "FencedError",
     "GroupNotEmptyError",
     "InvalidRecordError",
@@ -62,6 +67,8 @@ __all__ = [
     "TopicPartition",
     "UnknownGroupError",
     "UnknownTopicError",
+    "json_deserializer",
+    "json_serializer",
 ]
 
 _MODULES = {
@@ -72,6 +79,8 @@ _MODULES = {
     "Producer": "producer",
     "RecordMetadata": "records",
     "TopicPartition": "records",
+    "json_deserializer": "serializers",
+    "json_serializer": "serializers",
 }
 
 

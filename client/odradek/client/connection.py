@@ -4,7 +4,7 @@ Decides: which node gets a call that any node can answer, and when the next node
 means: the caller gives the method (`Method`).
 
 A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`. Every
-failure is raised as an `OdradekError`.
+failure is raised as an `OdradekError`. An address that cannot be reached gets one warning, until it answers again.
 """
 
 from __future__ import annotations
@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 import grpc
 import grpc.aio
 
-from odradek.client.errors import ClosedError, NodeUnavailableError, OdradekError, from_rpc
+from odradek.client.errors import ClosedError, FailedCall, NodeUnavailableError, OdradekError, from_rpc
+from odradek.client.event_loop import check_loop
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -30,6 +31,9 @@ DEFAULT_CLIENT_ID: Final = "odradek-python"
 DEFAULT_TIMEOUT_MS: Final = 30_000
 CONNECT_TIMEOUT_MS: Final = 5_000
 """One attempt of a call that any node may answer waits no longer, as long as another node is left to ask."""
+
+SILENCE_S: Final = 3.0
+"""A new channel that has neither connected nor failed by then is reported. A name lookup can take much longer."""
 
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
@@ -108,8 +112,9 @@ class Connection:
         self._callables: dict[tuple[str, str], Any] = {}
         self._preferred = self._random.choice(self._bootstrap)
         self._closed = False
-        self._is_warned = False
-        """No node has answered a call since the warning about that."""
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._timers: list[asyncio.TimerHandle] = []
+        self._unreachable: dict[str, str] = {}
 
     async def __aenter__(self) -> Connection:
         return self
@@ -122,6 +127,8 @@ class Connection:
         self._closed = True
         channels, self._channels = list(self._channels.values()), {}
         self._callables.clear()
+        for timer in self._timers:
+            timer.cancel()
         for channel in channels:
             await channel.close()
 
@@ -147,6 +154,37 @@ class Connection:
         at = addresses.index(address) if address in addresses else -1
         self._preferred = addresses[(at + 1) % len(addresses)]
 
+    def explain(self) -> str:
+        """The end of the message of a timeout: the addresses that cannot be reached, with the reasons. Or empty."""
+        return "".join(f"; no answer from {address}: {why}" for address, why in self._unreachable.items())
+
+    def on_answer(self, address: str) -> None:
+        self._unreachable.pop(address, None)
+
+    def on_failure(self, address: str, failed: FailedCall) -> OdradekError:
+        """The error for a call or stream to `address` that ended with a status."""
+        error = from_rpc(failed)
+        if error.reason in (
+            "UNAVAILABLE",
+            "DEADLINE_EXCEEDED",
+        ):  # gRPC's own: a node gives one of Kafka's reasons
+            # A deadline says less than an earlier reason, and may be only the last millisecond of a caller's.
+            if error.reason == "UNAVAILABLE":
+                self._report(address, error.message)
+            if address not in error.message:
+                error.message = f"{address}: {error.message}"
+        return error
+
+    def _report(self, address: str, why: str) -> None:
+        if address not in self._unreachable and not self._closed:
+            log.warning("no answer from %s: %s", address, why)
+        self._unreachable[address] = why
+
+    def _on_silence(self, address: str) -> None:
+        is_connecting = self._channels[address].get_state() is grpc.ChannelConnectivity.CONNECTING
+        if is_connecting and address not in self._unreachable:
+            self._report(address, f"no connection after {SILENCE_S:g} s. Is the host name right?")
+
     async def call(
         self,
         method: Method[RequestT, ResponseT],
@@ -170,14 +208,12 @@ class Connection:
             left_ms = max(1, round((deadline - loop.time()) * 1000))
             has_others = len(self.addresses) > 1 and is_repeatable
             try:
-                response = await self.call_at(
+                return await self.call_at(
                     address,
                     method,
                     request,
                     timeout_ms=min(left_ms, CONNECT_TIMEOUT_MS) if has_others else left_ms,
                 )
-                self._is_warned = False
-                return response
             except OdradekError as error:
                 is_refused = error.status == "UNAVAILABLE" and error.reason != "UNAVAILABLE"
                 is_broken = error.status in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
@@ -190,10 +226,6 @@ class Connection:
                 # The first round asks every node at once; later rounds leave them time to recover.
                 pause = 0.0
                 if attempt >= len(self.addresses):
-                    if error.reason == "UNAVAILABLE" and not self._is_warned:
-                        self._is_warned = True
-                        addresses = ", ".join(self.addresses)
-                        log.warning("no answer from %s, retrying: %s", addresses, error.message)
                     pause = self.backoff_ms(attempt - len(self.addresses), error.retry_after_ms) / 1000
                 if loop.time() + pause >= deadline:
                     raise (met or error) from None
@@ -215,6 +247,7 @@ class Connection:
         timeout_ms: float = DEFAULT_TIMEOUT_MS,
     ) -> ResponseT:
         """Ask the node at `address`, once. OdradekError."""
+        check_loop(self._loop)
         key = (address, method.name)
         callable_ = self._callables.get(key)
         if callable_ is None:
@@ -227,7 +260,7 @@ class Connection:
         try:
             response: ResponseT = await callable_(request, timeout=timeout_ms / 1000, metadata=self._metadata)
         except grpc.aio.AioRpcError as failed:
-            raise from_rpc(failed) from None
+            raise self.on_failure(address, failed) from None
         except grpc.aio.UsageError as failed:
             raise self._closed_error() from failed
         except asyncio.CancelledError:
@@ -235,6 +268,7 @@ class Connection:
             if self._closed and not _is_cancelling():
                 raise self._closed_error() from None
             raise
+        self.on_answer(address)
         return response
 
     def open_stream(self, address: str, method: Method[Any, Any]) -> Stream:
@@ -254,6 +288,8 @@ class Connection:
         if channel is None:
             channel = grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS)
             self._channels[address] = channel
+            self._loop = asyncio.get_running_loop()
+            self._timers.append(self._loop.call_later(SILENCE_S, self._on_silence, address))
         return channel
 
     def _closed_error(self) -> OdradekError:

@@ -8,23 +8,32 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import logging
 import uuid
+import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from types import TracebackType
-from typing import TypeAlias, TypedDict, Unpack
+from typing import Any, Final, Generic, Self, TypeAlias, TypedDict, Unpack
 
 from odradek.client.connection import DEFAULT_CLIENT_ID, Connection
 from odradek.client.consumer_plan import TOPICS_ARE_A_LIST, Plan
 from odradek.client.consumer_state import ConsumerState, Event
-from odradek.client.consumer_stream import StreamKeeper, steady_ms
-from odradek.client.errors import ClosedError, InvalidRequestError
-from odradek.client.records import ConsumerRecord, Position, TopicPartition, check_settings
+from odradek.client.consumer_stream import StreamKeeper
+from odradek.client.errors import CallTimeoutError, ClosedError, DeserializationError, InvalidRequestError
+from odradek.client.event_loop import check_loop, check_process, let_others_run, steady_ms
+from odradek.client.records import ConsumerRecord, K, Position, TopicPartition, V, check_settings
+from odradek.client.serializers import converter_of, deserialized
 
 Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
 
+SLOW_REBALANCE_S: Final = 10.0
+"""A consumer that holds up a rebalance for so long logs a warning."""
 
-class ConsumerSettings(TypedDict, total=False):
+log = logging.getLogger(__name__)
+
+
+class ConsumerSettings(TypedDict, Generic[V, K], total=False):
     """The keyword arguments of `Consumer`."""
 
     topics: Sequence[str]
@@ -35,13 +44,17 @@ class ConsumerSettings(TypedDict, total=False):
     offset_reset: str
     auto_commit: bool
     session_timeout_ms: int
+    rebalance_timeout_ms: int
     credit: int
+    max_buffered_bytes: int
+    key_deserializer: Callable[[bytes], K] | None
+    value_deserializer: Callable[[bytes], V] | None
     on_assigned: Callback | None
     on_revoked: Callback | None
     client_id: str
 
 
-class Consumer:
+class Consumer(Generic[V, K]):
     """Reads records. An async context manager and async iterator for one event loop.
 
         async with Consumer("localhost:50051", topics=["greetings"], group_id="readers") as consumer:
@@ -62,23 +75,31 @@ class Consumer:
     * `auto_commit` (True): asking for the next record, or the next `poll`, acknowledges the records before it. So does
       leaving the `async with` block without an error. False: call `acknowledge` or `commit`.
     * `session_timeout_ms` (10000): after the node that serves this member dies, the group removes it after so long.
-    * `credit` (1000): how many records may be on their way to this consumer or wait in it.
+    * `rebalance_timeout_ms` (60000): how long a rebalance waits until the records that were handed out are
+      acknowledged or committed. The consumer hands out no further records meanwhile.
+    * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes may be on their way to this consumer or
+      wait in it.
+    * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_deserializer`.
     * `on_assigned`, `on_revoked`: functions or coroutine functions, called with partitions. No record is handed out
-      while they run, so they must not ask for records. A rebalance calls `on_revoked` with all partitions, as the last
-      chance to acknowledge; if they were lost without a warning, with the lost ones. Then `on_assigned` gets all
+      while they run, so they must not ask for records. A rebalance calls `on_revoked` with all partitions, and waits
+      for it; if they were lost without a warning, with the lost ones. Then `on_assigned` gets all
       partitions of the new assignment.
 
     When its node fails, the consumer continues at another one, behind the last record that it handed out.
     """
 
-    def __init__(self, bootstrap: str, **settings: Unpack[ConsumerSettings]) -> None:
+    _stream: StreamKeeper | None = None
+
+    def __init__(self, bootstrap: str, **settings: Unpack[ConsumerSettings[V, K]]) -> None:
         check_settings("Consumer", settings, ConsumerSettings.__annotations__)
         chosen = dict(settings)
         self._callbacks: dict[str, Callback | None] = {
             "assigned": settings.get("on_assigned"),
             "revoked": settings.get("on_revoked"),
         }
-        for name in ("on_assigned", "on_revoked"):
+        self._of_key = converter_of(settings, "key_deserializer")
+        self._of_value = converter_of(settings, "value_deserializer")
+        for name in ("on_assigned", "on_revoked", "key_deserializer", "value_deserializer"):
             chosen.pop(name, None)
         client_id = settings.get("client_id", DEFAULT_CLIENT_ID)
         chosen.pop("client_id", None)
@@ -90,14 +111,16 @@ class Consumer:
         self._plan = Plan(**chosen)  # type: ignore[arg-type]
         self._connection = Connection(bootstrap, client_id=client_id)
         self._state = ConsumerState(self._plan)
-        self._stream: StreamKeeper | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._turn_ends_ms = 0
+        self._slow_rebalance: asyncio.TimerHandle | None = None
         self._is_closed = False
         self._waiting: set[asyncio.Future[None]] = set()
         self._events: deque[Event] = deque()
         self._calling: asyncio.Task[None] | None = None
         self._callback_error: BaseException | None = None
 
-    async def __aenter__(self) -> Consumer:
+    async def __aenter__(self) -> Self:
         self.start()
         return self
 
@@ -108,17 +131,25 @@ class Consumer:
             self._state.acknowledge_handed(steady_ms())
         await self.close()
 
+    def __del__(self) -> None:
+        if self._stream is not None and not self._is_closed:
+            text = "unclosed Consumer: use `async with Consumer(...)`, or call close()"
+            warnings.warn(text, ResourceWarning, stacklevel=1, source=self)
+
     def start(self) -> None:
         """Start to read, on the running event loop."""
         if self._is_closed:
             raise ClosedError("the consumer is closed")
         if self._stream is None:
+            check_process()
+            self._loop = asyncio.get_running_loop()
             self._stream = StreamKeeper(self._connection, self._state, self._plan.topics, self._on_change)
 
     async def close(self) -> None:
         """Commit the acknowledged records, leave the group, and close. This does not acknowledge further records."""
         if self._is_closed:
             return
+        check_loop(self._loop)
         self._is_closed = True
         try:
             if self._stream is not None:
@@ -126,52 +157,57 @@ class Consumer:
         finally:
             if self._calling is not None:
                 self._calling.cancel()
+            if self._slow_rebalance is not None:
+                self._slow_rebalance.cancel()
             self._state.fail(ClosedError("the consumer is closed"))
             self._wake_waiting()
             await self._connection.close()
 
     # -- records
 
-    def __aiter__(self) -> Consumer:
+    def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> ConsumerRecord:
+    async def __anext__(self) -> ConsumerRecord[V, K]:
         """Wait for the next record. The iteration ends when the consumer is closed.
 
-        Raises OdradekError when the consumer cannot continue.
+        Raises DeserializationError for one record, and another OdradekError when the consumer cannot continue.
         """
-        if self._plan.auto_commit:
-            self._state.acknowledge_handed(steady_ms())
-        while True:
-            if self._is_closed:
-                raise StopAsyncIteration
-            record = self._take()
-            if record is not None:
-                return record
+        if self._begin_read() >= self._turn_ends_ms:
+            self._turn_ends_ms = await let_others_run()
+        while not self._is_closed:
+            if records := self._take(1):
+                return records[0]
             await self._wait(None)
+        raise StopAsyncIteration
 
-    async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord]:
+    async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord[V, K]]:
         """Return the available records, at most `max_records`. Waits for the first one for at most `timeout_ms`.
 
-        The list is empty if none came. Raises ClosedError, and OdradekError when the consumer cannot continue.
+        The list is empty if none came. Raises ClosedError, and the errors of the iteration.
         """
         if max_records < 1:
             raise ValueError("max_records must be at least 1")
-        if self._plan.auto_commit:
-            self._state.acknowledge_handed(steady_ms())
-            self._tell()
-        deadline_ms = steady_ms() + timeout_ms
-        records: list[ConsumerRecord] = []
+        now_ms = self._begin_read()
+        if now_ms >= self._turn_ends_ms:
+            self._turn_ends_ms = await let_others_run()
         while True:
             self._check_open()
-            while len(records) < max_records and (record := self._take()) is not None:
-                records.append(record)
-            left_ms = deadline_ms - steady_ms()
+            records = self._take(max_records)
+            left_ms = now_ms + timeout_ms - steady_ms()
             if records or left_ms <= 0:
                 return records
             await self._wait(left_ms)
 
-    def _take(self) -> ConsumerRecord | None:
+    def _begin_read(self) -> int:
+        """The program asks for records. Returns the time."""
+        check_loop(self._loop)
+        now_ms = steady_ms()
+        if self._plan.auto_commit:
+            self._state.acknowledge_handed(now_ms)
+        return now_ms
+
+    def _take(self, most: int) -> list[ConsumerRecord[Any, Any]]:
         if self._callback_error is not None:
             error, self._callback_error = self._callback_error, None
             raise error
@@ -182,11 +218,31 @@ class Consumer:
             )
         if stream.failure is not None:
             raise stream.failure
-        record = self._state.take() if self._calling is None else None
-        stream.wake()
-        return record
+        records: list[ConsumerRecord[Any, Any]] = []
+        try:
+            if self._calling is not None:
+                return records
+            if self._of_key is None and self._of_value is None:
+                while len(records) < most and (record := self._state.take()) is not None:
+                    records.append(record)
+            else:
+                while len(records) < most and (record := self._state.peek()) is not None:
+                    records.append(deserialized(record, self._of_key, self._of_value))
+                    self._state.take()
+        except DeserializationError:
+            if not records:  # otherwise the program gets those first, and the error at its next call
+                self._state.take()
+                raise
+        finally:
+            self._tell(wants_more=True)
+        return records
 
-    def acknowledge(self, record: ConsumerRecord) -> None:
+    def _put_back(self, records: Sequence[ConsumerRecord[V, K]]) -> None:
+        """For `sync.Consumer`, whose caller was interrupted before it got these records."""
+        self._state.put_back(records)
+        self._tell()
+
+    def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
         """Mark this record, and all before it in its partition, as done. The node commits that within about a second.
 
         Nothing is committed if the partition now belongs to another member. Raises InvalidRequestError without a group.
@@ -195,31 +251,44 @@ class Consumer:
         self._state.acknowledge(record, steady_ms())
         self._tell()
 
-    async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
+    def release(self) -> None:
+        """Let the rebalance in progress continue, although records are not acknowledged. Does nothing at other times.
+
+        For a program that does not acknowledge every record: call it in `on_revoked`, or later.
+        """
+        self._state.release()
+        self._tell()
+
+    async def commit(
+        self, offsets: Mapping[TopicPartition, int] | None = None, *, timeout_ms: int | None = None
+    ) -> None:
         """Commit offsets and wait for the answer. `offsets` are those of the next records to read.
 
         Without `offsets`: the acknowledged records. With `auto_commit=False`, and if `acknowledge` was never called:
         all records that were handed out. Raises CommitFailedError, ClosedError, and InvalidRequestError without a
-        group.
+        group. Raises CallTimeoutError after `timeout_ms`; the offsets may still be committed later.
         """
         self._check_group()
         self._check_open()
         promise: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._state.commit(offsets, promise)
         self._tell()
-        await self._outcome(promise)
+        await self._outcome("commit", promise, timeout_ms)
 
-    async def seek(self, tp: TopicPartition, position: Position | int) -> int:
+    async def seek(
+        self, tp: TopicPartition, position: Position | int, *, timeout_ms: int | None = None
+    ) -> int:
         """Continue a partition from another place, and return its offset.
 
         Raises InvalidRequestError if the partition is not assigned. If it does not hold the offset and `offset_reset`
-        is "none", this and all further reading raise OffsetOutOfRangeError.
+        is "none", this and all further reading raise OffsetOutOfRangeError. Raises CallTimeoutError after `timeout_ms`;
+        the seek still takes effect when a node answers.
         """
         self._check_open()
         promise: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._state.seek(TopicPartition(*tp), Position.of(position), promise)
         self._tell()
-        await self._outcome(promise)
+        await self._outcome("seek", promise, timeout_ms)
         return promise.result()
 
     def pause(self, *tps: TopicPartition) -> None:
@@ -257,6 +326,7 @@ class Consumer:
                 self._calling = asyncio.get_running_loop().create_task(self._call_back())
             else:
                 self._events.clear()
+        self._tell()
         self._wake_waiting()
 
     def _wake_waiting(self) -> None:
@@ -276,17 +346,19 @@ class Consumer:
         finally:
             self._waiting.discard(future)
 
-    async def _outcome(self, promise: asyncio.Future[int] | asyncio.Future[None]) -> None:
+    async def _outcome(self, what: str, promise: asyncio.Future[Any], timeout_ms: int | None) -> None:
         """Wait for a promise, or for the end of all streams."""
+        begun_ms = steady_ms()
+        promise.add_done_callback(lambda _: self._wake_waiting())
         try:
             while not promise.done():
                 if self._stream is not None and self._stream.failure is not None:
                     raise self._stream.failure
-                waiting = asyncio.ensure_future(self._wait(None))
-                try:
-                    await asyncio.wait([promise, waiting], return_when=asyncio.FIRST_COMPLETED)
-                finally:
-                    waiting.cancel()
+                left_ms = None if timeout_ms is None else begun_ms + timeout_ms - steady_ms()
+                if left_ms is not None and left_ms <= 0:
+                    text = f"the {what} was not confirmed within {timeout_ms} ms{self._connection.explain()}"
+                    raise CallTimeoutError("REQUEST_TIMED_OUT", text, 7, True)
+                await self._wait(left_ms)
             promise.result()
         finally:
             promise.cancel()  # if it is not done, no caller waits for its result
@@ -303,13 +375,36 @@ class Consumer:
                     await outcome
         except Exception as error:  # the boundary of this task: the next call for records raises it
             self._callback_error = error
+        except asyncio.CancelledError as cancelled:
+            self._callback_error = RuntimeError(f"on_{event.kind} ended with CancelledError")
+            self._callback_error.__cause__ = cancelled
+            raise
         finally:
             self._calling = None
+            self._tell()
             self._wake_waiting()
 
-    def _tell(self) -> None:
+    def _tell(self, *, wants_more: bool = False) -> None:
+        """Send what the state has for the node. `wants_more`: the program asks for records at this moment."""
+        state = self._state
+        if state.owes_release and self._calling is None and state.is_finished(wants_more=wants_more):
+            state.release()
+        if state.owes_release and not self._is_closed:
+            if self._slow_rebalance is None and self._loop is not None:
+                self._slow_rebalance = self._loop.call_later(SLOW_REBALANCE_S, self._report_slow_rebalance)
+        elif self._slow_rebalance is not None:
+            self._slow_rebalance.cancel()
+            self._slow_rebalance = None
         if self._stream is not None:
             self._stream.wake()
+
+    def _report_slow_rebalance(self) -> None:
+        log.warning(
+            "group %s waits until this consumer has acknowledged or committed its records, or calls release(); after "
+            "rebalance_timeout_ms (%d) another member may get them again",
+            self._plan.group_id,
+            self._plan.rebalance_timeout_ms,
+        )
 
     def _check_group(self) -> None:
         if not self._plan.can_commit:
@@ -320,3 +415,4 @@ class Consumer:
     def _check_open(self) -> None:
         if self._is_closed:
             raise ClosedError("the consumer is closed")
+        check_loop(self._loop)

@@ -66,11 +66,14 @@ class PartitionProgress:
 class _Chunk:
     """Records of one partition in the order of their offsets; those before `next` were handed out."""
 
-    __slots__ = ("next", "progress", "records")
+    __slots__ = ("next", "progress", "records", "size_bytes")
 
-    def __init__(self, progress: PartitionProgress, records: Sequence[ConsumedRecord]) -> None:
+    def __init__(
+        self, progress: PartitionProgress, records: Sequence[ConsumedRecord], size_bytes: int
+    ) -> None:
         self.progress = progress
         self.records = records
+        self.size_bytes = size_bytes
         self.next = 0
 
     @property
@@ -79,11 +82,11 @@ class _Chunk:
 
 
 class Buffer:
-    """Records that arrived, in order of arrival."""
+    """Records that arrived, in order of arrival. `size_bytes` counts a chunk until its last record is handed out."""
 
     def __init__(self) -> None:
         self._chunks: deque[_Chunk] = deque()
-        self._count = 0
+        self._count = self.size_bytes = 0
 
     def __len__(self) -> int:
         return self._count
@@ -106,7 +109,8 @@ class Buffer:
             records = [record for record in records if record.offset >= progress.fetched]
             if not records:
                 return count
-        self._chunks.append(_Chunk(progress, records))
+        self._chunks.append(_Chunk(progress, records, arrived.size_bytes))
+        self.size_bytes += arrived.size_bytes
         progress.fetched = records[-1].offset + 1
         self._count += len(records)
         return count - len(records)
@@ -117,6 +121,7 @@ class Buffer:
         if dropped:
             self._chunks = deque(chunk for chunk in self._chunks if chunk.progress is not progress)
             self._count -= dropped
+            self.size_bytes = sum(chunk.size_bytes for chunk in self._chunks)
             progress.fetched = progress.position
         return dropped
 
@@ -130,7 +135,14 @@ class Buffer:
         for chunk in self._chunks:
             chunk.progress.fetched = chunk.progress.position
         self._chunks.clear()
-        self._count = 0
+        self._count = self.size_bytes = 0
+
+    def peek(self) -> ConsumerRecord | None:
+        """The record that `take` returns next."""
+        if not self._chunks:
+            return None
+        chunk = self._chunks[0]
+        return to_record(chunk.progress.tp, chunk.records[chunk.next])
 
     def take(self) -> tuple[PartitionProgress, ConsumerRecord] | None:
         """The next record, which is handed out by this."""
@@ -142,7 +154,7 @@ class Buffer:
         chunk.next += 1
         self._count -= 1
         if chunk.next == len(chunk.records):
-            self._chunks.popleft()
+            self.size_bytes -= self._chunks.popleft().size_bytes
         record = to_record(progress.tp, raw)
         progress.position = record.offset + 1
         return progress, record

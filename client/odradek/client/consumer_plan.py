@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.client.records import Position, TopicPartition
+from odradek.client.records import Position, TopicPartition, check_int
 from odradek.v1 import record_service_pb2 as pb
 
 OFFSET_RESETS: Final = {
@@ -19,7 +19,7 @@ OFFSET_RESETS: Final = {
     "none": pb.OFFSET_RESET_NONE,
 }
 
-
+MAX_BUFFERED_BYTES: Final = 50_000_000
 TOPICS_ARE_A_LIST: Final = 'topics must be a list of names, for example ["orders"], and not one name'
 
 
@@ -34,7 +34,9 @@ class Plan:
     instance_id: str = ""
     offset_reset: str = "earliest"
     session_timeout_ms: int = 10_000
+    rebalance_timeout_ms: int = 60_000
     credit: int = 1000
+    max_buffered_bytes: int = MAX_BUFFERED_BYTES
     auto_commit: bool = True
     _starts: dict[TopicPartition, Position | None] = field(default_factory=dict, init=False)
 
@@ -46,8 +48,9 @@ class Plan:
             raise ValueError("give exactly one of topics, topic_pattern and partitions")
         if self.offset_reset not in OFFSET_RESETS:
             raise ValueError(f"offset_reset {self.offset_reset!r}: allowed are {', '.join(OFFSET_RESETS)}")
-        if self.credit < 1:
-            raise ValueError("credit must be at least 1")
+        check_int("credit", self.credit, 1)
+        check_int("max_buffered_bytes", self.max_buffered_bytes, 1, (1 << 63) - 1)
+        check_int("rebalance_timeout_ms", self.rebalance_timeout_ms, 1)
         partitions = self.partitions or {}
         if not isinstance(partitions, Mapping) or any(isinstance(tp, str) for tp in partitions):
             raise TypeError(
@@ -76,8 +79,12 @@ class Plan:
                 instance_id=self.instance_id if self.group_id else "",
                 offset_reset=reset,
                 session_timeout_ms=self.session_timeout_ms if self.group_id else 0,
+                rebalance_timeout_ms=self.rebalance_timeout_ms if self.group_id else 0,
+                explicit_release=self.is_member,
             )
-            return pb.ConsumeRequest(subscribe=subscribe, credit=self.credit)
+            return pb.ConsumeRequest(
+                subscribe=subscribe, credit=self.credit, credit_bytes=self.max_buffered_bytes
+            )
         assign = pb.Assign(group_id=self.group_id or "", offset_reset=reset)
         for tp, start in self._starts.items():
             position = positions.get(tp, start)
@@ -86,4 +93,4 @@ class Plan:
                 partition=tp.partition,
                 position=None if position is None else position.to_proto(),
             )
-        return pb.ConsumeRequest(assign=assign, credit=self.credit)
+        return pb.ConsumeRequest(assign=assign, credit=self.credit, credit_bytes=self.max_buffered_bytes)

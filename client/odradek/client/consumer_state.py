@@ -9,12 +9,15 @@ Positions outlive streams. A member of a group whose place was kept (the same ge
 record that it handed out; if the group was divided anew meanwhile, not before what the group has committed. Nothing
 is skipped: where the node would begin elsewhere it is told to seek.
 
-Credit: what is handed out or dropped is granted again, in lots of half the window.
+Credit: what is handed out or dropped is granted again, in lots of half the window, for records and for bytes.
+
+Rebalance: between `Revoking` and `Assigned` no record is handed out. The node gets `Release` when the records that were
+handed out before are done. So the group waits for the work in progress, and not for the buffer.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple, Protocol, TypeAlias
 
 from odradek.client.consumer_partition import UNKNOWN, Buffer, PartitionProgress
@@ -56,15 +59,21 @@ class ConsumerState:
         self._is_assigned = False
         """This stream said what it reads: requests that speak of partitions make sense."""
         self._is_revoking = False
+        self.owes_release = False
         self._was_told_revoked = False
         self._outbox: list[pb.ConsumeRequest] = []
         self._events: list[Event] = []
         self._credit_due = 0
         self._credit_lot = max(1, plan.credit // 2)
+        self._used_bytes = 0
+        """Received and not granted again."""
+        self._bytes_lot = max(1, plan.max_buffered_bytes // 2)
         self._handed: dict[PartitionProgress, int] = {}
         self._unsent: dict[PartitionProgress, None] = {}
         self._unsent_since_ms: int | None = None
         self._has_acknowledged = False
+        self._commits_handed = False
+        """The program commits all that was handed out, so it cannot work on records in the background."""
         self._commits: dict[int, tuple[dict[TopicPartition, int], Promise]] = {}
         self._seeks: dict[int, tuple[TopicPartition, Promise | None]] = {}
         self._last_id = 0
@@ -89,15 +98,40 @@ class ConsumerState:
             )
         return found
 
+    def peek(self) -> ConsumerRecord | None:
+        """The record that `take` returns next."""
+        return None if self._is_revoking else self._buffer.peek()
+
     def take(self) -> ConsumerRecord | None:
         """The next record. None: there is none at the moment."""
-        taken = self._buffer.take()
+        taken = None if self._is_revoking else self._buffer.take()
         if taken is None:
             return None
         progress, record = taken
         self._handed[progress] = record.offset + 1
         self._credit_due += 1
         return record
+
+    def put_back(self, records: Sequence[ConsumerRecord[Any, Any]]) -> None:
+        """These records were taken last, and did not reach the program: read them again."""
+        for tp, offset in {record.topic_partition: record.offset for record in reversed(records)}.items():
+            if (progress := self._partitions.get(tp)) is not None and progress.seek is None:
+                progress.position = self._handed[progress] = offset
+                self._seek(progress, Position.at(offset))
+
+    def is_finished(self, *, wants_more: bool) -> bool:
+        """Whether the program has no record in progress. `wants_more`: it waits for the next one."""
+        if wants_more and self._commits_handed and not self._has_acknowledged:
+            return True
+        return all((one.acknowledged or 0) >= offset for one, offset in self._handed.items())
+
+    def release(self) -> None:
+        """Let the rebalance continue, if one waits. The last acknowledgements go first, so that they are committed."""
+        if self.owes_release:
+            self.owes_release = False
+            if self._unsent:
+                self._outbox.append(self._acknowledge_request())
+            self._outbox.append(pb.ConsumeRequest(release=pb.Release(generation=self._generation)))
 
     def acknowledge_handed(self, now_ms: int) -> None:
         """All that was handed out is dealt with."""
@@ -107,7 +141,7 @@ class ConsumerState:
                     self._acknowledge(progress, offset, now_ms)
             self._handed.clear()
 
-    def acknowledge(self, record: ConsumerRecord, now_ms: int) -> None:
+    def acknowledge(self, record: ConsumerRecord[Any, Any], now_ms: int) -> None:
         """This record, and all before it in its partition, are dealt with. Nothing if the partition is gone."""
         progress = self._partitions.get(TopicPartition(record.topic, record.partition))
         if progress is not None and self._plan.can_commit:
@@ -126,6 +160,7 @@ class ConsumerState:
         """Commit these offsets, or without any what was acknowledged; where nothing ever was acknowledged one by
         one, all that was handed out. The promise gets None, or CommitFailedError."""
         if offsets is None:
+            self._commits_handed = not self._plan.auto_commit
             wanted = {
                 tp: at for tp, one in self._partitions.items() if (at := self._commit_place(one)) is not None
             }
@@ -202,9 +237,9 @@ class ConsumerState:
         """The stream is gone, and with it all that was under way."""
         self._buffer.clear()
         self._outbox.clear()
-        self._credit_due = 0
+        self._credit_due = self._used_bytes = 0
         self._is_assigned = False
-        self._is_revoking = False
+        self._is_revoking = self.owes_release = False
         for progress in self._partitions.values():
             progress.has_dropped = False
 
@@ -216,10 +251,11 @@ class ConsumerState:
                 progress = self._partitions.get(TopicPartition(arrived.topic, arrived.partition))
                 dropped = len(arrived.records) if progress is None else self._buffer.add(progress, arrived)
                 self._credit_due += dropped
+                self._used_bytes += arrived.size_bytes
         elif kind == "assigned":
             self._on_assigned(response.assigned)
         elif kind == "revoking":
-            self._is_revoking = True
+            self._is_revoking = self.owes_release = True
             self._was_told_revoked = True
             self._events.append(Event("revoked", tuple(self._partitions)))
         elif kind == "committed":
@@ -237,7 +273,7 @@ class ConsumerState:
         is_same_generation = assigned.generation == self._generation
         self._generation = assigned.generation
         self._is_assigned = True
-        self._is_revoking = False
+        self._is_revoking = self.owes_release = False
         lost = [tp for tp in self._partitions if tp not in starts]
         if lost and not self._was_told_revoked:
             self._events.append(Event("revoked", tuple(lost)))
@@ -348,6 +384,7 @@ class ConsumerState:
         return (
             bool(self._outbox)
             or self._credit_due >= self._credit_lot
+            or self._used_bytes - self._buffer.size_bytes >= self._bytes_lot
             or (self._is_revoking and bool(self._unsent))
         )
 
@@ -363,10 +400,12 @@ class ConsumerState:
         deadline = self.next_deadline()
         if deadline is not None and (is_last or self._is_revoking or requests or deadline <= now_ms):
             requests.append(self._acknowledge_request())
-        if self._credit_due >= self._credit_lot and not is_last:
+        bytes_due = self._used_bytes - self._buffer.size_bytes
+        if (self._credit_due >= self._credit_lot or bytes_due >= self._bytes_lot) and not is_last:
             if not requests:
                 requests.append(pb.ConsumeRequest())
-            requests[-1].credit = self._credit_due
+            requests[-1].credit, requests[-1].credit_bytes = self._credit_due, bytes_due
+            self._used_bytes -= bytes_due
             self._credit_due = 0
         return requests
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,7 +16,8 @@ import grpc.aio
 
 from odradek.client.connection import Connection, Method, unavailable
 from odradek.client.consumer_state import ConsumerState
-from odradek.client.errors import ClosedError, OdradekError, from_rpc
+from odradek.client.errors import ClosedError, OdradekError
+from odradek.client.event_loop import steady_ms
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_service_pb2 as pb
 
@@ -41,11 +41,6 @@ _AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
 _FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT_FOUND", "DATA_LOSS"})
 
 log = logging.getLogger(__name__)
-
-
-def steady_ms() -> int:
-    """A steady clock in ms."""
-    return time.monotonic_ns() // 1_000_000
 
 
 class StreamKeeper:
@@ -115,7 +110,8 @@ class StreamKeeper:
                     self._on_change()
                     return
                 addresses = self._connection.addresses
-                if not self._was_answered and self._failures + 1 == len(addresses):
+                # The connection reports the addresses that it cannot reach.
+                if error.reason != "UNAVAILABLE" and self._failures == len(addresses):
                     log.warning("reading from %s failed, retrying: %s", ", ".join(addresses), error)
                 else:
                     log.info("the Consume stream to %s ended (%s); opening another one", address, error)
@@ -145,16 +141,18 @@ class StreamKeeper:
             while isinstance(response := await stream.read(), pb.ConsumeResponse):
                 if writer is None:
                     writer = asyncio.get_running_loop().create_task(self._write(stream))
+                    self._connection.on_answer(address)
                     self._on_answered()
                 self._state.on_response(response)
                 self.wake()
                 self._on_change()
             return unavailable("the node ended the stream")
         except grpc.aio.AioRpcError as failed:
-            return from_rpc(failed)
+            return self._connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
             # What gRPC raises for a stream that failed before anything could be written to it.
-            return await _reason_of(stream)
+            ended = _Ended(await stream.code(), await stream.details(), await stream.trailing_metadata())
+            return self._connection.on_failure(address, ended)
         finally:
             self._is_answered = False
             if writer is not None:
@@ -201,11 +199,6 @@ class StreamKeeper:
         found = await self._connection.call(METADATA, request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
         self._connection.learn(f"{node.host}:{node.port}" for node in found.nodes)
         return [one.name for one in found.topics if one.error.reason == "UNKNOWN_TOPIC_OR_PARTITION"]
-
-
-async def _reason_of(stream: Any) -> OdradekError:
-    code, details, trailing = await stream.code(), await stream.details(), await stream.trailing_metadata()
-    return from_rpc(_Ended(code, details, trailing))
 
 
 class _Ended:

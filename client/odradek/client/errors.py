@@ -15,7 +15,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 if TYPE_CHECKING:
-    from odradek.client.records import TopicPartition
+    from odradek.client.records import ConsumerRecord, TopicPartition
     from odradek.v1.error_pb2 import Error
 
 _DETAILS_KEY: Final = "grpc-status-details-bin"
@@ -139,6 +139,15 @@ class CommitFailedError(OdradekError):
             first, f"offsets were not committed for {listed}", code_of(first), first in _REBALANCING
         )
         self.failed = dict(failed)
+
+
+class DeserializationError(OdradekError):
+    """A deserializer raised `__cause__` for `record`, which holds the bytes. The consumer continues behind it."""
+
+    def __init__(self, record: ConsumerRecord, why: str) -> None:
+        where = f"record {record.offset} of {record.topic}-{record.partition}"
+        super().__init__("DESERIALIZATION_FAILED", f"{where}: {why}")
+        self.record = record
 
 
 class ClosedError(OdradekError):

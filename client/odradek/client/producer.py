@@ -1,37 +1,41 @@
 """The producer: takes records, sends them in batches, and gives a future for each.
 
-Decides: which arguments are valid, and which callers wait while the buffer is full. Does not decide when and how
-batches are sent (`producer_accumulator`, `producer_sender`).
+Decides: which settings are valid, and which callers wait while the buffer is full. Does not decide which records are
+valid (`producer_arguments`), or when and how batches are sent (`producer_accumulator`, `producer_sender`).
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import warnings
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
-from time import monotonic_ns, time
+from time import monotonic_ns
 from types import TracebackType
-from typing import Final, Literal, TypedDict, Unpack
+from typing import Any, Final, Generic, Literal, Self, TypedDict, Unpack
 
 from odradek.client.connection import DEFAULT_CLIENT_ID, Connection
-from odradek.client.errors import ClosedError, OdradekError, RecordTooLargeError
+from odradek.client.errors import ClosedError, OdradekError
+from odradek.client.event_loop import check_loop, check_process, let_others_run
 from odradek.client.producer_accumulator import Accumulator, Limits
+from odradek.client.producer_arguments import Checked, RecordChecker
+from odradek.client.producer_batches import Promise
 from odradek.client.producer_cluster import ClusterView
-from odradek.client.producer_encoding import codec_number, size_of
+from odradek.client.producer_encoding import codec_number
 from odradek.client.producer_sender import Sender
-from odradek.client.records import Headers, RecordMetadata, check_settings
+from odradek.client.records import Headers, K, RecordMetadata, V, check_settings
 from odradek.proto.kafka.partitioner import Partitioner, partition_for
 from odradek.v1 import record_pb2
 
-_CLOSE_AFTER_ERROR_MS: Final = 5_000
+CLOSE_AFTER_ERROR_MS: Final = 5_000
 
 log = logging.getLogger(__name__)
 
 
-class ProducerSettings(TypedDict, total=False):
+class ProducerSettings(TypedDict, Generic[V, K], total=False):
     """The keyword arguments of `Producer`."""
 
     client_id: str
@@ -43,6 +47,8 @@ class ProducerSettings(TypedDict, total=False):
     delivery_timeout_ms: int
     max_buffered_bytes: int
     partitioner: Partitioner
+    key_serializer: Callable[[K], bytes | str | None] | None
+    value_serializer: Callable[[V], bytes | str | None] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,7 +73,7 @@ class _Settings:
             raise ValueError("linger_ms must not be negative")
 
 
-class Producer:
+class Producer(Generic[V, K]):
     """Writes records. An async context manager for one event loop. Leaving it waits for all deliveries.
 
         async with Producer("localhost:50051") as producer:
@@ -83,6 +89,7 @@ class Producer:
     * `delivery_timeout_ms` (120000): a record that is not acknowledged by then fails with DeliveryTimeoutError.
     * `max_buffered_bytes` (32 MiB): `send` waits while records of this size are not acknowledged.
     * `partitioner`: a function of the key and the number of partitions; the default is that of Kafka's Java client.
+    * `key_serializer`, `value_serializer`: functions that make bytes of an object, such as `json_serializer`.
 
     The producer retries until a record is acknowledged, rejected for good, or older than `delivery_timeout_ms`. Every
     future ends with a result or an error. If a partition has lost the state of this producer, a batch fails with
@@ -91,9 +98,13 @@ class Producer:
 
     _sender: Sender | None = None
 
-    def __init__(self, bootstrap: str, **settings: Unpack[ProducerSettings]) -> None:
+    def __init__(self, bootstrap: str, **settings: Unpack[ProducerSettings[V, K]]) -> None:
         check_settings("Producer", settings, ProducerSettings.__annotations__)
-        chosen = _Settings(**settings)
+        own: dict[str, Any] = {
+            name: one for name, one in settings.items() if not name.endswith("_serializer")
+        }
+        chosen = _Settings(**own)
+        self._check = RecordChecker(settings, chosen.max_buffered_bytes).check
         random = Random()
         self._max_buffered_bytes = chosen.max_buffered_bytes
         self._acks = record_pb2.ACKS_ALL if chosen.acks == "all" else record_pb2.ACKS_LEADER
@@ -113,29 +124,33 @@ class Producer:
         self._is_ended = False
         self._failure: OdradekError | None = None
         self._taken_bytes = 0
+        self._turn_ends_ms = 0
         self._room: deque[tuple[int, asyncio.Future[None]]] = deque()
         self._progress: list[asyncio.Future[None]] = []
 
-    async def __aenter__(self) -> Producer:
+    async def __aenter__(self) -> Self:
         self.start()
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.close(timeout_ms=None if kind is None else _CLOSE_AFTER_ERROR_MS)
+        await self.close(timeout_ms=None if kind is None else CLOSE_AFTER_ERROR_MS)
 
     def __del__(self) -> None:
-        if self._sender is not None and not self._is_closed and self.buffered_bytes:
-            log.warning(
-                "a producer was not closed, and may have lost records: use `async with Producer(...)`, or call close()"
-            )
+        if self._sender is None or self._is_closed:
+            return
+        advice = "use `async with Producer(...)`, or call close()"
+        if self.buffered_bytes:  # Python hides a ResourceWarning by default
+            log.warning("a producer was not closed, and may have lost records: %s", advice)
+        warnings.warn(f"unclosed Producer: {advice}", ResourceWarning, stacklevel=1, source=self)
 
     def start(self) -> None:
         """Start on the running event loop. The producer connects at the first record."""
         if self._is_closed:
             raise ClosedError("the producer is closed")
         if self._sender is None:
+            check_process()
             self._loop = asyncio.get_running_loop()
             self._sender = Sender(
                 self._connection,
@@ -154,8 +169,8 @@ class Producer:
     async def send(
         self,
         topic: str,
-        value: bytes | None,
-        key: bytes | None = None,
+        value: V | None,
+        key: K | None = None,
         *,
         headers: Headers = (),
         partition: int | None = None,
@@ -166,36 +181,41 @@ class Producer:
         A record without `value` is a tombstone. `partition` comes before `key`; without both the producer chooses a
         partition. `timestamp_ms` is the current time unless given. Cancelling the future does not stop the delivery.
 
-        Raises TypeError, ValueError, ClosedError, and RecordTooLargeError for a record larger than the buffer. The
-        future fails with DeliveryTimeoutError, UnknownTopicError (the topic does not exist, and
-        `auto.create.topics.enable` is false), RecordTooLargeError, InvalidRecordError, SequenceError, or another
-        OdradekError.
+        Raises TypeError or ValueError for a wrong argument, RecordTooLargeError for a record larger than the buffer,
+        ClosedError, and RuntimeError on another event loop. The record is not sent then. The future fails with
+        DeliveryTimeoutError, UnknownTopicError (no such partition, or no such topic while `auto.create.topics.enable`
+        is false), RecordTooLargeError, InvalidRecordError, SequenceError, or another OdradekError.
         """
-        sender, loop = self._sender, self._loop
-        if sender is None or loop is None or self._is_closed:
+        # Not `create_future`: this way costs half, which is paid for every record.
+        promise: asyncio.Future[RecordMetadata] = asyncio.Future()
+        if promise.get_loop() is not self._loop and not self._is_closed:
+            check_loop(self._loop)
+        await self._buffer(self._check(topic, value, key, headers, partition, timestamp_ms), promise)
+        return promise
+
+    async def _buffer(self, record: Checked, promise: Promise) -> None:
+        """The part of `send` that needs the event loop. `sync.Producer` runs `_check` in the thread of its caller."""
+        sender, accumulator = self._sender, self._accumulator
+        if sender is None or self._is_closed:
             raise self._why_not()
-        if (value is not None and value.__class__ is not bytes) or (
-            key is not None and key.__class__ is not bytes
-        ):
-            value, key = _as_bytes("value", value), _as_bytes("key", key)
-        if headers:
-            headers = _checked_headers(headers)
-        if partition is not None and partition < 0:
-            raise ValueError(f"partition {partition} is negative")
-        accumulator = self._accumulator
-        size = size_of(key, value, headers)
+        topic, partition, entry, size = record
         if self._room or self._taken_bytes - accumulator.freed_bytes + size > self._max_buffered_bytes:
             await self._wait_for_room(size)
         else:
             self._taken_bytes += size
-        # Not `create_future`: this way costs half, which is paid for every record.
-        promise: asyncio.Future[RecordMetadata] = asyncio.Future(loop=loop)
-        entry = (int(time() * 1000) if timestamp_ms is None else timestamp_ms, key, value, headers)
-        if accumulator.append(topic, partition, entry, size, promise, monotonic_ns() // 1_000_000):
+        now_ms = monotonic_ns() // 1_000_000
+        try:
+            has_work = accumulator.append(topic, partition, entry, size, promise, now_ms)
+        except Exception:
+            self._taken_bytes -= size
+            self._on_progress()
+            raise
+        # A caller that sends in a loop never waits: these turns let the event loop send the batches.
+        if has_work:
             sender.wake()
-            # A caller that sends in a loop never waits: this lets the event loop send the batches.
             await asyncio.sleep(0)
-        return promise
+        elif now_ms >= self._turn_ends_ms:
+            self._turn_ends_ms = await let_others_run()
 
     def _why_not(self) -> OdradekError:
         if self._failure is not None:
@@ -209,8 +229,8 @@ class Producer:
     async def publish(
         self,
         topic: str,
-        value: bytes | None,
-        key: bytes | None = None,
+        value: V | None,
+        key: K | None = None,
         *,
         headers: Headers = (),
         partition: int | None = None,
@@ -227,6 +247,7 @@ class Producer:
         """Send all buffered records at once, and wait until each is acknowledged or has failed."""
         if self._sender is None or self._is_closed:
             return
+        check_loop(self._loop)
         while True:
             has_waiting = self._accumulator.has_waiting
             mark = self._accumulator.flush()
@@ -245,6 +266,7 @@ class Producer:
         """
         if self._is_ended:
             return
+        check_loop(self._loop)
         self._is_ended = True
         try:
             async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
@@ -255,16 +277,15 @@ class Producer:
             self._is_closed = True
             if self._sender is not None:
                 await self._sender.close()
-            error = ClosedError("the producer was closed before the record was acknowledged")
+            error = ClosedError(
+                f"the producer was closed before the record was acknowledged{self._connection.explain()}"
+            )
             self._accumulator.fail_all(error)
             self._on_progress()
             await self._connection.close()
 
     async def _wait_for_room(self, size: int) -> None:
         """Return when there is room for `size` bytes, which are taken then."""
-        if size > self._max_buffered_bytes:
-            text = f"the record has {size} bytes, and max_buffered_bytes is {self._max_buffered_bytes}"
-            raise RecordTooLargeError("MESSAGE_TOO_LARGE", text, 10)
         assert self._loop is not None and self._sender is not None
         granted: asyncio.Future[None] = self._loop.create_future()
         self._room.append((size, granted))
@@ -304,22 +325,3 @@ class Producer:
         future: asyncio.Future[None] = self._loop.create_future()
         self._progress.append(future)
         await future
-
-
-def _as_bytes(name: str, data: object) -> bytes | None:
-    if data is None or isinstance(data, bytes):
-        return data
-    if isinstance(data, bytearray | memoryview):
-        return bytes(data)
-    raise TypeError(f"{name} must be bytes, not {type(data).__name__}")
-
-
-def _checked_headers(headers: Headers) -> Headers:
-    if headers and isinstance(headers, Mapping):
-        raise TypeError('headers must be a list of pairs, such as [("currency", b"EUR")], not a dict')
-    checked = []
-    for name, content in headers:
-        if not isinstance(name, str):
-            raise TypeError(f"the name of a header must be str, not {type(name).__name__}")
-        checked.append((name, _as_bytes(f"header {name!r}", content)))
-    return tuple(checked)

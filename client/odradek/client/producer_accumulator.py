@@ -12,7 +12,6 @@ progress, so that a busy node gets fewer and larger calls.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from random import Random
@@ -22,7 +21,8 @@ from odradek.client.errors import DeliveryTimeoutError, OdradekError, UnknownTop
 from odradek.client.producer_batches import Batch, PartitionQueue, Promise
 from odradek.client.producer_cluster import ClusterView
 from odradek.client.producer_encoding import BATCH_OVERHEAD, Entry, Identity
-from odradek.client.producer_outcomes import Action, meaning_of
+from odradek.client.producer_outcomes import Action, is_worth_splitting, meaning_of
+from odradek.client.records import check_int
 from odradek.proto.kafka.partitioner import Partitioner
 
 MAX_CALLS_PER_NODE: Final = 5
@@ -30,10 +30,10 @@ MAX_CALL_BYTES: Final = 3 * 1024 * 1024
 """Of batches in one call, unless one batch alone is larger: gRPC servers refuse messages above 4 MiB by default."""
 UNKNOWN_TOPIC_PATIENCE_MS: Final = 30_000
 """A topic that is still unknown after so long does not exist."""
+UNKNOWN_PARTITION_PATIENCE_MS: Final = 2_000
+"""The same for a partition of a known topic. The node that answers may not have a new partition in its metadata yet."""
 _BACKOFF_MS: Final = 50
 _BACKOFF_MAX_MS: Final = 500
-
-log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,13 +95,18 @@ class Accumulator:
         self.is_pressed = False
         """A caller waits for room: batches do not linger."""
         self.wants_identity = False
+        self.unreachable = ""
+        """For the message of a timeout: the addresses that do not answer."""
 
     # -- records in
 
     def append(
         self, topic: str, partition: int | None, entry: Entry, size: int, promise: Promise, now_ms: int
     ) -> bool:
-        """Take a record of at most `size` bytes. True: there may be something new to do (a batch began or is full)."""
+        """Take a record of at most `size` bytes. True: there may be something new to do (a batch began or is full).
+
+        Raises what the partitioner raises, and has not taken the record then.
+        """
         known = self._topics.get(topic)
         if known is None:
             self._waiting.setdefault(topic, []).append(Waiting(partition, entry, size, promise, now_ms))
@@ -111,15 +116,14 @@ class Accumulator:
             key = entry[1]
             if key is not None:
                 partition = self._partitioner(key, known.partition_count)
+                if partition.__class__ is not int or partition < 0:
+                    partition = check_int("the result of partitioner", partition, 0)
             else:
                 partition = known.sticky
                 if partition is None:
                     partition = known.sticky = self._random.choice(self._cluster.led_partitions(topic))
         queue = known.queues.get(partition)
         if queue is None:
-            if partition >= known.partition_count:
-                text = "topic %s has %d partitions, counted from 0: a record waits for partition %d to be created"
-                log.warning(text, topic, known.partition_count, partition)
             queue = known.queues[partition] = PartitionQueue(topic, partition)
         batch = queue.open
         limit = self._limits.batch_bytes
@@ -153,16 +157,10 @@ class Accumulator:
             if found is None:
                 self._topics[topic] = _Topic(partition_count)
                 for waiting in self._waiting.pop(topic, ()):
-                    self.append(
-                        topic,
-                        waiting.partition,
-                        waiting.entry,
-                        waiting.size,
-                        waiting.promise,
-                        waiting.since_ms,
-                    )
+                    self._append_waiting(topic, waiting)
             else:
                 found.partition_count = partition_count
+                self._fail_missing_partitions(found, now_ms)
         for topic, error in refused.items():
             waiting_here = self._waiting.get(topic)
             if not waiting_here:
@@ -175,6 +173,24 @@ class Accumulator:
                 self._fail_waiting(topic, count, error)
             elif not error.is_retriable:
                 self._fail_waiting(topic, len(waiting_here), error)
+
+    def _append_waiting(self, topic: str, waiting: Waiting) -> None:
+        try:
+            self.append(topic, *waiting)
+        except Exception as error:  # the boundary of the program's partitioner
+            self.freed_bytes += waiting.size
+            if not waiting.promise.done():
+                waiting.promise.set_exception(error)
+
+    def _fail_missing_partitions(self, known: _Topic, now_ms: int) -> None:
+        patience_ms = min(UNKNOWN_PARTITION_PATIENCE_MS, self._limits.delivery_timeout_ms // 2)
+        for queue in known.queues.values():
+            if queue.partition < known.partition_count or queue.in_flight is not None:
+                continue
+            text = f"topic {queue.topic!r} has no partition {queue.partition}, only 0 to {known.partition_count - 1}"
+            for batch in queue.batches():
+                if batch.created_ms + patience_ms <= now_ms:
+                    self._give_up(batch, UnknownTopicError("UNKNOWN_TOPIC_OR_PARTITION", text, 3))
 
     def on_moved(self, partitions: Iterable[tuple[str, int]]) -> None:
         """These partitions have a new leader: what waited for that waits no longer."""
@@ -301,7 +317,7 @@ class Accumulator:
         elif meaning.action is Action.RENUMBER and is_certain and self._limits.is_idempotent:
             self._renumber(queue, batch)
             self._delay(queue, batch, error, now_ms)
-        elif meaning.action is Action.SPLIT and is_certain and len(batch.entries) > 1:
+        elif meaning.action is Action.SPLIT and is_certain and is_worth_splitting(batch.entries, error):
             queue.split(batch)
         else:
             if meaning.action is Action.RENUMBER:
@@ -350,7 +366,7 @@ class Accumulator:
             count = sum(1 for waiting in self._waiting[topic] if waiting.since_ms <= late)
             if count:
                 why = (
-                    _because(self._cluster.last_error)
+                    self._because(self._cluster.last_error)
                     or ", and the cluster did not create it: read the log of the nodes"
                 )
                 text = f"topic {topic!r} was not found within {self._limits.delivery_timeout_ms} ms{why}"
@@ -362,11 +378,18 @@ class Accumulator:
         if partition >= partition_count:
             why = f"; the topic has {partition_count} partitions, counted from 0"
         else:
-            why = _because(batch.last_error or self._cluster.last_error)
+            why = self._because(batch.last_error or self._cluster.last_error)
         text = f"{topic}-{partition}: not acknowledged within {self._limits.delivery_timeout_ms} ms{why}"
         error = DeliveryTimeoutError(text, is_unknown=batch.is_unknown)
         error.__cause__ = batch.last_error
         return error
+
+    def _because(self, error: OdradekError | None) -> str:
+        if error is None:
+            return self.unreachable
+        # The last attempt may have had only a millisecond left.
+        more = self.unreachable if error.reason == "DEADLINE_EXCEEDED" else ""
+        return f"; the last attempt failed with {error}{more}"
 
     def _fail_waiting(self, topic: str, count: int, error: OdradekError) -> None:
         """Fail the oldest `count` records that wait for this topic."""
@@ -388,7 +411,3 @@ class Accumulator:
                 batch.fail(error)
                 self.freed_bytes += batch.size - BATCH_OVERHEAD
         self._active.clear()
-
-
-def _because(error: OdradekError | None) -> str:
-    return "" if error is None else f"; the last attempt failed with {error}"

@@ -9,10 +9,12 @@ call for what it asks. Source: the retriable errors of Apache Kafka's producer.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from odradek.client.errors import OdradekError
+from odradek.client.producer_encoding import Entry
 
 
 class Action(Enum):
@@ -36,6 +38,8 @@ class Meaning(NamedTuple):
     is_unknown: bool = False
     is_misdirected: bool = False
 
+
+_YEAR_10000_MS: Final = 253_402_300_800_000
 
 _MISDIRECTED: Final = Meaning(Action.RETRY, is_misdirected=True)
 _UNKNOWN: Final = Meaning(Action.RETRY, is_unknown=True, is_misdirected=True)
@@ -69,6 +73,9 @@ _BY_REASON: Final[dict[str, Meaning]] = {
     "DUPLICATE_SEQUENCE_NUMBER": Meaning(Action.SUCCEED),
     "MESSAGE_TOO_LARGE": _SPLIT,
     "RECORD_LIST_TOO_LARGE": _SPLIT,
+    # The node rejects a whole batch for one such record.
+    "INVALID_RECORD": _SPLIT,
+    "INVALID_TIMESTAMP": _SPLIT,
 }
 
 _REFUSING_STATUSES: Final = frozenset(
@@ -97,3 +104,12 @@ def meaning_of(error: OdradekError) -> Meaning:
     if error.status in _REFUSING_STATUSES:
         return _BY_REASON.get(error.reason, _FAIL)
     return _UNKNOWN
+
+
+def is_worth_splitting(entries: Sequence[Entry], error: OdradekError) -> bool:
+    """False if all records have the same fault: to find that out by halves would take two calls for each."""
+    if error.reason == "INVALID_RECORD":  # no key in a compacted topic
+        return len({key is None for _, key, _, _ in entries}) > 1
+    if error.reason == "INVALID_TIMESTAMP":  # all times in microseconds or nanoseconds count as one
+        return len({min(timestamp, _YEAR_10000_MS) for timestamp, *_ in entries}) > 1
+    return len(entries) > 1

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from typing import Any, Final
 
 from odradek.client.connection import Connection, Method
 from odradek.client.errors import OdradekError, from_proto
+from odradek.client.event_loop import steady_ms
 from odradek.client.producer_accumulator import Accumulator, Call
 from odradek.client.producer_batches import Batch
 from odradek.client.producer_cluster import ClusterView
@@ -35,11 +36,6 @@ _OFF_LOOP_BYTES: Final = 32 * 1024
 """Batches that are compressed and larger than this are encoded in a thread."""
 
 log = logging.getLogger(__name__)
-
-
-def steady_ms() -> int:
-    """A steady clock in ms."""
-    return time.monotonic_ns() // 1_000_000
 
 
 class Sender:
@@ -98,6 +94,7 @@ class Sender:
     def _step(self) -> None:
         now_ms = steady_ms()
         freed = self._accumulator.freed_bytes
+        self._accumulator.unreachable = self._connection.explain()
         for call in self._accumulator.drain(now_ms):
             self._spawn(self._produce(call))
         topics = self._cluster.due(now_ms)
@@ -181,7 +178,8 @@ class Sender:
 
     async def _encode(self, batch: Batch) -> bytes:
         if self._codec and batch.size > _OFF_LOOP_BYTES and batch.encoded is None:
-            return await self._loop.run_in_executor(None, batch.encode, self._codec)
+            with suppress(RuntimeError):  # executors take no work after the main thread has ended
+                return await self._loop.run_in_executor(None, batch.encode, self._codec)
         return batch.encode(self._codec)
 
     def _refused(self, batch: Batch, outcome: pb.ProducedPartition, now_ms: int) -> None:

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeAlias
+
+from typing_extensions import TypeVar
 
 if TYPE_CHECKING:
     from odradek.v1 import record_pb2
@@ -12,12 +15,28 @@ if TYPE_CHECKING:
 Header: TypeAlias = tuple[str, bytes | None]
 Headers: TypeAlias = Sequence[Header]
 
+V = TypeVar("V", default=bytes)
+"""The type of values: bytes, unless the client has a serializer or deserializer."""
+K = TypeVar("K", default=bytes)
+"""The same for keys."""
+
 
 def check_settings(owner: str, given: Iterable[str], known: Iterable[str]) -> None:
     """TypeError for a keyword argument that `owner` does not have, with those that it has."""
     for name in given:
         if name not in known:
             raise TypeError(f"{owner} has no setting {name!r}, only {', '.join(sorted(known))}")
+
+
+def check_int(name: str, value: Any, least: int, most: int = (1 << 31) - 1) -> int:
+    """The argument as an int. Raises TypeError or ValueError with its name."""
+    try:
+        number = operator.index(value)
+    except TypeError:
+        raise TypeError(f"{name} must be an int, not {type(value).__name__}") from None
+    if not least <= number <= most:
+        raise ValueError(f"{name} must be at least {least} and at most {most}, not {number}")
+    return number
 
 
 class TopicPartition(NamedTuple):
@@ -40,15 +59,15 @@ class RecordMetadata(NamedTuple):
     timestamp_ms: int
 
 
-class ConsumerRecord(NamedTuple):
+class ConsumerRecord(NamedTuple, Generic[V, K]):
     """A record from the log. `timestamp_ms` is -1 if it has none. A record without a value is a tombstone."""
 
     topic: str
     partition: int
     offset: int
     timestamp_ms: int
-    key: bytes | None
-    value: bytes | None
+    key: K | None
+    value: V | None
     headers: tuple[Header, ...] = ()
 
     @property

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from random import Random
 from typing import Any
 
@@ -202,3 +203,13 @@ def test_avoiding_goes_round() -> None:
 
 def test_a_node_that_could_not_be_asked() -> None:
     assert unavailable("gone").is_retriable
+
+
+async def test_a_connection_that_neither_opens_nor_fails_is_reported(monkeypatch, caplog):
+    monkeypatch.setattr("odradek.client.connection.SILENCE_S", 0.2)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        async with Connection(address) as connection:
+            with pytest.raises(OdradekError, match=address):
+                await connection.call(METADATA, pb.MetadataRequest(), timeout_ms=400)
+            assert address in connection.explain() and address in caplog.text

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
@@ -14,8 +15,10 @@ from tests.unit.client.responses import assigned, committed, records, revoking, 
 
 from odradek.client.consumer import Consumer
 from odradek.client.errors import (
+    CallTimeoutError,
     ClosedError,
     CommitFailedError,
+    DeserializationError,
     FencedError,
     InvalidRequestError,
     OffsetOutOfRangeError,
@@ -290,3 +293,109 @@ def test_a_setting_that_is_none() -> None:
 async def test_before_the_start_nothing_is_read() -> None:
     with pytest.raises(ClosedError, match="not started"):
         await anext(Consumer("127.0.0.1:1", topics=["t"]))
+
+
+async def until_revoking(consumer, end):
+    await end.say(revoking())
+    while not consumer._state._is_revoking:
+        await consumer._wait(None)
+
+
+async def test_a_rebalance_waits_for_the_record_in_progress_and_not_for_the_buffer():
+    async with reading(group_id="g") as (consumer, end, _):
+        await end.say(assigned((0, 0), generation=4), records(0, [0, 1, 2]))
+        await anext(consumer)
+        await until_revoking(consumer, end)
+        assert consumer._state.owes_release
+        assert await consumer.poll(timeout_ms=0) == []
+        assert (await end.hears("acknowledge")).acknowledge.records[0].offset == 0
+        assert (await end.heard()).release.generation == 4
+        await end.say(assigned((0, 3), generation=5))
+        assert await offsets_of(consumer, 2) == [1, 2]
+
+
+@pytest.mark.parametrize("finish", [Consumer.acknowledge, lambda consumer, _: consumer.release()])
+async def test_a_rebalance_waits_for_work_in_the_background(finish, monkeypatch, caplog):
+    monkeypatch.setattr("odradek.client.consumer.SLOW_REBALANCE_S", 0)
+    async with reading(group_id="g", auto_commit=False) as (consumer, end, _):
+        await end.say(assigned((0, 0)), records(0, [0]))
+        record = await anext(consumer)
+        await until_revoking(consumer, end)
+        await consumer.poll(timeout_ms=20)
+        assert consumer._state.owes_release and "group g waits" in caplog.text
+        finish(consumer, record)
+        await end.hears("release")
+
+
+async def test_a_program_that_commits_from_time_to_time_releases_at_its_next_poll():
+    async with reading(group_id="g", auto_commit=False) as (consumer, end, _):
+        await consumer.commit()
+        await end.say(assigned((0, 0)), records(0, [0]))
+        await anext(consumer)
+        await until_revoking(consumer, end)
+        assert consumer._state.owes_release
+        await consumer.poll(timeout_ms=0)
+        await end.hears("release")
+
+
+async def test_a_rebalance_waits_for_on_revoked_even_if_that_ends_cancelled():
+    gate = asyncio.get_running_loop().create_future()
+    async with reading(group_id="g", on_revoked=lambda _: gate) as (consumer, end, _):
+        await end.say(assigned((0, 0)))
+        await until_revoking(consumer, end)
+        assert consumer._state.owes_release
+        gate.cancel()
+        await end.hears("release")
+        with pytest.raises(RuntimeError, match="on_revoked ended with CancelledError"):
+            await consumer.poll()
+
+
+async def test_bytes_are_granted_again_when_they_have_left_the_buffer():
+    async with reading(max_buffered_bytes=100) as (consumer, end, _):
+        assert (await end.heard()).credit_bytes == 100
+        response = records(0, [0, 1])
+        response.MergeFrom(records(1, [0]))
+        response.records.partitions[0].size_bytes, response.records.partitions[1].size_bytes = 60, 70
+        await end.say(assigned((0, 0), (1, 0)), response)
+        await offsets_of(consumer, 2)
+        assert (await end.heard()).credit_bytes == 60
+        consumer.pause(T1)
+        assert (await end.heard()).credit_bytes == 70
+
+
+@pytest.mark.parametrize("read", [anext, lambda consumer: consumer.poll(1)])
+async def test_other_tasks_run_between_buffered_records(read):
+    async with reading() as (consumer, end, _):
+        await end.say(assigned((0, 0)), records(0, range(3)))
+        await anext(consumer)
+        other = asyncio.create_task(asyncio.sleep(0))
+        time.sleep(0.02)  # noqa: ASYNC251
+        await read(consumer)
+        assert other.done()
+
+
+async def test_a_record_that_cannot_be_deserialized_costs_no_other():
+    async with reading(value_deserializer={b"0": "a", b"2": "c"}.__getitem__) as (consumer, end, _):
+        await end.say(assigned((0, 0)), records(0, range(3)))
+        assert [record.value for record in await consumer.poll(timeout_ms=10_000)] == ["a"]
+        with pytest.raises(DeserializationError, match="record 1 of t-0"):
+            await consumer.poll()
+        assert (await anext(consumer)).value == "c"
+
+
+async def test_commit_and_seek_have_timeouts():
+    async with reading(group_id="g") as (consumer, end, _):
+        await end.say(assigned((0, 0)), records(0, [0]))
+        await anext(consumer)
+        with pytest.raises(CallTimeoutError, match="commit was not confirmed within 20 ms"):
+            await consumer.commit({T0: 1}, timeout_ms=20)
+        with pytest.raises(CallTimeoutError, match="seek was not confirmed within 20 ms"):
+            await consumer.seek(T0, 7, timeout_ms=20)
+        await end.say(seeked((await end.hears("seek")).seek.request_id, 0, 7), records(0, [7]))
+        assert (await anext(consumer)).offset == 7
+
+
+async def test_another_event_loop_gets_no_record():
+    async with reading() as (consumer, _, _):
+        with pytest.raises(RuntimeError, match="another event loop"):
+            await asyncio.to_thread(asyncio.run, consumer.poll())

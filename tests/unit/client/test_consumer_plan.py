@@ -45,6 +45,8 @@ def test_topics_in_a_group() -> None:
         instance_id="i",
         offset_reset=pb.OFFSET_RESET_LATEST,
         session_timeout_ms=7,
+        rebalance_timeout_ms=60_000,
+        explicit_release=True,
     )
     assert plan.is_member
     assert plan.can_commit

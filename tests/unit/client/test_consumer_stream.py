@@ -174,7 +174,7 @@ async def test_a_cluster_that_never_answers_is_not_there(
         gone = node.address
     one = Keeping(gone)
     assert isinstance(await one.failed(), NodeUnavailableError)
-    assert sum(f"reading from {gone} failed" in text for text in caplog.messages) == 1
+    assert sum(f"no answer from {gone}" in text for text in caplog.messages) == 1
     await one.keeper.close()
     await one.connection.close()
 

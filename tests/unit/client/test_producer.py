@@ -397,3 +397,54 @@ async def test_who_waits_for_room_hears_of_the_end() -> None:
 async def test_before_the_start_nothing_is_taken() -> None:
     with pytest.raises(ClosedError, match="not started"):
         await Producer("127.0.0.1:1").send("t", b"0")
+
+
+@pytest.mark.parametrize("chosen", [{}, {b"bad": 0.5}, {b"bad": -1}])
+async def test_a_partitioner_that_fails_costs_one_record(chosen):
+    partitions = {b"good": 0, **chosen}
+    async with (
+        a_log() as (log, node),
+        Producer(node.address, partitioner=lambda key, _: partitions[key]) as producer,
+    ):
+        for _ in ("before the topic is known", "after"):
+            good = await producer.send("t", b"v", b"good")
+            with pytest.raises((KeyError, TypeError, ValueError), match=r"bad|partitioner"):
+                await producer.publish("t", b"v", b"bad")
+            await good
+        assert (len(log.values()), producer.buffered_bytes) == (2, 0)
+
+
+async def test_another_event_loop_is_refused_before_anything_happens():
+    async with a_log() as (log, node), Producer(node.address) as producer:
+        for call in (producer.publish("t", b"refused"), producer.flush(), producer.close()):
+            with pytest.raises(RuntimeError, match=r"another event loop.*odradek\.client\.sync"):
+                await asyncio.to_thread(asyncio.run, call)
+        await producer.publish("t", b"written")
+        assert log.values() == [b"written"]
+
+
+async def test_a_producer_that_is_not_closed_warns():
+    with pytest.warns(ResourceWarning, match="unclosed Producer"):
+        Producer("127.0.0.1:1").start()
+        gc.collect()
+
+
+@pytest.mark.parametrize("wrong", ["given", "advertised"])
+async def test_a_wrong_address_is_in_the_log_and_in_the_error(wrong, caplog):
+    async with a_log() as (log, node):
+        async with FakeNode() as gone:
+            log.nodes[1] = gone
+        async with Producer(
+            (gone if wrong == "given" else node).address, delivery_timeout_ms=1000
+        ) as producer:
+            with pytest.raises(DeliveryTimeoutError, match=f"{gone.address}.*refused"):
+                await producer.publish("t", b"v")
+    assert [text.startswith(f"no answer from {gone.address}") for text in caplog.messages] == [True]
+
+
+async def test_a_loop_of_sends_lets_its_batches_leave():
+    async with a_log() as (log, node), Producer(node.address, batch_bytes=1 << 24) as producer:
+        await producer.publish("t", b"")
+        while len(log.requests) < 2:
+            await producer.send("t", b"")
+            assert producer.buffered_bytes < 1 << 23

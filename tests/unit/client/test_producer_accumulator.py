@@ -188,15 +188,25 @@ def test_records_without_a_key_stay_together_until_their_batch_is_sent() -> None
     assert len(set(partitions)) > 1, "another batch, another partition"
 
 
-def test_a_partition_that_is_not_known_waits_for_one(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_partition_that_is_not_known_waits_for_one() -> None:
     producing = Producing((1,))
     promise = producing.send(9)
-    assert "waits for partition 9" in caplog.text
     assert producing.drain() == []
     producing.drain(TIMEOUT_MS)
     assert isinstance(promise.error, DeliveryTimeoutError)
     assert "the topic has 1 partitions, counted from 0" in promise.error.message
     assert not promise.error.is_unknown
+
+
+def test_a_partition_that_later_metadata_lacks_too_does_not_exist():
+    producing = Producing((1,))
+    new, wrong = producing.send(1), producing.send(9)
+    producing.elect(1)
+    assert not wrong.done()
+    producing.now_ms += TIMEOUT_MS // 2
+    producing.elect(1, 1)
+    assert isinstance(wrong.error, UnknownTopicError) and not new.done()
+    assert wrong.error.message == "topic 't' has no partition 9, only 0 to 1"
 
 
 # -- topics that nobody knows

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from odradek.client.errors import OdradekError, from_reason
-from odradek.client.producer_outcomes import Action, Meaning, meaning_of
+from odradek.client.producer_outcomes import Action, Meaning, is_worth_splitting, meaning_of
 
 
 def failed_call(status: str, reason: str = "") -> OdradekError:
@@ -69,9 +69,24 @@ def test_a_duplicate_is_written() -> None:
 
 
 def test_a_refused_record_fails() -> None:
-    assert meaning_of(from_reason("INVALID_RECORD")) == Meaning(Action.FAIL)
+    assert meaning_of(from_reason("UNSUPPORTED_COMPRESSION_TYPE")) == Meaning(Action.FAIL)
 
 
 def test_an_unknown_reason_follows_what_the_node_says_of_it() -> None:
     assert meaning_of(from_reason("SOMETHING_NEW", is_retriable=True)).action is Action.RETRY
     assert meaning_of(from_reason("SOMETHING_NEW", is_retriable=False)).action is Action.FAIL
+
+
+@pytest.mark.parametrize(
+    ("reason", "first", "second", "is_split"),
+    [
+        ("INVALID_RECORD", (1, b"k"), (1, None), True),
+        ("INVALID_RECORD", (1, None), (2, None), False),
+        ("INVALID_TIMESTAMP", (1, None), (10**18, None), True),
+        ("INVALID_TIMESTAMP", (10**18, None), (10**18 + 1, None), False),
+    ],
+)
+def test_a_rejected_batch_is_split_if_some_records_may_be_right(reason, first, second, is_split):
+    error = from_reason(reason)
+    assert meaning_of(error).action is Action.SPLIT
+    assert is_worth_splitting([(*first, b"", ()), (*second, b"", ())], error) is is_split

@@ -150,6 +150,7 @@ async def _consume(options: argparse.Namespace) -> int:
                 "partitions": positions,
                 "offset_reset": "none" if place.kind == "offset" else "earliest",
             }
+    consumer: Consumer
     output: TrackedOutput[ConsumerRecord] | None = None
     if options.group and not options.no_commit:
         tracked: TrackedOutput[ConsumerRecord] = TrackedOutput(sys.stdout.buffer)
@@ -159,6 +160,8 @@ async def _consume(options: argparse.Namespace) -> int:
             _acknowledge(consumer, tracked.read())
 
         reads["on_revoked"] = before_others_read_on
+    elif options.group:
+        reads["on_revoked"] = lambda _: consumer.release()
     async with Consumer(servers, client_id=cluster.client_id, **reads) as consumer:
         try:
             await _print_records(options, consumer, ends if options.exit else None, output)

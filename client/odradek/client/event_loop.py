@@ -1,0 +1,72 @@
+"""What a client needs of its event loop and its process, and how it shares the loop with other tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import os
+import threading
+import time
+from typing import Final
+
+TURN_MS: Final = 10
+"""A caller that never has to wait, for room or for records, keeps the event loop for at most so long."""
+_ITERATIONS: Final = 8
+"""A timer or a gRPC message passes through several callbacks, and each needs an iteration of the loop."""
+
+_has_forked_with_grpc = False
+_is_grpc_inherited = False
+
+
+def steady_ms() -> int:
+    """A steady clock in ms."""
+    return time.monotonic_ns() // 1_000_000
+
+
+async def let_others_run() -> int:
+    """Give the event loop to other tasks. Returns when that is due again, as of `steady_ms`."""
+    for _ in range(_ITERATIONS):
+        await asyncio.sleep(0)
+    return steady_ms() + TURN_MS
+
+
+def check_loop(owner: asyncio.AbstractEventLoop | None) -> None:
+    """Raises RuntimeError unless the caller runs on the client's loop. `owner` is None before the first use."""
+    if owner is not asyncio.get_running_loop():
+        check_process()
+        if owner is not None:
+            raise RuntimeError(
+                "this client belongs to another event loop, and the call did nothing: create a client in each "
+                "event loop, or share one of odradek.client.sync between threads"
+            )
+
+
+def check_process() -> None:
+    """Raises RuntimeError in a forked process in which every gRPC call would hang."""
+    if _is_grpc_inherited:
+        raise RuntimeError(
+            "this process was forked while gRPC was in use, and gRPC cannot continue after a fork: close all clients "
+            "before the fork, or first use them after it, or start processes with "
+            'multiprocessing.get_context("spawn")'
+        )
+
+
+def _is_grpc_running() -> bool:
+    """grpc.aio has one thread that completes all calls, for as long as any channel or server exists."""
+    return any(thread.name.endswith("(_poll_wrapper)") for thread in threading.enumerate())
+
+
+def _before_fork() -> None:
+    global _has_forked_with_grpc
+    if _is_grpc_running():
+        gc.collect()  # a closed channel in a reference cycle still exists
+    _has_forked_with_grpc = _is_grpc_running()
+
+
+def _in_child() -> None:
+    global _is_grpc_inherited
+    _is_grpc_inherited = _is_grpc_inherited or _has_forked_with_grpc
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=_before_fork, after_in_child=_in_child)

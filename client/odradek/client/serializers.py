@@ -1,0 +1,69 @@
+"""Converts keys and values between the objects of a program and the bytes of a record.
+
+None never reaches a serializer or a deserializer, so that a tombstone stays a tombstone.
+"""
+
+from __future__ import annotations
+
+import inspect
+import json
+from collections.abc import Callable, Mapping
+from typing import Any, TypeAlias
+
+from odradek.client.errors import DeserializationError
+from odradek.client.records import ConsumerRecord
+
+Convert: TypeAlias = Callable[[Any], Any]
+
+
+def json_serializer(value: Any) -> bytes:
+    """Compact JSON in UTF-8. Raises TypeError or ValueError for what JSON cannot hold, such as a date or NaN."""
+    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+
+
+def json_deserializer(data: bytes) -> Any:
+    """The value of a JSON text in UTF-8, UTF-16 or UTF-32. Raises ValueError."""
+    return json.loads(data)
+
+
+def converter_of(settings: Mapping[str, Any], name: str) -> Convert | None:
+    """The serializer or deserializer in the setting `name`. Raises TypeError."""
+    function: Convert | None = settings.get(name)
+    if function is not None and (not callable(function) or inspect.iscoroutinefunction(function)):
+        example = f"odradek.client.json_{name.partition('_')[2]}"
+        raise TypeError(f"{name} must be a plain function, such as {example}, not {function!r}")
+    return function
+
+
+def serialized(name: str, data: object, serializer: Convert | None) -> bytes | None:
+    """The bytes of the argument `name`. A serializer may also return a str, as `json.dumps` does."""
+    if data is not None and serializer is not None:
+        try:
+            data = serializer(data)
+        except Exception as error:
+            error.add_note(f"{name}_serializer raised this, and the record was not sent")
+            raise
+        if isinstance(data, str):
+            return data.encode()
+        name = f"the result of {name}_serializer"
+    if data is None or isinstance(data, bytes):
+        return data
+    if isinstance(data, bytearray | memoryview):
+        return bytes(data)
+    hint = f": encode it, or give the producer a {name}_serializer" if name in ("key", "value") else ""
+    raise TypeError(f"{name} must be bytes, not {type(data).__name__}{hint}")
+
+
+def deserialized(
+    record: ConsumerRecord, of_key: Convert | None, of_value: Convert | None
+) -> ConsumerRecord[Any, Any]:
+    """The record with its key and value as objects. Raises DeserializationError."""
+    parts = []
+    for name, data, deserializer in (("key", record.key, of_key), ("value", record.value, of_value)):
+        try:
+            parts.append(data if data is None or deserializer is None else deserializer(data))
+        except Exception as error:
+            raise DeserializationError(
+                record, f"{name}_deserializer raised {type(error).__name__}: {error}"
+            ) from error
+    return ConsumerRecord(*record[:4], parts[0], parts[1], record.headers)
