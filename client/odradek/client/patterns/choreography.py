@@ -9,6 +9,9 @@ How: the events of a saga are records in one topic with the saga id as their key
 returns the events that follow. If it raises, it is retried (`retry`; not after `Reject`). Then the `failure` event is
 published, to which other services react with compensations. Without a `failure` event the participant stops.
 
+A reaction whose events cannot be published (no JSON, too large) has done its work, so it is not retried. The
+participant logs the error, publishes the `failure` event if there is one, and continues.
+
     headers  event_type; event_id: "<id of the cause>/<service>/<number>", the same at every repetition;
              cause_id: the event that this one follows from
     value    JSON
@@ -38,15 +41,17 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import uuid
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from odradek.client.errors import RecordTooLargeError
 from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
 from odradek.client.patterns.dedup_window import DedupWindow
-from odradek.client.patterns.handlers import result_of
+from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.header_fields import field, text_of
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy
@@ -56,6 +61,8 @@ from odradek.client.records import ConsumerRecord
 EVENT_TYPE: Final = "event_type"
 EVENT_ID: Final = "event_id"
 CAUSE_ID: Final = "cause_id"
+
+log = logging.getLogger(__name__)
 
 
 class SagaEvent(NamedTuple):
@@ -140,6 +147,7 @@ class Participant:
         self._retry = retry or RetryPolicy()
         self._clock = clock or SystemClock()
         self._random = Random()
+        self._runner = HandlerRunner(1)
         self._seen = DedupWindow()
         self._stopping = asyncio.Event()
         self._writer: Writer | None = None
@@ -154,6 +162,7 @@ class Participant:
     async def ready(self) -> None:
         await self._lane.ready()
 
+    @from_any_handler
     def stop(self) -> None:
         self._stopping.set()
         self._lane.stop()
@@ -170,18 +179,35 @@ class Participant:
         emitted = await self._react(event, reaction)
         if emitted is None:
             return False
-        assert self._writer is not None
-        for follower in follow_ups(event, self._name, emitted):
-            await _publish(self._writer, self._topic, follower)
+        await self._emit(event, reaction, emitted)
         self._seen.add(event_id, self._clock.now_ms())
         return True
+
+    async def _emit(self, cause: SagaEvent, reaction: Reaction, emitted: Emitted) -> None:
+        assert self._writer is not None
+        try:
+            events = follow_ups(cause, self._name, emitted)
+            json.dumps([event.data for event in events])  # all are checked before the first is published
+            for event in events:
+                await _publish(self._writer, self._topic, event)
+        except (TypeError, ValueError, RecursionError, RecordTooLargeError) as error:
+            text = f"the result is not a list of (type, JSON data) that fit into records: {error_text(error)}"
+            log.error(
+                "the reaction to %s of %s failed, and is not retried: %s", cause.type, cause.saga_id, text
+            )
+            if reaction.failure is not None:
+                # An id of its own: the first events may have been published.
+                (failure,) = follow_ups(
+                    cause, f"{self._name}/failure", [_failure(reaction.failure, cause, text)]
+                )
+                await _publish(self._writer, self._topic, failure)
 
     async def _react(self, event: SagaEvent, reaction: Reaction) -> Emitted | None:
         """The events that follow. None: stopped while waiting to try again."""
         attempts = 0
         while True:
             try:
-                return await result_of(reaction.react(event)) or ()
+                return await self._runner.call(reaction.react, event) or ()
             except Exception as error:  # the boundary: whatever a reaction raises is a failed attempt
                 attempts += 1
                 work = f"the reaction to {event.type} of {event.saga_id}"
@@ -189,7 +215,10 @@ class Participant:
                 if delay_ms is None:
                     if reaction.failure is None:
                         raise
-                    text = f"{type(error).__qualname__}: {error}"
-                    return [(reaction.failure, {"error": text, "cause": event.data})]
+                    return [_failure(reaction.failure, event, error_text(error))]
             if not await sleep_unless(self._stopping, self._clock, self._clock.now_ms() + delay_ms):
                 return None
+
+
+def _failure(kind: str, cause: SagaEvent, text: str) -> tuple[str, Any]:
+    return kind, {"error": text, "cause": cause.data}

@@ -12,8 +12,10 @@ before it, in the order of the log; otherwise it lost a race, and every reader p
 
 from __future__ import annotations
 
+import copy
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
@@ -65,8 +67,8 @@ def _same(value: Any) -> Any:
 class Aggregate(Generic[S]):
     """A kind of aggregate: where each begins, and how an event changes it.
 
-    `evolve` returns the new state and leaves the old one alone. `to_json` and `from_json` are for snapshots, of
-    states that are not JSON by themselves.
+    `evolve` returns the new state and leaves the old one alone. It runs before an event is written, and again whenever
+    the event is read. `to_json` and `from_json` are for snapshots, of states that are not JSON by themselves.
     """
 
     initial: S
@@ -122,8 +124,7 @@ class Commit:
         if commit_id is None or expected_version is None or record.key is None or record.value is None:
             return None
         try:
-            events = tuple(Event(event["type"], event["data"]) for event in json.loads(record.value))
-            return cls(record.key.decode(), commit_id, expected_version, events)
+            return cls(record.key.decode(), commit_id, expected_version, _events_of(record.value))
         except (ValueError, KeyError, TypeError):
             return None
 
@@ -147,6 +148,14 @@ class EventFold(Generic[S]):
         """Begin with a snapshot: commits that it covers are passed over."""
         self._aggregates[aggregate_id] = versioned
 
+    def check(self, commit: Commit) -> None:
+        """Raise what `apply` would raise for this commit, and change nothing."""
+        state = self.get(commit.aggregate_id).state
+        with suppress(TypeError, copy.Error, RecursionError):
+            state = copy.deepcopy(state)  # an `evolve` that changes its argument would apply the events twice
+        # As readers will see them: JSON makes lists of tuples, and text of the keys of a dict.
+        self._aggregate.fold(_events_of(commit.value), state)
+
     def apply(self, record: ConsumerRecord) -> tuple[Commit, list[StoredEvent] | None] | None:
         """The commit and its events; None instead of events: it lost a race. None: nothing new, or no commit."""
         commit = Commit.of(record)
@@ -158,9 +167,17 @@ class EventFold(Generic[S]):
         if commit.expected_version != before.version:
             self.lost_count += 1
             return commit, None
+        try:
+            state = self._aggregate.fold(commit.events, before.state)
+        except Exception as error:
+            where = f"record {record.offset} of {record.topic}-{record.partition}"
+            error.add_note(
+                f"evolve must accept these events of {commit.aggregate_id} in {where}: {commit.events!r:.500}"
+            )
+            raise
         after = replace(
             before,
-            state=self._aggregate.fold(commit.events, before.state),
+            state=state,
             version=before.version + len(commit.events),
             partition=record.partition,
             offset=record.offset,
@@ -181,6 +198,10 @@ class EventFold(Generic[S]):
     def put_back_changed(self, aggregate_ids: Iterable[str]) -> None:
         """They could not be saved: they are still changed."""
         self._changed.update(aggregate_ids)
+
+
+def _events_of(value: bytes) -> tuple[Event, ...]:
+    return tuple(Event(event["type"], event["data"]) for event in json.loads(value))
 
 
 def _place(record: ConsumerRecord) -> tuple[int, int, int]:

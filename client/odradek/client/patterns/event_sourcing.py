@@ -12,7 +12,7 @@ writes the events as one record with the version of that state, and waits until 
 Guaranteed: the events of a command count together or not at all. If two commands were decided on the same version of an
 aggregate, in any process, the first in the log counts. The other one gets a ConflictError, or `execute` decides again,
 and all readers skip its record. So versions have no gaps, and a rule for one aggregate (no overdraft) always holds,
-with any number of writers.
+with any number of writers. Events that `evolve` cannot apply are not written: the command raises its error.
 
 Not guaranteed: rules across aggregates (use `saga`). `get` may return an older state than other processes have (call
 `catch_up` first); a command never counts on an older state. One writer for a partition has no conflicts, and is
@@ -42,6 +42,7 @@ from contextlib import AsyncExitStack
 from typing import Final, Generic, NamedTuple, Self, TypeVar
 from weakref import WeakValueDictionary
 
+from odradek.client.errors import ClosedError
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, StateSnapshot
@@ -51,6 +52,7 @@ from odradek.proto.kafka.partitioner import partition_for
 
 S = TypeVar("S")
 _ATTEMPTS: Final = 10
+_NOT_OPEN: Final = "the store is not open: use `async with EventStore(...) as store`"
 
 
 class Committed(NamedTuple):
@@ -118,12 +120,14 @@ class EventStore(Generic[S]):
 
     async def catch_up(self) -> None:
         """Read all that was written before this call."""
-        assert self._follower is not None, "the store is not open"
+        if self._follower is None:
+            raise ClosedError(_NOT_OPEN)
         await self._follower.catch_up()
 
     async def append(self, aggregate_id: str, events: Sequence[Event], expected_version: int) -> Committed:
         """Add events to an aggregate that is at `expected_version`. ConflictError: it was not; OdradekError."""
-        assert self._writer is not None and self._follower is not None, "the store is not open"
+        if self._writer is None or self._follower is None:
+            raise ClosedError(_NOT_OPEN)
         if not events:
             raise ValueError("there are no events to append")
         partition = self._partition_of(aggregate_id)
@@ -131,6 +135,7 @@ class EventStore(Generic[S]):
         if version != expected_version:
             raise ConflictError(aggregate_id, expected_version, version)
         commit = Commit(aggregate_id, uuid.uuid4().hex, expected_version, tuple(events))
+        self._fold.check(commit)
         self._verdicts[commit.commit_id] = None
         try:
             written = await self._writer.publish(
@@ -152,7 +157,7 @@ class EventStore(Generic[S]):
     ) -> Committed | None:
         """Decide on the state, and commit; after a conflict decide again, `attempts` times in all.
 
-        None: `decide` returned no events. What `decide` raises passes through. ConflictError, OdradekError.
+        None: `decide` returned no events. Raises the errors of `decide` and `evolve`, ConflictError, OdradekError.
         """
         turn = self._turns.setdefault(aggregate_id, asyncio.Lock())
         for attempt in range(1, attempts + 1):
@@ -199,6 +204,8 @@ class EventStore(Generic[S]):
         return {partition: Position.at(offset) for partition, offset in found.positions.items()}
 
     def _partition_of(self, aggregate_id: str) -> int:
+        if not self._partition_count:
+            raise ClosedError(_NOT_OPEN)
         partition = partition_for(aggregate_id.encode(), self._partition_count)
         if self._partitions is not None and partition not in self._partitions:
             raise ValueError(f"{aggregate_id} is in partition {partition}, which this store does not read")

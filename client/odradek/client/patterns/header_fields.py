@@ -25,7 +25,7 @@ def number_of(headers: Headers, name: str) -> int | None:
 
 
 def field(name: str, value: str | int) -> Header:
-    return (name, str(value).encode())
+    return (name, str(value).encode(errors="backslashreplace"))
 
 
 def without(headers: Headers, names: Iterable[str]) -> tuple[Header, ...]:

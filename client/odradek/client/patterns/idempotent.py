@@ -8,7 +8,7 @@ The key of a record is its header `message_id`, else its topic, partition and of
 that is delivered twice, but not one that was published twice. The key is stored after the handler has returned.
 
 Guaranteed: a record is skipped if its key is in the store. Of two records with the same key at the same time, the
-second is handled only if the first failed.
+second is handled only if the first failed. A store that is not open refuses before the handler runs.
 
 Not guaranteed: once, if the process dies after the handler returns and before the key is stored: the record is then
 handled again. Nor anything after a key has left the store: keep keys for longer than records may be repeated.
@@ -30,17 +30,23 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from functools import partial
 from typing import Final, Protocol, Self, TypeAlias
 
+from odradek.client.errors import ClosedError
 from odradek.client.patterns.clock import Clock, SystemClock
 from odradek.client.patterns.dedup_window import DedupWindow
-from odradek.client.patterns.handlers import result_of
+from odradek.client.patterns.handlers import HandlerRunner, is_async, result_of
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.records import ConsumerRecord, Position
 
 MESSAGE_ID: Final = "message_id"
 Handler: TypeAlias = Callable[[ConsumerRecord], Awaitable[None] | None]
+
+
+class StoreNotOpenError(ClosedError):
+    """A `TopicSeenStore` is used outside of its `async with` block. This ends a `WorkQueue`, and the record stays."""
 
 
 class SeenStore(Protocol):
@@ -65,23 +71,37 @@ class IdempotentHandler:
         self, handler: Handler, store: SeenStore, *, key: Callable[[ConsumerRecord], bytes] = message_key
     ) -> None:
         self._handler = handler
+        self._runner = HandlerRunner()
         self._store = store
         self._key = key
         self._under_way: dict[bytes, asyncio.Future[None]] = {}
         self.skipped_count = 0
 
     async def __call__(self, record: ConsumerRecord) -> None:
+        if is_async(self._handler):
+            await self._once(record, self._handler)
+            return
+        work = asyncio.create_task(self._once(record, partial(self._runner.call, self._handler)))
+        try:
+            await asyncio.shield(work)
+        except asyncio.CancelledError:
+            # A thread cannot be stopped. Its key is still stored, and the next attempt waits for that.
+            if work not in self._runner.in_thread:
+                work.cancel()
+            raise
+
+    async def _once(self, record: ConsumerRecord, handler: Handler) -> None:
         key = self._key(record)
         while (other := self._under_way.get(key)) is not None:
             await asyncio.wait([other])
         ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._under_way[key] = ended
         try:
-            if await self._store.contains(key):
+            if await result_of(self._store.contains(key)):
                 self.skipped_count += 1
                 return
-            await result_of(self._handler(record))
-            await self._store.add(key)
+            await result_of(handler(record))
+            await result_of(self._store.add(key))
         finally:
             del self._under_way[key]
             ended.set_result(None)
@@ -139,21 +159,35 @@ class TopicSeenStore:
         return self
 
     async def __aexit__(self, *exc: object) -> None:
+        self._writer = None
         await self._open.aclose()
 
     async def contains(self, key: bytes) -> bool:
-        return self._window.contains(key, self._clock.now_ms())
+        """Raises where `add` could not store the key, so that the work is not begun: TypeError, ClosedError."""
+        if not isinstance(key, bytes):
+            raise TypeError(f"the key of a record must be bytes, not {type(key).__name__}")
+        if self._window.contains(key, self._clock.now_ms()):
+            return True
+        self._open_writer()
+        return False
 
     async def add(self, key: bytes) -> None:
-        """Returns when it is in the log. OdradekError."""
-        assert self._writer is not None, "the store is not open"
+        """Returns when it is in the log. After an OdradekError only this process knows the key."""
         now_ms = self._clock.now_ms()
-        await self._writer.publish(self._topic, None, key, timestamp_ms=now_ms)
         self._window.add(key, now_ms)
+        await self._open_writer().publish(self._topic, None, key, timestamp_ms=now_ms)
+
+    def _open_writer(self) -> Writer:
+        if self._writer is None:
+            raise StoreNotOpenError(
+                f"the store of topic {self._topic} is not open: use `async with TopicSeenStore(...)`"
+            )
+        return self._writer
 
     async def catch_up(self) -> None:
-        """Know all that anybody had remembered when this was called."""
-        assert self._follower is not None, "the store is not open"
+        """Read all keys that any process had stored when this was called."""
+        self._open_writer()
+        assert self._follower is not None
         await self._follower.catch_up()
 
     def _on_record(self, record: ConsumerRecord) -> None:

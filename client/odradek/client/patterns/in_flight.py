@@ -42,6 +42,8 @@ class InFlight:
         """The record that is to be acknowledged now, with all before it; None: an earlier one is not finished, or
         the partition was taken away meanwhile."""
         ticket.is_finished = True
+        # Any number of tickets can wait behind one slow record.
+        ticket.record = ticket.record._replace(key=None, value=None, headers=())
         tickets = self._tickets.get(ticket.record.topic_partition)
         last: ConsumerRecord | None = None
         while tickets and tickets[0].is_finished:

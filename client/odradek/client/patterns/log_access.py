@@ -9,11 +9,12 @@ anything that is a `Log`: a `Cluster` with settings of one's own, or a log in me
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, Unpack, cast
 
 from odradek.client.errors import TopicExistsError, UnknownTopicError
+from odradek.client.patterns.handlers import result_of
 from odradek.client.records import ConsumerRecord, Headers, Position, RecordMetadata, TopicPartition
 
 if TYPE_CHECKING:
@@ -56,6 +57,7 @@ class Reader(Protocol):
     def __aiter__(self) -> AsyncIterator[ConsumerRecord]: ...
     async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord]: ...
     def acknowledge(self, record: ConsumerRecord) -> None: ...
+    def release(self) -> None: ...
     async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None: ...
     @property
     def assignment(self) -> frozenset[TopicPartition]: ...
@@ -98,6 +100,11 @@ class Cluster:
         self._servers = servers
         self._producer: ProducerSettings = producer or {}
         self._consumer: ConsumerSettings = consumer or {}
+        for name in (*self._producer, *self._consumer):
+            if name.endswith("serializer"):
+                raise TypeError(
+                    f"patterns read and write bytes, so they take no {name}: convert in the handler"
+                )
 
     def writer(self) -> AbstractAsyncContextManager[Writer]:
         from odradek.client.producer import Producer
@@ -107,6 +114,14 @@ class Cluster:
     def reader(self, **settings: Unpack[ConsumerSettings]) -> AbstractAsyncContextManager[Reader]:
         from odradek.client.consumer import Consumer
 
+        ours, theirs = settings.get("on_revoked"), self._consumer.get("on_revoked")
+        if ours is not None and theirs is not None:
+
+            async def both(partitions: Sequence[TopicPartition]) -> None:
+                await result_of(theirs(partitions))
+                await result_of(ours(partitions))
+
+            settings["on_revoked"] = both
         return Consumer(self._servers, **cast("ConsumerSettings", {**self._consumer, **settings}))
 
     async def create_topic(

@@ -31,7 +31,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
-from odradek.client.patterns.handlers import result_of
+from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.log_access import Log, log_of
 from odradek.client.patterns.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord
@@ -56,6 +56,7 @@ class Subscriber:
         start: Literal["latest", "earliest"] = "latest",
     ) -> None:
         self._handler = handler
+        self._runner = HandlerRunner(1)
         self.handled_count = 0
         settings: ConsumerSettings = {
             "topics": topics,
@@ -72,10 +73,11 @@ class Subscriber:
     async def ready(self) -> None:
         await self._lane.ready()
 
+    @from_any_handler
     def stop(self) -> None:
         self._lane.stop()
 
     async def _handle(self, record: ConsumerRecord) -> bool:
-        await result_of(self._handler(record))
+        await self._runner.call(self._handler, record)
         self.handled_count += 1
         return True

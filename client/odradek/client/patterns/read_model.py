@@ -28,6 +28,7 @@ from collections.abc import Callable
 from typing import Any, Protocol, Self
 
 from odradek.client.patterns.event_fold import Aggregate, Event, EventFold, StoredEvent
+from odradek.client.patterns.handlers import is_async
 from odradek.client.patterns.log_access import Log, log_of
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.records import ConsumerRecord, TopicPartition
@@ -46,6 +47,8 @@ class ReadModel:
     """An async context manager. Entering it reads all events of the topic. An error of `project` ends it."""
 
     def __init__(self, servers: str | Log, topic: str, project: Callable[[StoredEvent], None]) -> None:
+        if is_async(project):
+            raise TypeError("project must be a plain function: an `async def` would never be awaited")
         self._log = log_of(servers)
         self._topic = topic
         self._project = project

@@ -29,20 +29,29 @@ two machines.
 from __future__ import annotations
 
 import asyncio
+import logging
 import uuid
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Self, TypeAlias
 
-from odradek.client.errors import ClosedError, InvalidRequestError, UnknownTopicError
+from odradek.client.errors import (
+    ClosedError,
+    InvalidRecordError,
+    InvalidRequestError,
+    RecordTooLargeError,
+    UnknownTopicError,
+)
 from odradek.client.patterns.clock import Clock, SystemClock
 from odradek.client.patterns.correlation import Arrival, CorrelationTable
-from odradek.client.patterns.handlers import result_of
+from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.header_fields import field, number_of, text_of
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
 from odradek.client.patterns.worker_lane import WorkerLane
-from odradek.client.records import ConsumerRecord, Header, Headers, Position, TopicPartition
+from odradek.client.records import ConsumerRecord, Header, Headers, Position
+from odradek.client.serializers import serialized
 
 REPLY_TO: Final = "reply_to"
 REPLY_PARTITION: Final = "reply_partition"
@@ -50,8 +59,11 @@ CORRELATION_ID: Final = "correlation_id"
 DEADLINE_MS: Final = "deadline_ms"
 ERROR_CLASS: Final = "error_class"
 ERROR_MESSAGE: Final = "error_message"
+_MESSAGE_CHARACTERS_MAX: Final = 100_000
 
-Handler: TypeAlias = Callable[[ConsumerRecord], Awaitable[bytes | None] | bytes | None]
+Handler: TypeAlias = Callable[[ConsumerRecord], Awaitable[bytes | str | None] | bytes | str | None]
+
+log = logging.getLogger(__name__)
 
 
 class RemoteError(Exception):
@@ -201,7 +213,7 @@ class ResponderCounts:
 
 
 class Responder:
-    """Answers. The handler returns the value of the answer, or raises what the requester is to get."""
+    """The handler returns the answer (a str is sent as UTF-8), or raises what the requester gets."""
 
     def __init__(
         self,
@@ -215,6 +227,7 @@ class Responder:
     ) -> None:
         self._log = log_of(servers)
         self._handler = handler
+        self._runner = HandlerRunner(concurrency)
         self._clock = clock or SystemClock()
         self._writer: Writer | None = None
         self._lane = WorkerLane(
@@ -229,6 +242,7 @@ class Responder:
     async def ready(self) -> None:
         await self._lane.ready()
 
+    @from_any_handler
     def stop(self) -> None:
         self._lane.stop()
 
@@ -241,32 +255,49 @@ class Responder:
         elif deadline_ms is not None and deadline_ms <= self._clock.now_ms():
             self.counts.expired += 1
         else:
-            value, fields = await self._answer(request)
-            fields.append(field(CORRELATION_ID, correlation_id))
-            reply_partition = number_of(request.headers, REPLY_PARTITION)
-            await self._reply(
-                request,
-                TopicPartition(reply_to, -1 if reply_partition is None else reply_partition),
-                value,
-                fields,
-            )
+            try:
+                await self._answer(request, reply_to, field(CORRELATION_ID, correlation_id))
+                self.counts.answered += 1
+            except (
+                UnknownTopicError,
+                InvalidRequestError,
+                InvalidRecordError,
+                RecordTooLargeError,
+                ValueError,
+            ) as error:
+                # The reply address of one requester is wrong: continue with the others.
+                log.warning("a reply could not be written to topic %r: %s", reply_to, error)
+                self.counts.undeliverable += 1
         return True
 
-    async def _answer(self, request: ConsumerRecord) -> tuple[bytes | None, list[Header]]:
-        try:
-            return await result_of(self._handler(request)), []
-        except Exception as error:  # the boundary: whatever the handler raises is an answer
-            self.counts.failed += 1
-            return None, [field(ERROR_CLASS, type(error).__qualname__), field(ERROR_MESSAGE, str(error))]
-
-    async def _reply(
-        self, request: ConsumerRecord, to: TopicPartition, value: bytes | None, headers: Headers
-    ) -> None:
+    async def _answer(self, request: ConsumerRecord, reply_to: str, correlation: Header) -> None:
         assert self._writer is not None
-        partition = None if to.partition < 0 else to.partition
+        asked = number_of(request.headers, REPLY_PARTITION)
+        partition = None if asked is None or asked < 0 else asked
+        reply = partial(self._writer.publish, reply_to, key=request.key, partition=partition)
         try:
-            await self._writer.publish(to.topic, value, request.key, headers=headers, partition=partition)
-            self.counts.answered += 1
-        except (UnknownTopicError, InvalidRequestError):
-            # The reply address of one requester is wrong: continue with the others.
-            self.counts.undeliverable += 1
+            returned = await self._runner.call(self._handler, request)
+            value = (
+                returned.encode() if isinstance(returned, str) else serialized("the answer", returned, None)
+            )
+        except Exception as error:  # the boundary: whatever the handler raises is an answer
+            await reply(None, headers=[*self._failed(request, error), correlation])
+            return
+        try:
+            await reply(value, headers=[correlation])
+        except RecordTooLargeError as error:
+            await reply(None, headers=[*self._failed(request, error), correlation])
+
+    def _failed(self, request: ConsumerRecord, error: Exception) -> Headers:
+        self.counts.failed += 1
+        log.warning(
+            "request %d of %s-%d failed: %.2000r",
+            request.offset,
+            request.topic,
+            request.partition,
+            error,
+        )
+        return [
+            field(ERROR_CLASS, type(error).__qualname__),
+            field(ERROR_MESSAGE, str(error)[:_MESSAGE_CHARACTERS_MAX]),
+        ]

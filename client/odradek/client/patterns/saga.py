@@ -10,12 +10,15 @@ saga form a group and divide the partitions of the topic. When one dies, another
 beginning and continues them. A step gets a context: `data` is the input, `results` has what earlier steps returned
 (both JSON), and `key` is "<saga id>/<step>", or "<saga id>/<step>/undo" for a compensation.
 
+A step whose result cannot be stored (no JSON, too large) has failed, and is not retried. Its action has run, so its own
+compensation runs too, without that result. A rebalance waits for the steps in progress.
+
 Guaranteed: after `start` has returned, the saga ends as completed, compensated or stuck. It is stuck if a compensation
 failed `compensation_retry` times; `retry_stuck` continues it after a repair. Steps run in order, compensations in
 reverse order. A saga id is started once, even if `start` is called several times.
 
 Not guaranteed: that a step runs once. It runs again if its runner dies before the result is written, or notices late
-that its partitions have moved. So actions and compensations must be idempotent by `key`. The step that failed is not
+that its partitions have moved. So actions and compensations must be idempotent by `key`. A step that raised is not
 compensated: an action either has an effect or raises. If it cannot know, let the compensation of an earlier step undo
 it. There is no isolation: others see the effect of steps that are compensated later. Attempts are counted again after a
 restart. Do not rename or remove steps while sagas are in progress.
@@ -34,14 +37,16 @@ restart. Do not rename or remove steps while sagas are in progress.
 from __future__ import annotations
 
 import asyncio
+import itertools
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from odradek.client.errors import ClosedError
+from odradek.client.errors import ClosedError, RecordTooLargeError
 from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
-from odradek.client.patterns.handlers import result_of
+from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.saga_state import Do, End, Entry, Kind, Outcome, SagaState, Undo
@@ -51,6 +56,8 @@ from odradek.client.records import ConsumerRecord, TopicPartition
 _LOADING_POLL_MS: Final = 100
 _POLL_MS: Final = 1_000
 _COMPENSATION_RETRY: Final = RetryPolicy(max_attempts=10)
+
+log = logging.getLogger(__name__)
 
 
 class StepContext(NamedTuple):
@@ -121,7 +128,13 @@ class SagaRunner:
         self._compensation_retry = compensation_retry
         self._clock = clock or SystemClock()
         self._random = Random()
+        self._runner = HandlerRunner(concurrency)
         self._slots = asyncio.Semaphore(concurrency)
+        self._stable = asyncio.Event()
+        """Cleared during a rebalance, in which no attempt starts."""
+        self._attempt_count = 0
+        """Attempts whose outcome is not written yet."""
+        self._reader: Reader | None = None
         self._courses: dict[str, _Course] = {}
         self._loading: dict[TopicPartition, int] = {}
         """Partitions whose past is being read, and where it ends."""
@@ -143,6 +156,7 @@ class SagaRunner:
             offset_reset="earliest",
             auto_commit=False,
             on_assigned=self._on_assigned,
+            on_revoked=self._on_revoked,
         )
         try:
             async with (
@@ -150,7 +164,7 @@ class SagaRunner:
                 reader_of_group as reader,
                 asyncio.TaskGroup() as group,
             ):
-                self._group = group
+                self._group, self._reader = group, reader
                 if not self._stopping.is_set():
                     self._reading = group.create_task(self._read(reader))
         except BaseExceptionGroup as failed:
@@ -164,8 +178,10 @@ class SagaRunner:
     async def ready(self) -> None:
         await self._ready.wait()
 
+    @from_any_handler
     def stop(self) -> None:
         self._stopping.set()
+        self._stable.set()
         self._ready.set()
         if self._reading is not None:
             self._reading.cancel()
@@ -201,12 +217,22 @@ class SagaRunner:
 
     # -- the log
 
+    def _on_revoked(self, _: object) -> None:
+        if not self._stopping.is_set():
+            self._stable.clear()
+            self._release_if_idle()
+
+    def _release_if_idle(self) -> None:
+        if self._reader is not None and not self._stable.is_set() and not self._attempt_count:
+            self._reader.release()
+
     async def _on_assigned(self, partitions: Sequence[TopicPartition]) -> None:
         before, self._assigned = self._assigned or frozenset(), frozenset(partitions)
         for course in [one for one in self._courses.values() if one.tp not in self._assigned]:
             del self._courses[course.saga_id]
             if course.task is not None:
                 course.task.cancel()
+        self._stable.set()
         bounds = await self._log.bounds(self._topic) if self._assigned else {}
         past = {tp: end for tp, end in self._loading.items() if tp in self._assigned}
         new = {tp: bounds[tp] for tp in self._assigned - before}
@@ -263,19 +289,46 @@ class SagaRunner:
         try:
             async with self._slots:
                 while not self._stopping.is_set() and (what := course.state.next()) is not None:
-                    entry = await self._carry_out(course, what)
-                    if entry is None:
-                        return
-                    await self._write(course, entry)
-                    while course.state.next_number <= entry.number and not self._stopping.is_set():
+                    number = course.state.next_number
+                    await self._carry_out(course, number, what)
+                    while course.state.next_number <= number and not self._stopping.is_set():
                         course.changed.clear()
                         await course.changed.wait()
         finally:
             course.task = None
 
-    async def _carry_out(self, course: _Course, what: Do | Undo | End) -> Entry | None:
-        """What came of it. None: stopped while waiting to try again."""
-        number = course.state.next_number
+    async def _carry_out(self, course: _Course, number: int, what: Do | Undo | End) -> None:
+        """Make attempts until the entry with this number is in the log, or until `stop`."""
+        for attempt in itertools.count(1):
+            while not self._stable.is_set():
+                await self._stable.wait()
+            if self._stopping.is_set() or course.state.next_number != number:
+                return
+            self._attempt_count += 1
+            try:
+                outcome = await self._attempt(course, number, what, attempt)
+                if isinstance(outcome, Entry):
+                    await self._write_outcome(course, outcome)
+                    return
+            finally:
+                self._attempt_count -= 1
+                self._release_if_idle()
+            await sleep_unless(self._stopping, self._clock, self._clock.now_ms() + outcome)
+
+    async def _write_outcome(self, course: _Course, entry: Entry) -> None:
+        try:
+            await self._write(course, entry)
+        except (TypeError, ValueError, RecursionError, RecordTooLargeError) as error:
+            if entry.kind is not Kind.DONE:
+                raise
+            text = f"its result cannot be stored: {error_text(error)}"
+            log.error("step %s/%s failed, and is compensated: %s", course.saga_id, entry.step, text)
+            await self._write(course, entry._replace(kind=Kind.FAILED, data=text, took_effect=True))
+
+    async def _attempt(
+        self, course: _Course, number: int, what: Do | Undo | End, attempt: int
+    ) -> Entry | int:
+        """The entry to write, or the delay in ms before the next attempt."""
         if isinstance(what, End):
             return Entry(number, what.kind)
         step = self._saga.steps[what.step]
@@ -289,17 +342,12 @@ class SagaRunner:
             action, retry = step.compensation, self._compensation_retry
             done, failed = Kind.UNDONE, Kind.STUCK
         context = StepContext(course.saga_id, key, course.state.data, course.state.results)
-        attempts = 0
-        while True:
-            try:
-                return Entry(number, done, step.name, await result_of(action(context)))
-            except Exception as error:  # the boundary: whatever a step raises is a failed attempt
-                attempts += 1
-                delay_ms = retry.on_failure(f"step {key}", attempts, error, self._random)
-                if delay_ms is None:
-                    return Entry(number, failed, step.name, f"{type(error).__qualname__}: {error}")
-            if not await sleep_unless(self._stopping, self._clock, self._clock.now_ms() + delay_ms):
-                return None
+        try:
+            result = await self._runner.call(action, context)
+        except Exception as error:  # the boundary: whatever a step raises is a failed attempt
+            delay_ms = retry.on_failure(f"step {key}", attempt, error, self._random)
+            return Entry(number, failed, step.name, error_text(error)) if delay_ms is None else delay_ms
+        return Entry(number, done, step.name, result if done is Kind.DONE else None)
 
 
 def _outcome(state: SagaState) -> Outcome:

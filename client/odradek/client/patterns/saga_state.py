@@ -31,24 +31,36 @@ class Kind(Enum):
 
 
 class Entry(NamedTuple):
-    """`data`: the input of the saga, the result of the step, or the text of the error."""
+    """`data`: the input of the saga, the result of the step, or the text of the error.
+
+    `took_effect`: the step failed after its action had returned, so it is compensated too. Runners of earlier releases
+    ignore this field.
+    """
 
     number: int
     kind: Kind
     step: str = ""
     data: Any = None
+    took_effect: bool = False
 
     def to_json(self) -> bytes:
-        return json.dumps(
-            {"number": self.number, "kind": self.kind.value, "step": self.step, "data": self.data}
-        ).encode()
+        fields = {"number": self.number, "kind": self.kind.value, "step": self.step, "data": self.data}
+        if self.took_effect:
+            fields["took_effect"] = True
+        return json.dumps(fields).encode()
 
     @classmethod
     def from_json(cls, text: bytes) -> Entry | None:
         """None: no entry."""
         try:
             found = json.loads(text)
-            return cls(int(found["number"]), Kind(found["kind"]), found["step"], found["data"])
+            return cls(
+                int(found["number"]),
+                Kind(found["kind"]),
+                found["step"],
+                found["data"],
+                "took_effect" in found,
+            )
         except (ValueError, KeyError, TypeError):
             return None
 
@@ -100,6 +112,8 @@ class SagaState:
                 self._to_undo.append(entry.step)
             case Kind.FAILED:
                 self._is_going_back = True
+                if entry.took_effect:
+                    self._to_undo.append(entry.step)
                 self.error = f"{entry.step}: {entry.data}"
             case Kind.UNDONE if entry.step in self._to_undo:
                 self._to_undo.remove(entry.step)

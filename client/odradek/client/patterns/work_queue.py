@@ -12,12 +12,13 @@ handler raises `Reject`, the worker writes the record to `<topic>.dlq` with the 
 
 Why a retry topic: the partition continues meanwhile, and the number of attempts survives the worker. In return there is
 no order, which a queue with concurrency does not have anyway. One topic serves all delays: records that are not due
-wait in memory, up to `waiting` per worker. With more of them, delays get longer.
+wait in memory, up to `waiting` and 50 MB per worker. With more of them, delays get longer. At a rebalance the worker
+writes them to the retry topic again, so that the group need not wait until they are due.
 
 Guaranteed: every record is handled at least once. It is acknowledged after it was handled, or after its retry or dead
 letter was written. If that fails, `run` raises and the record stays. `stop` waits for the handlers that run.
 
-Not guaranteed: exactly once (a record is handled again if its worker dies, or is slower than a rebalance waits; see
+Not guaranteed: exactly once (a record is handled again if its worker dies, or exceeds `rebalance_timeout_ms`; see
 `IdempotentHandler`). Order. Attempts that end with the death of the worker are not counted. A record that barely fits
 its topic may be too large with the headers of a failure; `run` then raises. Dead letters are deleted after the
 retention of their topic (a week by default). Delays compare the clocks of different machines. For a retried record, the
@@ -47,18 +48,20 @@ from typing import Final, TypeAlias, TypedDict, Unpack
 from odradek.client.errors import UnknownTopicError
 from odradek.client.patterns import dead_letters
 from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
-from odradek.client.patterns.handlers import result_of
+from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.header_fields import number_of
+from odradek.client.patterns.idempotent import StoreNotOpenError
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.service import running
 from odradek.client.patterns.worker_lane import WorkerLane
-from odradek.client.records import ConsumerRecord, check_settings
+from odradek.client.records import ConsumerRecord, TopicPartition, check_settings
 
 log = logging.getLogger(__name__)
 
 Handler: TypeAlias = Callable[[ConsumerRecord], Awaitable[None] | None]
 _DEFAULT_WAITING: Final = 1_000
+_WAITING_BYTES: Final = 50_000_000
 
 
 class WorkQueueSettings(TypedDict, total=False):
@@ -86,7 +89,8 @@ class WorkQueue:
 
     * `retry`: 5 attempts, 1 s to 60 s apart, unless said otherwise.
     * `concurrency` (10): handlers that run at once. `waiting` (1000): retries that wait in memory.
-    * `attempt_timeout_ms` (None): a handler that takes longer is cancelled, which is a failed attempt.
+    * `attempt_timeout_ms` (None): an `async` handler that takes longer is cancelled, which is a failed attempt. A plain
+      function cannot be cancelled: it runs to its end, and its outcome counts.
     """
 
     def __init__(
@@ -113,8 +117,12 @@ class WorkQueue:
         self.retry_topic = dead_letters.retry_topic(topic, group_id)
         self.dead_letter_topic = dead_letters.dead_letter_topic(topic)
         self.counts = WorkCounts()
+        self._runner = HandlerRunner(concurrency)
         self._slots = asyncio.Semaphore(concurrency)
         self._stopping = asyncio.Event()
+        self._leaving = asyncio.Event()
+        """Ends the wait of the retries in memory, at a rebalance or at `stop`."""
+        self._newest_retried: dict[TopicPartition, int] = {}
         self._writer: Writer | None = None
         self._fresh = WorkerLane(
             self._log, self._on_fresh, concurrency, {"topics": (topic,), "group_id": group_id}
@@ -124,7 +132,8 @@ class WorkQueue:
             self._log,
             self._on_retry,
             settings.get("waiting", _DEFAULT_WAITING),
-            {"topics": (self.retry_topic,), "group_id": f"{group_id}.retry"},
+            {"topics": (self.retry_topic,), "group_id": f"{group_id}.retry", "on_revoked": self._on_revoked},
+            window_bytes=_WAITING_BYTES,
         )
 
     async def run(self) -> None:
@@ -137,8 +146,10 @@ class WorkQueue:
         await self._fresh.ready()
         await self._retries.ready()
 
+    @from_any_handler
     def stop(self) -> None:
         self._stopping.set()
+        self._leaving.set()
         self._fresh.stop()
         self._retries.stop()
 
@@ -150,22 +161,37 @@ class WorkQueue:
         await self._log.create_topic(self.retry_topic, partition_count=partition_count)
         await self._log.create_topic(self.dead_letter_topic)
 
+    def _on_revoked(self, _: object) -> None:
+        if not self._stopping.is_set():
+            self._leaving.set()
+            self._leaving = asyncio.Event()
+
     async def _on_fresh(self, record: ConsumerRecord) -> bool:
-        await self._attempt(record, 0)
+        async with self._slots:
+            await self._attempt(record, 0)
         return True
 
     async def _on_retry(self, record: ConsumerRecord) -> bool:
+        assert self._writer is not None
+        leaving, tp = self._leaving, record.topic_partition
         due_ms = number_of(record.headers, dead_letters.DUE) or 0
-        if not await sleep_unless(self._stopping, self._clock, due_ms):
+        if await sleep_unless(leaving, self._clock, due_ms):
+            async with self._slots:
+                if not leaving.is_set():
+                    self._newest_retried[tp] = max(record.offset, self._newest_retried.get(tp, -1))
+                    await self._attempt(dead_letters.as_first_read(record), dead_letters.attempts_of(record))
+                    return True
+        if self._stopping.is_set() and record.offset > self._newest_retried.get(tp, -1):
             return False
-        await self._attempt(dead_letters.as_first_read(record), dead_letters.attempts_of(record))
+        # Left in its place, it would make the next worker repeat the finished records behind it.
+        await self._writer.publish(record.topic, record.value, record.key, headers=record.headers)
         return True
 
     async def _attempt(self, record: ConsumerRecord, attempts: int) -> None:
-        timeout_ms = self._attempt_timeout_ms
         try:
-            async with self._slots, asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
-                await result_of(self._handler(record))
+            await self._runner.call(self._handler, record, self._attempt_timeout_ms)
+        except StoreNotOpenError:  # every record would become a dead letter
+            raise
         except Exception as error:  # the boundary: whatever a handler raises is a failed attempt
             await self._put_aside(record, attempts + 1, error)
         else:

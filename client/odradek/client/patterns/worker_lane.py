@@ -1,8 +1,8 @@
 """Reads records and runs the handler for several at once: the shell of queue, subscriber, responder and participant.
 
-Decides: how many records are in progress (`window`), and when one is acknowledged: when it and all before it in its
-partition are finished. Does not decide what a failure of the handler means. An error that the handler raises ends the
-lane, and the next reader of the partition gets the unfinished records again.
+Decides: how many records are in progress (`window`, `window_bytes`), and when one is acknowledged: when it and all
+before it in its partition are finished. Does not decide what a failure of the handler means. An error that the handler
+raises ends the lane, and the next reader of the partition gets the unfinished records again.
 
 With a window of 1 records are handled in the order of their partitions.
 """
@@ -10,6 +10,7 @@ With a window of 1 records are handled in the order of their partitions.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, TypeAlias, cast
 
@@ -26,7 +27,15 @@ Handle: TypeAlias = Callable[[ConsumerRecord], Awaitable[bool]]
 
 
 class WorkerLane:
-    def __init__(self, log: Log, handle: Handle, window: int, settings: ConsumerSettings) -> None:
+    def __init__(
+        self,
+        log: Log,
+        handle: Handle,
+        window: int,
+        settings: ConsumerSettings,
+        *,
+        window_bytes: float = math.inf,
+    ) -> None:
         if window < 1:
             raise ValueError("concurrency and waiting must be at least 1")
         self._log = log
@@ -34,7 +43,8 @@ class WorkerLane:
         self._settings = settings
         self._window = window
         self._acknowledges = bool(settings.get("group_id"))
-        self._room = asyncio.Semaphore(window)
+        self._room, self._room_bytes = window, window_bytes
+        self._finished = asyncio.Event()
         self._in_flight = InFlight()
         self._ready = asyncio.Event()
         self._reading: asyncio.Task[None] | None = None
@@ -67,14 +77,19 @@ class WorkerLane:
     async def _read(self, reader: Reader, group: asyncio.TaskGroup) -> None:
         async for record in reader:
             ticket = self._in_flight.begin(record)
-            await self._room.acquire()
+            self._room -= 1
+            self._room_bytes -= len(record.value or b"")
             group.create_task(self._work(reader, ticket))
+            # A rebalance waits for every record that was read, so the lane reads only what it can start.
+            while self._room <= 0 or self._room_bytes <= 0:
+                self._finished.clear()
+                await self._finished.wait()
 
     async def _work(self, reader: Reader, ticket: Ticket) -> None:
-        try:
-            is_finished = await self._handle(ticket.record)
-        finally:
-            self._room.release()
+        is_finished = await self._handle(ticket.record)
+        self._room += 1
+        self._room_bytes += len(ticket.record.value or b"")
+        self._finished.set()
         if is_finished:
             last = self._in_flight.finish(ticket)
             if last is not None and self._acknowledges:

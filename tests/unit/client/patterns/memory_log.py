@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, Unpack
 
-from odradek.client.errors import UnknownTopicError
+from odradek.client.errors import RecordTooLargeError, UnknownTopicError
 from odradek.client.patterns.log_access import Bounds
 from odradek.client.records import ConsumerRecord, Headers, Position, RecordMetadata, TopicPartition
 from odradek.proto.kafka.partitioner import partition_for
@@ -108,6 +108,8 @@ class MemoryLog:
     ) -> RecordMetadata:
         if topic in self.refused:
             raise UnknownTopicError("UNKNOWN_TOPIC_OR_PARTITION", topic, 3)
+        if len(value or b"") > 1_000_000:
+            raise RecordTooLargeError("MESSAGE_TOO_LARGE")
         partitions = self.topics.setdefault(topic, [[] for _ in range(self.partition_count)])
         if partition is None:
             partition = 0 if key is None else partition_for(key, len(partitions))

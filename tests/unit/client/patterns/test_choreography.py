@@ -132,3 +132,15 @@ def test_what_is_no_event_is_none() -> None:
     log.write("t", b"1", None, headers=[("event_type", b"a"), ("event_id", b"1")])
     log.write("t", b"1", b"key", headers=[("event_type", b"a")])
     assert [event_of(record) for record in log.all_of("t")] == [None, None, None]
+
+
+@pytest.mark.parametrize("failure", ["refused", None])
+@pytest.mark.parametrize("result", [[("a", 1), ("b", {1})], "done", 5, [("a", "x" * 2_000_000)]])
+async def test_a_reaction_whose_events_cannot_be_published_runs_once(result, failure, caplog):
+    log, paid = MemoryLog(), []
+    reaction = Reaction(lambda event: paid.append(event) or result, failure)
+    async with running(Participant(log, "bank", TOPIC, {"placed": reaction})):
+        await emit(log.writer(), TOPIC, "placed", "o1")
+        await log.until(lambda: log.committed)
+    assert len(paid) == 1 and types(log)[1:] == ([failure] if failure else [])
+    assert "reaction to placed of o1 failed" in caplog.text

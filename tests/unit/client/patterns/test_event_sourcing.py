@@ -179,3 +179,25 @@ async def test_commands_of_one_store_take_turns() -> None:
     async with EventStore(log, "accounts", ACCOUNT) as accounts:
         await asyncio.gather(*(accounts.execute("alice", change(1), attempts=1) for _ in range(20)))
         assert (accounts.get("alice").state, accounts.lost_count) == (20, 0)
+
+
+@pytest.mark.parametrize("wrong", [{}, {"pair": (1, 2)}], ids=["missing", "a list after JSON"])
+async def test_events_that_cannot_be_applied_are_not_written(wrong):
+    def add_in_place(pairs, event):
+        pairs.append(hash(event.data["pair"]))
+        return pairs
+
+    log, right = MemoryLog(), Event("added", {"pair": 1})
+    async with EventStore(log, "e", Aggregate([], add_in_place)) as store:
+        with pytest.raises((KeyError, TypeError)):
+            await store.append("a", [right, Event("added", wrong)], 0)
+        assert log.values("e") == []
+        await store.append("a", [right], 0)
+        assert store.get("a").state == [1]
+
+
+async def test_a_stored_event_that_cannot_be_applied_is_named():
+    log = MemoryLog()
+    foreign(log, 0, "five")
+    with pytest.raises(TypeError, match="events of alice in record 0 of accounts-0"):
+        await EventStore(log, "accounts", ACCOUNT).__aenter__()

@@ -1,10 +1,12 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 
 import pytest
 from tests.unit.client.patterns.memory_log import JumpingClock, MemoryLog
 
+from odradek.client.errors import ClosedError, UnknownTopicError
 from odradek.client.patterns.idempotent import (
     IdempotentHandler,
     MemorySeenStore,
@@ -114,3 +116,35 @@ async def test_keys_beyond_the_window_are_not_even_read() -> None:
     async with TopicSeenStore(log, "seen", max_age_ms=1_000, clock=clock) as store:
         assert not await store.contains(b"old")
         assert await store.contains(b"young")
+
+
+async def test_a_key_that_cannot_be_stored_is_refused_before_the_work():
+    handler, store = Handler(), TopicSeenStore(MemoryLog(), "seen")
+    async with store:
+        with pytest.raises(TypeError, match="must be bytes, not str"):
+            await IdempotentHandler(handler, store, key=str)(record(0))
+    with pytest.raises(ClosedError, match="not open"):
+        await IdempotentHandler(handler, store)(record(0))
+    assert handler.offsets == []
+
+
+async def test_a_failed_write_of_the_key_does_not_repeat_the_work():
+    log, handler = MemoryLog(), Handler()
+    log.refused.add("seen")
+    async with TopicSeenStore(log, "seen") as store:
+        with pytest.raises(UnknownTopicError):
+            await IdempotentHandler(handler, store)(record(0))
+        await IdempotentHandler(handler, store)(record(0))
+    assert handler.offsets == [0]
+
+
+async def test_the_attempt_after_a_timeout_waits_for_the_thread_of_the_first():
+    begun, gate = threading.Event(), threading.Event()
+    once = IdempotentHandler(lambda _: (begun.set(), gate.wait(10)), MemorySeenStore())
+    first = asyncio.create_task(once(record(0)))
+    await asyncio.to_thread(begun.wait)
+    first.cancel()
+    await asyncio.wait([first])
+    gate.set()
+    await once(record(0))
+    assert once.skipped_count == 1

@@ -7,7 +7,7 @@ from odradek.client.records import ConsumerRecord, TopicPartition
 
 
 def record(offset: int, partition: int = 0) -> ConsumerRecord:
-    return ConsumerRecord("t", partition, offset, 0, None, b"")
+    return ConsumerRecord("t", partition, offset, 0, None, None)
 
 
 def test_only_a_finished_prefix_is_acknowledged() -> None:
@@ -59,3 +59,8 @@ def test_whatever_the_order_nothing_is_acknowledged_before_what_is_in_front_of_i
                 assert set(range(last.offset + 1)) <= finished, f"seed {seed}"
                 acknowledged = last.offset
         assert acknowledged == 29, f"seed {seed}"
+
+
+def test_a_finished_record_does_not_keep_its_value():
+    flight = InFlight()
+    assert flight.finish(flight.begin(record(0)._replace(value=b"large"))) == record(0)

@@ -71,3 +71,17 @@ def test_the_client_does_not_import_the_patterns() -> None:
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     assert log_access.__doc__
+
+
+def test_patterns_take_no_serializers():
+    with pytest.raises(TypeError, match="value_deserializer"):
+        Cluster("127.0.0.1:1", consumer={"value_deserializer": bytes.decode})
+
+
+async def test_on_revoked_of_a_pattern_does_not_replace_that_of_the_program():
+    told = []
+    reader = Cluster("127.0.0.1:1", consumer={"on_revoked": told.append}).reader(
+        topics=["t"], on_revoked=told.append
+    )
+    await reader._callbacks["revoked"](())
+    assert told == [(), ()]

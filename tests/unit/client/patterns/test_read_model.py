@@ -56,3 +56,10 @@ async def test_an_error_of_the_projection_is_told() -> None:
         assert await model.lag() == 1
         with pytest.raises(ValueError, match="cannot project"):
             await model.catch_up()
+
+
+def test_an_async_projection_is_refused():
+    async def project(stored): ...
+
+    with pytest.raises(TypeError, match="plain function"):
+        ReadModel(MemoryLog(), "e", project)

@@ -113,3 +113,26 @@ async def test_who_waits_when_the_requester_closes_hears_of_it() -> None:
         await asking
     with pytest.raises(ClosedError):
         await requester.request(b"x")
+
+
+@pytest.mark.parametrize(
+    ("outcome", "told"),
+    [
+        ({}, "the answer must be bytes, not dict"),
+        (bytes(2_000_000), "RecordTooLargeError"),
+        (asyncio.CancelledError(), "ended with CancelledError"),
+        (ValueError("\ud800" * 2_000_000), "ValueError"),
+    ],
+    ids=["dict", "large", "cancelled", "odd error"],
+)
+async def test_the_responder_outlives_every_outcome_of_its_handler(outcome, told):
+    async def handler(request):
+        if request.value and isinstance(outcome, BaseException):
+            raise outcome
+        return outcome if request.value else "grün"
+
+    log = MemoryLog()
+    async with running(Responder(log, "t", "g", handler)), Requester(log, "t") as requester:
+        with pytest.raises(RemoteError, match=told):
+            await requester.request(b"wrong")
+        assert await requester.request(b"") == "grün".encode()

@@ -239,3 +239,30 @@ async def test_a_saga_that_went_elsewhere_is_left_alone_here() -> None:
             await log.until(lambda: kinds(log).count("completed") == 10)
     assert set(one.cancelled) == {f"{saga_id}/flight" for saga_id in moved}
     assert kinds(log).count("done flight") == 10
+
+
+@pytest.mark.parametrize("result", [{1}, {(1, 2): 3}, "x" * 2_000_000], ids=["set", "key", "large"])
+async def test_a_step_whose_result_cannot_be_stored_runs_once_and_is_compensated(result):
+    log, keys = MemoryLog(), []
+
+    def act(context):
+        keys.append(context.key)
+        return None if context.key == "s/hotel" else result
+
+    for _ in range(2):
+        runner = SagaRunner(log, "trips", Saga("trip", [Step("hotel", act, act), Step("pay", act, act)]))
+        async with running(runner):
+            await runner.start("s")
+            outcome = await runner.outcome("s")
+        assert outcome.kind is Kind.COMPENSATED and "pay: its result cannot be stored" in outcome.error
+    assert keys == ["s/hotel", "s/pay", "s/pay/undo", "s/hotel/undo"]
+
+
+async def test_a_step_that_ends_cancelled_is_retried():
+    log = MemoryLog()
+    services = Services(log)
+    services.failures["hotel"] = [asyncio.CancelledError()]
+    async with running(runner := runner_of(log, services)):
+        await runner.start("s")
+        assert (await runner.outcome("s")).is_completed
+    assert services.keys.count("s/hotel") == 2

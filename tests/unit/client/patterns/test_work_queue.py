@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from tests.unit.client.patterns.memory_log import JumpingClock, MemoryLog, StandingClock
 
-from odradek.client.errors import UnknownTopicError
-from odradek.client.patterns import dead_letters
+from odradek.client.errors import ClosedError, UnknownTopicError
+from odradek.client.patterns import IdempotentHandler, TopicSeenStore, dead_letters
 from odradek.client.patterns.header_fields import number_of, text_of
 from odradek.client.patterns.retry_policy import Reject, RetryPolicy
 from odradek.client.patterns.service import running
@@ -173,3 +173,22 @@ async def test_the_retry_topic_is_as_wide_as_the_topic() -> None:
     await log.create_topic("jobs", partition_count=3)
     async with running(queue_of(log, Worker())):
         assert len(log.topics["jobs.workers.retry"]) == 3
+
+
+async def test_a_store_that_is_not_open_ends_the_worker_and_the_record_stays():
+    log, worker = MemoryLog(), Worker()
+    log.write("jobs", b"a")
+    with pytest.raises(ClosedError, match="async with TopicSeenStore"):
+        await queue_of(log, IdempotentHandler(worker, TopicSeenStore(log, "seen"))).run()
+    assert not worker.seen and not log.committed and not log.values("jobs.workers.retry")
+
+
+async def test_a_retry_that_waits_at_a_stop_does_not_repeat_those_behind_it():
+    log, worker = MemoryLog(), Worker()
+    log.write("jobs.workers.retry", b"later", headers=[(dead_letters.DUE, b"9000000")])
+    log.write("jobs.workers.retry", b"due")
+    for clock, count in ((StandingClock(), 1), (JumpingClock(), 2)):
+        async with running(queue_of(log, worker, clock)):
+            while len(worker.seen) < count:  # noqa: ASYNC110
+                await asyncio.sleep(0)
+    assert [record.value for record in worker.seen] == [b"due", b"later"]

@@ -151,3 +151,15 @@ async def test_a_partition_that_comes_back_does_not_wait_for_what_was_begun_befo
         calls[1].set_result(True)
         await log.until(lambda: log.committed.get("g", {}).get(TopicPartition("t", 1)) == 1)
         calls[0].set_result(True)
+
+
+async def test_the_window_is_also_limited_in_bytes():
+    log = filled(4)
+    gates = Gates(log)
+    async with running(WorkerLane(log, gates, 10, {"topics": ["t"]}, window_bytes=2)):
+        for _ in range(50):
+            await asyncio.sleep(0)
+        assert gates.begun == [0, 1]
+        for offset in range(4):
+            gates.gate(offset).set_result(True)
+        await log.until(lambda: len(gates.ended) == 4)
