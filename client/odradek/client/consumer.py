@@ -237,11 +237,6 @@ class Consumer(Generic[V, K]):
             self._tell(wants_more=True)
         return records
 
-    def _put_back(self, records: Sequence[ConsumerRecord[V, K]]) -> None:
-        """For `sync.Consumer`, whose caller was interrupted before it got these records."""
-        self._state.put_back(records)
-        self._tell()
-
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
         """Mark this record, and all before it in its partition, as done. The node commits that within about a second.
 

@@ -30,7 +30,7 @@ from odradek.client.records import Headers, K, RecordMetadata, V, check_settings
 from odradek.proto.kafka.partitioner import Partitioner, partition_for
 from odradek.v1 import record_pb2
 
-CLOSE_AFTER_ERROR_MS: Final = 5_000
+_CLOSE_AFTER_ERROR_MS: Final = 5_000
 
 log = logging.getLogger(__name__)
 
@@ -135,7 +135,7 @@ class Producer(Generic[V, K]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.close(timeout_ms=None if kind is None else CLOSE_AFTER_ERROR_MS)
+        await self.close(timeout_ms=None if kind is None else _CLOSE_AFTER_ERROR_MS)
 
     def __del__(self) -> None:
         if self._sender is None or self._is_closed:

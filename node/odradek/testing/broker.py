@@ -14,7 +14,7 @@ from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Unpack
 
 from odradek.client.errors import from_reason
-from odradek.client.records import ConsumerRecord
+from odradek.client.records import ConsumerRecord, K, V
 from odradek.node.app.context import RequestContext
 from odradek.node.broker import Broker as Node
 from odradek.node.config import ConfigError, NodeConfig
@@ -28,7 +28,7 @@ from odradek.testing.faults import Faults
 from odradek.testing.kafka_faults import KafkaFaults
 from odradek.testing.memory import ROOT, VolatileDisk, directory_ports, memory_ports
 from odradek.testing.pauses import Pauses
-from odradek.testing.stored import stored_records
+from odradek.testing.stored import awaited_records, stored_records
 
 if TYPE_CHECKING:
     from odradek.client import Admin, Consumer, Producer
@@ -151,7 +151,10 @@ class Broker:
     def grpc_servers(self) -> str:
         """host:port for `odradek.client`. Raises RuntimeError with `grpc=False`."""
         if not self._has_grpc:
-            raise RuntimeError("this broker has no gRPC listener: create it with grpc=True")
+            raise RuntimeError(
+                "this broker has no gRPC listener: create it with grpc=True, or mark the test with "
+                "@pytest.mark.odradek(grpc=True)"
+            )
         return f"{HOST}:{self._found_port(self._grpc_port)}"
 
     # -- what it does
@@ -185,13 +188,19 @@ class Broker:
         """All records of a topic, partition after partition. Faults do not apply. Raises UnknownTopicError."""
         return await stored_records(self._running_seam().ask, topic)
 
-    def producer(self, **settings: Unpack[ProducerSettings]) -> Producer:
+    async def wait_for_records(
+        self, topic: str, n: int = 1, *, timeout_ms: int = 10_000
+    ) -> list[ConsumerRecord]:
+        """`records`, as soon as the topic exists and has at least `n`. Raises TimeoutError with what it has."""
+        return await awaited_records(self._running_seam().ask, topic, n, timeout_ms)
+
+    def producer(self, **settings: Unpack[ProducerSettings[V, K]]) -> Producer[V, K]:
         """A producer of `odradek.client` for this broker: `async with broker.producer() as producer`."""
         from odradek.client import Producer
 
         return Producer(self.grpc_servers, **settings)
 
-    def consumer(self, *names: str, **settings: Unpack[ConsumerSettings]) -> Consumer:
+    def consumer(self, *names: str, **settings: Unpack[ConsumerSettings[V, K]]) -> Consumer[V, K]:
         """A consumer of `odradek.client` for this broker, of the topics that are named.
 
         `async with broker.consumer("orders", group_id="readers") as consumer`.

@@ -11,11 +11,16 @@ import os
 import threading
 from collections.abc import Coroutine, Mapping
 from types import TracebackType
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar, Unpack
 
-from odradek.client.records import ConsumerRecord
+from odradek.client.records import ConsumerRecord, K, V
 from odradek.testing.broker import _NO_SETTINGS, Broker, Setting, Settings
 from odradek.testing.faults import Faults
+
+if TYPE_CHECKING:
+    from odradek.client import sync
+    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.producer import ProducerSettings
 
 T = TypeVar("T")
 
@@ -28,7 +33,7 @@ class BrokerThread:
             producer = confluent_kafka.Producer({"bootstrap.servers": broker.bootstrap_servers})
 
     The arguments are those of `Broker`, but there is a gRPC listener only with `grpc=True`. `run` runs a coroutine on
-    the event loop of the broker. Use clients of `odradek.client` there: `broker.run(test(broker.broker))`.
+    the event loop of the broker.
     """
 
     def __init__(
@@ -105,6 +110,30 @@ class BrokerThread:
     def records(self, topic: str) -> list[ConsumerRecord]:
         """See `Broker.records`."""
         return self.run(self.broker.records(topic))
+
+    def wait_for_records(self, topic: str, n: int = 1, *, timeout_ms: int = 10_000) -> list[ConsumerRecord]:
+        """See `Broker.wait_for_records`."""
+        return self.run(self.broker.wait_for_records(topic, n, timeout_ms=timeout_ms))
+
+    def producer(self, **settings: Unpack[ProducerSettings[V, K]]) -> sync.Producer[V, K]:
+        """A producer of `odradek.client.sync` for this broker."""
+        from odradek.client import sync
+
+        return sync.Producer(self.grpc_servers, **settings)
+
+    def consumer(self, *names: str, **settings: Unpack[ConsumerSettings[V, K]]) -> sync.Consumer[V, K]:
+        """A consumer of `odradek.client.sync` for this broker, of the topics that are named."""
+        from odradek.client import sync
+
+        if names:
+            settings["topics"] = names
+        return sync.Consumer(self.grpc_servers, **settings)
+
+    def admin(self) -> sync.Admin:
+        """An admin client of `odradek.client.sync` for this broker."""
+        from odradek.client import sync
+
+        return sync.Admin(self.grpc_servers)
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the event loop of the broker, and return its result. Call it from other threads."""

@@ -6,10 +6,11 @@ opened; what compaction or retention has taken is not there; markers of transact
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from odradek.client.errors import from_reason
+from odradek.client.errors import OdradekError, UnknownTopicError, from_reason
 from odradek.client.records import ConsumerRecord
 from odradek.node.app.consume.reading import take
 from odradek.proto.kafka.api import ApiKey, request_class
@@ -22,6 +23,7 @@ _EARLIEST: Final = -2
 _LATEST: Final = -1
 _FETCH_BYTES: Final = 8 * 1024 * 1024
 _ALL: Final = 1 << 62
+_PAUSE_S: Final = 0.01
 
 
 async def stored_records(ask: Ask, topic: str) -> list[ConsumerRecord]:
@@ -47,6 +49,27 @@ async def stored_records(ask: Ask, topic: str) -> list[ConsumerRecord]:
             if not batches:
                 break
     return records
+
+
+async def awaited_records(ask: Ask, topic: str, n: int, timeout_ms: int) -> list[ConsumerRecord]:
+    """Every record of a topic, as soon as there are `n`. The topic may be created meanwhile. Raises TimeoutError."""
+    loop = asyncio.get_running_loop()
+    deadline_s = loop.time() + timeout_ms / 1000
+    while True:
+        begun_s = loop.time()
+        try:
+            records = await stored_records(ask, topic)
+            if len(records) >= n:
+                return records
+            found = f"it has {len(records)}"
+        except OdradekError as error:
+            if not error.is_retriable:
+                raise
+            found = "it does not exist" if isinstance(error, UnknownTopicError) else str(error)
+        if begun_s >= deadline_s:
+            raise TimeoutError(f"expected {n} records in topic '{topic}' within {timeout_ms} ms, but {found}")
+        # Reading a large topic must leave the broker time for the producer.
+        await asyncio.sleep(_PAUSE_S + 2 * (loop.time() - begun_s))
 
 
 async def _offset(ask: Ask, topic: str, partition: int, which: int) -> int:

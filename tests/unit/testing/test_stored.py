@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from odradek.client import ConsumerRecord, TopicPartition, UnknownTopicError
@@ -56,3 +58,15 @@ def test_a_topic_that_is_not_there_is_said_and_not_made() -> None:
                 broker.records("orders")
         broker.create_topic("orders")
         assert broker.records("orders") == []
+
+
+async def test_waiting_for_records_of_a_topic_that_comes_later():
+    async with Broker() as broker, broker.producer() as producer:
+        with pytest.raises(TimeoutError, match="topic 'late' within 20 ms, but it does not exist"):
+            await broker.wait_for_records("late", 1, timeout_ms=20)
+        waiting = asyncio.create_task(broker.wait_for_records("late", 2))
+        await producer.publish("late", b"a")
+        with pytest.raises(TimeoutError, match=r"expected 2 records .* it has 1"):
+            await broker.wait_for_records("late", 2, timeout_ms=20)
+        await producer.publish("late", b"b")
+        assert [record.value for record in await waiting] == [b"a", b"b"]

@@ -1,0 +1,41 @@
+"""The admin client for code without asyncio."""
+
+from __future__ import annotations
+
+from odradek.client import admin
+from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS
+from odradek.client.sync.background import Blocking, blocking
+
+
+class Admin(Blocking[admin.Admin]):
+    """`odradek.client.Admin` without `await`. Methods that are async iterators there return lists."""
+
+    def __init__(
+        self, bootstrap: str, *, client_id: str = DEFAULT_CLIENT_ID, timeout_ms: int = DEFAULT_TIMEOUT_MS
+    ) -> None:
+        super().__init__(lambda: admin.Admin(bootstrap, client_id=client_id, timeout_ms=timeout_ms))
+
+    list_topics = blocking(admin.Admin.list_topics)
+    get_topic = blocking(admin.Admin.get_topic)
+    create_topic = blocking(admin.Admin.create_topic)
+    delete_topic = blocking(admin.Admin.delete_topic)
+    list_partitions = blocking(admin.Admin.list_partitions)
+    create_partitions = blocking(admin.Admin.create_partitions)
+    delete_records = blocking(admin.Admin.delete_records)
+    list_configs = blocking(admin.Admin.list_configs)
+    update_configs = blocking(admin.Admin.update_configs)
+    list_groups = blocking(admin.Admin.list_groups)
+    get_group = blocking(admin.Admin.get_group)
+    delete_group = blocking(admin.Admin.delete_group)
+    list_group_offsets = blocking(admin.Admin.list_group_offsets)
+    set_group_offsets = blocking(admin.Admin.set_group_offsets)
+    delete_group_offsets = blocking(admin.Admin.delete_group_offsets)
+    remove_group_member = blocking(admin.Admin.remove_group_member)
+    get_cluster = blocking(admin.Admin.get_cluster)
+    get_quorum = blocking(admin.Admin.get_quorum)
+    list_reassignments = blocking(admin.Admin.list_reassignments)
+    alter_reassignments = blocking(admin.Admin.alter_reassignments)
+    elect_leaders = blocking(admin.Admin.elect_leaders)
+    list_log_dirs = blocking(admin.Admin.list_log_dirs)
+    unregister_node = blocking(admin.Admin.unregister_node)
+    list_offsets = blocking(admin.Admin.list_offsets)

@@ -1,0 +1,212 @@
+"""The event loop that all synchronous clients of a process share, and the life of a client on it.
+
+Decides: a client starts at its first use, and again in a forked process. One that is not closed is closed when it is
+collected, or when the process exits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import inspect
+import os
+import sys
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial, wraps
+from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, Self, TypeVar, overload
+
+from odradek.client.errors import ClosedError
+from odradek.client.event_loop import check_process
+
+EXIT_TIMEOUT_S: Final = 10.0
+"""How long the exit of the process waits for clients that were not closed."""
+
+
+class Closable(Protocol):
+    async def close(self) -> None: ...
+    async def __aexit__(self, kind: Any, error: Any, trace: Any) -> None: ...
+
+
+C = TypeVar("C", bound=Closable)
+T = TypeVar("T")
+P = ParamSpec("P")
+
+
+class Background:
+    """An event loop in a daemon thread, which starts with the first call."""
+
+    def __init__(self, inherited: Background | None = None) -> None:
+        self._inherited = (
+            inherited  # collecting the clients of the parent process would touch its connections
+        )
+        self.lock = threading.RLock()
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread: threading.Thread | None = None
+        self._calls: dict[Future[Any], asyncio.Task[None]] = {}
+        self.clients: set[Closable] = set()
+        self._closing: dict[Closable, asyncio.Task[None]] = {}
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        with self.lock:
+            if self._loop is None:
+                self._loop = asyncio.new_event_loop()
+                self._thread = threading.Thread(
+                    target=self._loop.run_forever, name="odradek client", daemon=True
+                )
+                self._thread.start()
+                if util := sys.modules.get("multiprocessing.util"):  # its forked workers do not run atexit
+                    util.Finalize(None, self.close_all, exitpriority=0)
+            return self._loop
+
+    @property
+    def is_current_thread(self) -> bool:
+        return threading.current_thread() is self._thread
+
+    def check_may_wait(self) -> None:
+        if self.is_current_thread:
+            raise RuntimeError(
+                "deserializers, partitioners and callbacks of futures run in the thread of the client, "
+                "so they cannot wait for a client"
+            )
+
+    def run(self, function: Callable[[], Any]) -> Any:
+        """Call the function on the loop, and wait for its result. An async iterator becomes a list."""
+        self.check_may_wait()
+        future: Future[Any] = Future()
+        try:
+            self.loop.call_soon_threadsafe(self._begin, function, future)
+            return future.result()
+        except BaseException:
+            # After Ctrl-C this reaches the loop before anything else that the caller does.
+            self.loop.call_soon_threadsafe(self._cancel, future)
+            raise
+
+    def _begin(self, function: Callable[[], Any], future: Future[Any]) -> None:
+        task = self._calls[future] = asyncio.create_task(_answer(function, future))
+        task.add_done_callback(lambda _: self._calls.pop(future))
+
+    def _cancel(self, future: Future[Any]) -> None:
+        if task := self._calls.get(future):
+            task.cancel()
+
+    def close(
+        self, client: C, how: Callable[[C], Coroutine[Any, Any, None]] | None = None
+    ) -> asyncio.Task[None]:
+        """On the loop: begin to close a client. All callers get the same task, so that each can wait for its end."""
+        if client not in self._closing:
+            self.clients.discard(client)
+            task = self._closing[client] = asyncio.create_task(client.close() if how is None else how(client))
+            task.add_done_callback(lambda _: self._closing.pop(client))
+        return self._closing[client]
+
+    def close_all(self) -> None:
+        async def close_all() -> None:
+            tasks = [self.close(client) for client in (*self.clients, *self._closing)]
+            with suppress(TimeoutError):
+                await asyncio.wait_for(asyncio.gather(*tasks, return_exceptions=True), EXIT_TIMEOUT_S)
+
+        if self.clients or self._closing:
+            self.run(close_all)
+
+
+async def _answer(function: Callable[[], Any], future: Future[Any]) -> None:
+    try:
+        returned = function()
+        if inspect.isasyncgen(returned):
+            returned = [one async for one in returned]
+        future.set_result(await returned if inspect.isawaitable(returned) else returned)
+    except asyncio.CancelledError:
+        future.cancel()
+    except Exception as error:  # the boundary of this task: the waiting thread raises it
+        future.set_exception(error)
+
+
+_background = Background()
+
+
+def _after_fork() -> None:
+    global _background
+    _background = Background(_background)
+
+
+atexit.register(lambda: _background.close_all())
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
+
+
+class Blocking(Generic[C]):
+    """What the synchronous clients have in common. `make` creates the asyncio client."""
+
+    _background: Background | None = None
+    _is_closed = False
+
+    def __init__(self, make: Callable[[], C]) -> None:
+        self._make = make
+        self._client = make()  # raises for wrong settings
+        self._pid = os.getpid()
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *exc: Any) -> None:
+        self._close(lambda client: client.__aexit__(*exc))
+
+    def __del__(self) -> None:
+        if self._background is _background and not self._is_closed and not sys.is_finalizing():
+            _background.loop.call_soon_threadsafe(_background.close, self._client)
+
+    def start(self) -> None:
+        """Start at once. Otherwise the first call does it."""
+        self._started()
+
+    def close(self) -> None:
+        self._close(None)
+
+    def _close(self, how: Callable[[C], Coroutine[Any, Any, None]] | None) -> None:
+        _background.check_may_wait()
+        with _background.lock:
+            self._is_closed = True
+        if self._background is _background:
+            _background.run(partial(_background.close, self._client, how))
+
+    def _started(self) -> Background:
+        """Once this has returned, `_client` belongs to this process."""
+        if self._background is not _background:
+            with _background.lock:
+                if self._is_closed:
+                    raise ClosedError(f"the {type(self).__name__.lower()} is closed")
+                if self._background is not _background:
+                    check_process()
+                    if self._pid != os.getpid():  # processes must not share the instance id of a consumer
+                        self._client = self._make()
+                    _background.clients.add(self._client)
+                    if start := getattr(self._client, "start", None):
+                        _background.loop.call_soon_threadsafe(start)
+                    self._background = _background
+        return _background
+
+    def _run(self, function: Callable[[C], Any]) -> Any:
+        return self._started().run(lambda: function(self._client))
+
+
+@overload
+def blocking(
+    method: Callable[Concatenate[Any, P], AsyncIterator[T]],
+) -> Callable[Concatenate[Any, P], list[T]]: ...
+@overload
+def blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Concatenate[Any, P], T]: ...
+@overload
+def blocking(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]: ...
+def blocking(method: Callable[..., Any]) -> Callable[..., Any]:
+    """A method of an asyncio client as a method of a `Blocking`, with the same arguments and docstring."""
+
+    @wraps(method)
+    def call(self: Blocking[Any], /, *args: Any, **kwargs: Any) -> Any:
+        return self._run(lambda client: method(client, *args, **kwargs))
+
+    return call

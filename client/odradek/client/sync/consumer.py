@@ -1,0 +1,120 @@
+"""The consumer for code without asyncio.
+
+Decides: `on_assigned` and `on_revoked` run in the thread that asks for records, as in Kafka's clients. So they never
+overlap with that thread's work on a record, and can call the consumer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final, Generic, Self, Unpack
+
+from odradek.client import consumer
+from odradek.client.errors import ClosedError
+from odradek.client.event_loop import steady_ms
+from odradek.client.records import ConsumerRecord, K, TopicPartition, V
+from odradek.client.sync.background import Blocking, blocking
+
+_ITERATION_POLL_MS: Final = 60_000
+
+
+@dataclass(slots=True)
+class _Taken:
+    """What one read took from the consumer. It goes back if the caller is interrupted before it has that."""
+
+    records: list[ConsumerRecord[Any, Any]] = field(default_factory=list)
+    callback: Callable[[], object] | None = None
+
+
+class _PolledConsumer(consumer.Consumer[Any, Any]):
+    """Runs on the event loop, and hands out the calls of the program's callbacks like records."""
+
+    def __init__(self, bootstrap: str, settings: consumer.ConsumerSettings[Any, Any]) -> None:
+        super().__init__(bootstrap, **settings)
+        for kind, callback in self._callbacks.items():
+            if inspect.iscoroutinefunction(callback):
+                raise TypeError(f"on_{kind} of a synchronous consumer must be a plain function")
+            self._callbacks[kind] = callback and partial(self._hand_over, callback)
+        self._due: Callable[[], object] | None = None
+        self.called_back = asyncio.Event()
+
+    async def _hand_over(self, callback: consumer.Callback, partitions: Sequence[TopicPartition]) -> None:
+        self._due = partial(callback, partitions)
+        self.called_back.clear()
+        self._wake_waiting()
+        await self.called_back.wait()
+
+    async def read(self, taken: _Taken, max_records: int, deadline_ms: int) -> None:
+        """Until there are records, a callback is due, or the deadline has passed."""
+        taken.records = await self.poll(max_records, 0)
+        while not taken.records and self._due is None and (left_ms := deadline_ms - steady_ms()) > 0:
+            await self._wait(left_ms)
+            self._check_open()
+            taken.records = self._take(max_records)
+        taken.callback, self._due = self._due, None
+
+    def put_back(self, taken: _Taken) -> None:
+        self._state.put_back(taken.records)
+        self._due = self._due or taken.callback
+        self._on_change()
+
+
+class Consumer(Blocking[_PolledConsumer], Generic[V, K]):
+    """`odradek.client.Consumer` without `await`: a context manager and an iterator.
+
+    Threads that share it get different records. With `auto_commit`, the next call of any of them acknowledges the
+    records of all. `close` from another thread ends the iteration.
+    """
+
+    def __init__(self, bootstrap: str, **settings: Unpack[consumer.ConsumerSettings[V, K]]) -> None:
+        super().__init__(lambda: _PolledConsumer(bootstrap, settings))
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> ConsumerRecord[V, K]:
+        """Wait for the next record. The iteration ends when the consumer is closed."""
+        try:
+            while not (records := self.poll(1, _ITERATION_POLL_MS)):
+                pass
+        except ClosedError:
+            if self._is_closed or self._client._is_closed:
+                raise StopIteration from None
+            raise
+        return records[0]
+
+    def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord[V, K]]:
+        """Return the available records, at most `max_records`. Waits for the first one for at most `timeout_ms`."""
+        background = self._started()
+        client, deadline_ms = self._client, steady_ms() + timeout_ms
+        while True:
+            taken = _Taken()
+            try:
+                background.run(partial(client.read, taken, max_records, deadline_ms))
+            except BaseException:
+                background.loop.call_soon_threadsafe(client.put_back, taken)
+                raise
+            if taken.callback is None:
+                return taken.records
+            try:
+                taken.callback()
+            finally:
+                background.loop.call_soon_threadsafe(client.called_back.set)
+
+    @property
+    def assignment(self) -> frozenset[TopicPartition]:
+        """The partitions that this consumer reads."""
+        return frozenset(self._run(lambda client: client.assignment))
+
+    acknowledge = blocking(consumer.Consumer.acknowledge)
+    release = blocking(consumer.Consumer.release)
+    commit = blocking(consumer.Consumer.commit)
+    seek = blocking(consumer.Consumer.seek)
+    pause = blocking(consumer.Consumer.pause)
+    resume = blocking(consumer.Consumer.resume)
+    position = blocking(consumer.Consumer.position)
+    high_watermark = blocking(consumer.Consumer.high_watermark)

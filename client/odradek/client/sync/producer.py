@@ -1,0 +1,146 @@
+"""The producer for code without asyncio.
+
+The thread of the caller checks and serializes a record, and puts it into a queue. The event loop takes many records
+from there at a time: a switch between threads for each would cost more than all the rest.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from concurrent.futures import Future
+from typing import Any, Final, Generic, Unpack
+
+from odradek.client import producer
+from odradek.client.errors import ClosedError
+from odradek.client.producer_arguments import Checked
+from odradek.client.records import Headers, K, RecordMetadata, V
+from odradek.client.sync.background import Background, Blocking
+
+QUEUE_BYTES: Final = 128 * 1024
+"""After so many bytes, `send` waits until the queue has moved into the buffer of the producer."""
+
+log = logging.getLogger(__name__)
+
+
+class _QueueProducer(producer.Producer[Any, Any]):
+    """Runs on the event loop, except for `put`."""
+
+    def __init__(self, bootstrap: str, settings: producer.ProducerSettings[Any, Any]) -> None:
+        super().__init__(bootstrap, **settings)
+        self._queue: deque[tuple[Checked, Future[RecordMetadata]]] = deque()
+        self._draining = asyncio.Lock()
+        self._drains: set[asyncio.Task[None]] = set()
+        self._is_drain_due = False
+        self._reported = ""
+        self.queued_bytes = 0
+        """An estimate, because threads add to it without a lock."""
+
+    def put(self, background: Background, *arguments: Any) -> Future[RecordMetadata]:
+        if self._is_ended:
+            raise ClosedError("the producer is closed")
+        record = self._check(*arguments)
+        future: Future[RecordMetadata] = Future()
+        future.set_running_or_notify_cancel()  # a delivery cannot be cancelled
+        self._queue.append((record, future))
+        self.queued_bytes += record[-1]
+        if not self._is_drain_due:
+            try:
+                self._is_drain_due = True
+                background.loop.call_soon_threadsafe(self.drain)
+            except BaseException:  # Ctrl-C
+                self._is_drain_due = False
+                raise
+        return future
+
+    def drain(self) -> asyncio.Future[None]:
+        """Move the queue into the buffer. Cancelling the future does not stop that, so that no record is dropped."""
+        task = asyncio.create_task(self._drain())
+        self._drains.add(task)
+        task.add_done_callback(self._drains.discard)
+        return asyncio.shield(task)
+
+    async def _drain(self) -> None:
+        async with self._draining:
+            self._is_drain_due, self.queued_bytes = False, 0
+            for _ in range(len(self._queue)):
+                record, future = self._queue.popleft()
+                try:
+                    await self._buffer(record, future)
+                except Exception as error:  # the boundary of this task
+                    future.set_exception(error)
+
+    async def flush(self) -> None:
+        await self.drain()
+        await super().flush()
+
+    async def close(self, *, timeout_ms: int | None = None) -> None:
+        try:
+            await super().close(timeout_ms=timeout_ms)
+        finally:
+            await self.drain()  # fails the records that are left
+
+    def report(self, future: Future[RecordMetadata]) -> None:
+        """Unlike those of asyncio, these futures say nothing if the program does not read them."""
+        text = str(future.exception() or "")
+        if text and text != self._reported:
+            log.warning("records were not delivered: %s", text)
+        self._reported = text
+
+
+class Producer(Blocking[_QueueProducer], Generic[V, K]):
+    """`odradek.client.Producer` without `await`. The records of each thread keep their order."""
+
+    def __init__(self, bootstrap: str, **settings: Unpack[producer.ProducerSettings[V, K]]) -> None:
+        super().__init__(lambda: _QueueProducer(bootstrap, settings))
+
+    def send(
+        self,
+        topic: str,
+        value: V | None,
+        key: K | None = None,
+        *,
+        headers: Headers = (),
+        partition: int | None = None,
+        timestamp_ms: int | None = None,
+    ) -> Future[RecordMetadata]:
+        """Buffer a record, and return a future for its delivery. Waits only while the buffer is full.
+
+        A wrong argument raises here. A failed delivery is the error of the future, and a warning in the log.
+        """
+        background = self._started()
+        client = self._client
+        if client.queued_bytes > QUEUE_BYTES and not background.is_current_thread:
+            background.run(client.drain)
+        future = client.put(background, topic, value, key, headers, partition, timestamp_ms)
+        future.add_done_callback(client.report)
+        return future
+
+    def publish(
+        self,
+        topic: str,
+        value: V | None,
+        key: K | None = None,
+        *,
+        headers: Headers = (),
+        partition: int | None = None,
+        timestamp_ms: int | None = None,
+    ) -> RecordMetadata:
+        """Send a record and wait until it is acknowledged. Raises the errors of `send` and of its future."""
+        background = self._started()
+        background.check_may_wait()
+        return self._client.put(background, topic, value, key, headers, partition, timestamp_ms).result()
+
+    def flush(self) -> None:
+        """Send all buffered records at once, and wait until each is acknowledged or has failed."""
+        self._run(_QueueProducer.flush)
+
+    def close(self, *, timeout_ms: int | None = None) -> None:
+        """Deliver the buffered records, for at most `timeout_ms` (None: without a limit), and close."""
+        self._close(lambda client: client.close(timeout_ms=timeout_ms))
+
+    @property
+    def buffered_bytes(self) -> int:
+        """About the size of the records that are neither acknowledged nor failed."""
+        return self._client.buffered_bytes + self._client.queued_bytes

@@ -1,0 +1,67 @@
+import inspect
+import subprocess
+import sys
+
+import pytest
+
+import odradek.client
+from odradek.client import sync
+
+START = """
+import multiprocessing, sys
+from odradek.client.sync import Admin, Producer, background
+
+producer = Producer(sys.argv[1], linger_ms=60_000, compression="gzip")
+
+def send():
+    producer.send("t", bytes(100_000))
+
+def in_child(work):
+    child = multiprocessing.get_context("fork").Process(target=work)
+    child.start()
+    child.join()
+"""
+
+
+def run(broker, program):
+    """What the program wrote to stderr."""
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", START + program, broker.grpc_servers]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stderr
+
+
+@pytest.mark.parametrize("name", sync.__all__)
+def test_the_clients_have_the_methods_and_arguments_of_their_namesakes(name):
+    for method, original in vars(getattr(odradek.client, name)).items():
+        if method == "__init__" or not method.startswith("_"):
+            ours = getattr(getattr(sync, name), method)
+            if callable(original):
+                assert list(inspect.signature(ours).parameters) == list(
+                    inspect.signature(original).parameters
+                )
+
+
+@pytest.mark.parametrize(
+    "program",
+    [
+        "send()",
+        "send(); del producer",
+        "in_child(send)",
+        "producer.start(); in_child(send)",
+        "with Admin(sys.argv[1]) as admin: admin.list_topics()\nin_child(send)",
+    ],
+)
+def test_records_arrive_without_close_and_after_a_fork(broker, program):
+    assert "Traceback" not in run(broker, program)
+    assert len(broker.records("t")) == 1
+
+
+def test_a_child_of_a_connected_process_is_told_what_to_do_and_the_parent_continues(broker):
+    assert "close all clients before the fork" in run(
+        broker, "send(); producer.flush(); send(); in_child(send)"
+    )
+    assert len(broker.records("t")) == 2
+
+
+def test_the_exit_does_not_wait_for_ever_and_tells_what_is_lost(broker):
+    broker.faults.fail("LogService/Produce", error="NOT_ENOUGH_REPLICAS")
+    assert "records were not delivered" in run(broker, "background.EXIT_TIMEOUT_S = 0.2; send()")

@@ -1,0 +1,76 @@
+import itertools
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from odradek.client import json_deserializer
+from odradek.client.sync.background import Background
+
+
+@pytest.fixture(autouse=True)
+def numbers(broker):
+    with broker.producer() as producer:
+        for number in range(100):
+            producer.send("t", b"%d" % number)
+
+
+def test_a_group_continues_behind_the_last_finished_record(broker):
+    def consumer():
+        return broker.consumer("t", group_id="g", value_deserializer=json_deserializer, max_buffered_bytes=1)
+
+    with consumer() as first:
+        assert [record.value for record in itertools.islice(first, 3)] == [0, 1, 2]
+    with pytest.raises(KeyError, match="3"), consumer() as second:
+        raise KeyError(next(second).value)
+    with consumer() as third:
+        assert next(third).value == 3
+
+
+def test_threads_get_each_record_once_and_close_ends_them(broker):
+    def read(_):
+        found = []
+        for record in consumer:
+            found.append(record.offset)
+            if record.offset == 99:
+                consumer.close()
+        return found
+
+    consumer = broker.consumer("t")
+    with ThreadPoolExecutor(4) as pool:
+        assert sorted(itertools.chain(*pool.map(read, range(4)))) == list(range(100))
+
+
+def test_callbacks_run_in_the_polling_thread_and_can_call_the_consumer(broker):
+    threads = []
+
+    def on_assigned(partitions):
+        threads.append(threading.current_thread())
+        for partition in partitions:
+            consumer.seek(partition, 99)
+
+    settings = {"group_id": "g", "auto_commit": False, "session_timeout_ms": 1500}
+    callbacks = {"on_assigned": on_assigned, "on_revoked": lambda _: consumer.commit()}
+    with broker.consumer("t", instance_id="b", **callbacks, **settings) as consumer:
+        assert next(consumer).offset == 99
+        with broker.consumer("t", instance_id="a", **settings) as other:
+            while not other.assignment:
+                consumer.poll(timeout_ms=10)
+            assert other.position(("t", 0)) == 100
+    assert set(threads) == {threading.current_thread()}
+
+
+def test_records_of_an_interrupted_call_are_neither_skipped_nor_committed(broker, monkeypatch):
+    def interrupted(background, function):
+        monkeypatch.undo()
+        background.run(function)
+        raise KeyboardInterrupt
+
+    with broker.consumer("t", group_id="g") as consumer:
+        for offset in range(2):
+            assert next(consumer).offset == offset
+            monkeypatch.setattr(Background, "run", interrupted)
+            with pytest.raises(KeyboardInterrupt):
+                consumer.poll(5)
+    with broker.consumer("t", group_id="g") as consumer:
+        assert next(consumer).offset == 2

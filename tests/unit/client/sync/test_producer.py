@@ -1,0 +1,60 @@
+import json
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from odradek.client import ClosedError, InvalidRecordError, UnknownTopicError, json_serializer
+
+
+def test_threads_share_a_producer_and_keep_their_order(broker):
+    with broker.producer(value_serializer=json_serializer, max_buffered_bytes=20_000) as producer:
+        with ThreadPoolExecutor(4) as pool:
+            sent = list(pool.map(lambda name: [producer.send("t", [name, n]) for n in range(2000)], "abcd"))
+        producer.flush()
+        assert len({future.result(0).offset for futures in sent for future in futures}) == 8000
+    values = [json.loads(record.value) for record in broker.records("t")]
+    for name in "abcd":
+        assert [n for who, n in values if who == name] == list(range(2000))
+    with pytest.raises(ClosedError):
+        producer.send("t", 1)
+
+
+def test_a_serializer_runs_in_the_thread_of_the_caller(broker):
+    with broker.producer(value_serializer=lambda _: threading.current_thread().name) as producer:
+        producer.publish("t", 1)
+    assert broker.records("t")[0].value.decode() == threading.current_thread().name
+
+
+def test_wrong_records_fail_alone_and_are_logged(broker, caplog):
+    with broker.producer(linger_ms=1000) as producer:
+        with pytest.raises(TypeError, match="timestamp_ms"):
+            producer.send("t", b"", timestamp_ms=1.5)
+        sent = [
+            producer.send("t", b"", **more)
+            for more in ({}, {"timestamp_ms": time.time_ns()}, {"partition": 9}, {})
+        ]
+    assert [type(one.exception(0)) for one in sent[1:3]] == [InvalidRecordError, UnknownTopicError]
+    assert len(broker.records("t")) == 2
+    assert "not delivered: INVALID_TIMESTAMP" in caplog.text
+
+
+def test_send_waits_while_the_buffer_is_full_and_close_ends_every_future(broker):
+    broker.faults.fail("LogService/Produce", error="NOT_ENOUGH_REPLICAS")
+    producer, sent = broker.producer(max_buffered_bytes=100_000), []
+    closing = threading.Timer(0.3, lambda: producer.close(timeout_ms=1))
+    closing.start()
+    with pytest.raises(ClosedError):
+        while len(sent) < 100:
+            sent.append(producer.send("t", bytes(50_000)))
+    closing.join()
+    assert all(isinstance(future.exception(10), ClosedError) for future in sent)
+
+
+def test_a_callback_that_would_block_the_client_is_refused(broker, caplog):
+    with broker.producer(linger_ms=60_000) as producer:
+        producer.send("t", b"").add_done_callback(lambda _: producer.publish("t", b""))
+        producer.flush()
+    assert "cannot wait for a client" in caplog.text
+    assert len(broker.records("t")) == 1
