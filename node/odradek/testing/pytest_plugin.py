@@ -1,14 +1,18 @@
-"""Fixtures for pytest: a broker for each test, or one for all, in a thread of its own.
+"""Fixtures for pytest: a broker for each test, for each module, or one for all, in a thread of its own.
 
 Decides: what the fixtures are made of (marker and ini options). Invariant: loading this module imports nothing but
 pytest, so that projects which do not use it start as fast as ever; a broker is imported when a test asks for one.
 
 The fixtures do not await, so that they serve tests with and without `async`, whatever plugin runs those.
 
-* `odradek_broker`: a `BrokerThread` for one test; options: `@pytest.mark.odradek(settings={...}, grpc=True)`.
-* `odradek_session_broker`: one broker for the whole run. Its faults are cleared after each test.
-* `odradek_topic`: the name of a new topic on `odradek_broker` if the test uses it, else on `odradek_session_broker`;
-  options: `@pytest.mark.odradek(partitions=3, configs={...})`.
+* `odradek_broker`: a `BrokerThread` for one test.
+* `odradek_module_broker`, `odradek_session_broker`: one for a module, or for the whole run. Their faults are cleared
+  after each test.
+* `odradek_topic`: the name of a new topic; options: `@pytest.mark.odradek(partitions=3, configs={...})`.
+
+`odradek_topic` and `@pytest.mark.odradek(settings={...}, grpc=True, data="path")` are for the first of these brokers
+that the test uses. A shared broker starts with the markers of all its tests. A test whose marker contradicts that of an
+earlier one fails.
 
 ini options: `odradek_settings` (lines of name=value, for every broker) and `odradek_grpc` (true: with a gRPC listener).
 """
@@ -16,7 +20,8 @@ ini options: `odradek_settings` (lines of name=value, for every broker) and `odr
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator
+import os
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -26,7 +31,9 @@ if TYPE_CHECKING:
 
 _BROKER_ARGUMENTS = frozenset({"settings", "grpc", "data"})
 _TOPIC_ARGUMENTS = frozenset({"partitions", "configs"})
-_session_broker = pytest.StashKey["BrokerThread"]()
+_BROKERS = ("odradek_broker", "odradek_module_broker", "odradek_session_broker")
+_running = pytest.StashKey[list["BrokerThread"]]()
+_conflict = pytest.StashKey[str]()
 _topic_numbers = itertools.count(1)
 
 
@@ -43,55 +50,112 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers",
         "odradek(settings={}, grpc=False, data=None, partitions=1, configs={}): settings of the broker"
-        " that odradek_broker starts, and of the topic that odradek_topic creates",
+        " that the test uses, and of the topic that odradek_topic creates",
     )
 
 
 @pytest.fixture
 def odradek_broker(request: pytest.FixtureRequest) -> Iterator[BrokerThread]:
     """A broker for this test, in memory. Kafka clients connect to `odradek_broker.bootstrap_servers`."""
-    from odradek.testing.broker_thread import BrokerThread
+    yield from _broker(request.config, [request.node])
 
-    given = _marked(request)
-    settings = _ini_settings(request.config) | dict(given.get("settings") or {})
-    grpc = bool(given.get("grpc", request.config.getini("odradek_grpc")))
-    with BrokerThread(settings=settings, grpc=grpc, data=given.get("data")) as broker:
-        yield broker
+
+@pytest.fixture(scope="module")
+def odradek_module_broker(request: pytest.FixtureRequest) -> Iterator[BrokerThread]:
+    """One broker for the tests of a module. `odradek_topic` gives each test a topic of its own."""
+    yield from _broker(request.config, _users(request))
 
 
 @pytest.fixture(scope="session")
 def odradek_session_broker(request: pytest.FixtureRequest) -> Iterator[BrokerThread]:
     """One broker for all tests that use it. `odradek_topic` gives each test a topic of its own."""
-    from odradek.testing.broker_thread import BrokerThread
-
-    grpc = bool(request.config.getini("odradek_grpc"))
-    with BrokerThread(settings=_ini_settings(request.config), grpc=grpc) as broker:
-        request.config.stash[_session_broker] = broker
-        yield broker
-        del request.config.stash[_session_broker]
+    yield from _broker(request.config, _users(request))
 
 
 @pytest.fixture
 def odradek_topic(request: pytest.FixtureRequest) -> str:
-    """The name of a new topic, on `odradek_broker` if the test uses it, else on `odradek_session_broker`."""
-    given = _marked(request)
-    own = "odradek_broker" in request.fixturenames
-    broker: BrokerThread = request.getfixturevalue("odradek_broker" if own else "odradek_session_broker")
+    """The name of a new topic, on the broker that the test uses, else on `odradek_session_broker`."""
+    given = _marked(request.node)
+    broker: BrokerThread = request.getfixturevalue(_broker_among(request.fixturenames) or _BROKERS[-1])
     name = f"{_plain(request.node.name)}-{next(_topic_numbers)}"
     return broker.create_topic(name, given.get("partitions", 1), given.get("configs") or {})
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    if _conflict in item.stash:
+        pytest.fail(item.stash[_conflict], pytrace=False)
+
+
 def pytest_runtest_teardown(item: pytest.Item) -> None:
     """What one test breaks is whole for the next."""
-    broker = item.config.stash.get(_session_broker, None)
-    if broker is not None:
+    for broker in item.config.stash.get(_running, []):
         broker.faults.clear()
 
 
-def _marked(request: pytest.FixtureRequest) -> dict[str, Any]:
+def _broker_among(fixtures: Sequence[str]) -> str | None:
+    implied = _BROKERS[-1] if "odradek_topic" in fixtures else None
+    return next((name for name in _BROKERS if name in fixtures), implied)
+
+
+def _users(request: pytest.FixtureRequest) -> list[pytest.Item]:
+    """The tests whose markers are for this shared broker."""
+    return [
+        item
+        for item in request.session.items
+        if _broker_among(getattr(item, "fixturenames", ())) == request.fixturename
+        and request.node in item.listchain()
+    ]
+
+
+def _broker(config: pytest.Config, users: Sequence[pytest.Item]) -> Iterator[BrokerThread]:
+    from odradek.testing.broker_thread import BrokerThread
+
+    chosen: dict[str, str] = {}
+    wants_grpc = []
+    for item in users:
+        try:
+            given = _marked(item)
+            chosen = _merged(chosen, given)
+        except pytest.UsageError as error:  # the other tests still get their broker
+            if len(users) == 1:
+                raise
+            item.stash[_conflict] = str(error)
+        else:
+            wants_grpc.append(given.get("grpc", config.getini("odradek_grpc")))
+    grpc = any(wants_grpc or [config.getini("odradek_grpc")])
+    data = chosen.pop("data", None)
+    running = config.stash.setdefault(_running, [])
+    with BrokerThread(settings=_ini_settings(config) | chosen, grpc=grpc, data=data) as broker:
+        running.append(broker)
+        yield broker
+        running.remove(broker)
+
+
+def _merged(chosen: dict[str, str], given: dict[str, Any]) -> dict[str, str]:
+    """The settings and "data" of earlier markers with those of one more. Raises UsageError where they differ."""
+    from odradek.testing.broker import settings_as_text
+
+    wanted = settings_as_text(dict(given.get("settings") or {}))
+    if (data := given.get("data")) is not None:
+        if not isinstance(data, str | os.PathLike):
+            raise pytest.UsageError(
+                f"@pytest.mark.odradek: data must be the path of a directory, not {data!r}"
+            )
+        wanted["data"] = os.fspath(data)
+    for name, value in wanted.items():
+        if chosen.get(name, value) != value:
+            raise pytest.UsageError(
+                f"@pytest.mark.odradek: this test asks for {name}={value}, but it shares its broker with a test that "
+                f"asks for {chosen[name]}: use odradek_broker"
+            )
+    return chosen | wanted
+
+
+def _marked(item: pytest.Item) -> dict[str, Any]:
     """The arguments of the markers of a test, those nearest to it first. Raises UsageError for one there is not."""
     given: dict[str, Any] = {}
-    for mark in reversed(list(request.node.iter_markers("odradek"))):
+    for mark in reversed(list(item.iter_markers("odradek"))):
         unknown = set(mark.kwargs) - _BROKER_ARGUMENTS - _TOPIC_ARGUMENTS
         if unknown or mark.args:
             wrong = ", ".join(sorted(unknown)) or "an argument without a name"

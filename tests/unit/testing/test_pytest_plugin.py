@@ -151,3 +151,38 @@ def test_loading_the_plugin_imports_nothing_of_a_broker(tmp_path: Path) -> None:
     """
     done = run_pytest(written(tmp_path, source), plugins=False)
     assert "1 passed" in done.stdout, done.stdout + done.stderr
+
+
+SHARED = """
+import os
+import pytest
+
+def test_unmarked(BROKER):
+    BROKER.create_topic("orders", partitions=-1)
+    BROKER.faults.fail("Fetch", error="UNKNOWN_SERVER_ERROR")
+
+@pytest.mark.odradek(settings={"num.partitions": COUNT}, grpc=True, data="data-COUNT")
+def test_marked(BROKER, odradek_topic):
+    assert not BROKER.faults.is_armed("Fetch")
+    assert BROKER.records(odradek_topic) == []
+    assert "meta.properties" in os.listdir("data-COUNT")
+    with BROKER.admin() as admin:
+        assert admin.get_topic("orders").partition_count == COUNT
+
+@pytest.mark.odradek(settings={"num.partitions": 8})
+def test_with_a_broker_of_its_own(BROKER, odradek_broker):
+    pass
+
+@pytest.mark.odradek(settings={"num.partitions": 9})
+def test_contradicting(BROKER):
+    pass
+"""
+
+
+def test_shared_brokers_follow_the_markers_of_their_tests(tmp_path):
+    for count, scope in (("2", "module"), ("3", "session"), ("4", "module")):
+        source = SHARED.replace("BROKER", f"odradek_{scope}_broker").replace("COUNT", count)
+        (tmp_path / f"test_{count}.py").write_text(source)
+    said = run_pytest(tmp_path).stdout
+    assert "3 failed, 9 passed" in said, said
+    assert "asks for num.partitions=9, but it shares its broker with a test that asks for 3" in said
