@@ -20,7 +20,7 @@ import grpc
 import grpc.aio
 
 from odradek.client.errors import ClosedError, FailedCall, NodeUnavailableError, OdradekError, from_rpc
-from odradek.client.event_loop import check_loop
+from odradek.client.event_loop import check_loop, on_channel_closed
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -131,6 +131,7 @@ class Connection:
             timer.cancel()
         for channel in channels:
             await channel.close()
+            on_channel_closed()
 
     @property
     def addresses(self) -> tuple[str, ...]:

@@ -13,7 +13,11 @@ TURN_MS: Final = 10
 """A caller that never has to wait, for room or for records, keeps the event loop for at most so long."""
 _ITERATIONS: Final = 8
 """A timer or a gRPC message passes through several callbacks, and each needs an iteration of the loop."""
+_GRPC_SHUTDOWN_S: Final = 0.25
+"""After its last channel, gRPC ends its native threads in the background, and has no call to wait for that. A child
+that is forked meanwhile inherits their locks, and hangs."""
 
+_has_closed_channels = False
 _has_forked_with_grpc = False
 _is_grpc_inherited = False
 
@@ -56,10 +60,17 @@ def _is_grpc_running() -> bool:
     return any(thread.name.endswith("(_poll_wrapper)") for thread in threading.enumerate())
 
 
+def on_channel_closed() -> None:
+    global _has_closed_channels
+    _has_closed_channels = True
+
+
 def _before_fork() -> None:
-    global _has_forked_with_grpc
-    if _is_grpc_running():
+    global _has_closed_channels, _has_forked_with_grpc
+    if _has_closed_channels:
+        _has_closed_channels = False
         gc.collect()  # a closed channel in a reference cycle still exists
+        time.sleep(_GRPC_SHUTDOWN_S)
     _has_forked_with_grpc = _is_grpc_running()
 
 
