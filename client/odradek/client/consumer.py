@@ -13,6 +13,7 @@ import uuid
 import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeAlias, TypedDict, Unpack
 
@@ -159,6 +160,7 @@ class Consumer(Generic[V, K]):
                 self._calling.cancel()
             if self._slow_rebalance is not None:
                 self._slow_rebalance.cancel()
+            self._stream = None  # its cancelled tasks refer to the channels, which would keep gRPC running
             self._state.fail(ClosedError("the consumer is closed"))
             self._wake_waiting()
             await self._connection.close()
@@ -176,8 +178,8 @@ class Consumer(Generic[V, K]):
         if self._begin_read() >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
         while not self._is_closed:
-            if records := self._take(1):
-                return records[0]
+            if (record := self._take()) is not None:
+                return record
             await self._wait(None)
         raise StopAsyncIteration
 
@@ -193,7 +195,7 @@ class Consumer(Generic[V, K]):
             self._turn_ends_ms = await let_others_run()
         while True:
             self._check_open()
-            records = self._take(max_records)
+            records = self._take_many(max_records)
             left_ms = now_ms + timeout_ms - steady_ms()
             if records or left_ms <= 0:
                 return records
@@ -201,13 +203,14 @@ class Consumer(Generic[V, K]):
 
     def _begin_read(self) -> int:
         """The program asks for records. Returns the time."""
-        check_loop(self._loop)
+        if asyncio.get_running_loop() is not self._loop:
+            check_loop(self._loop)
         now_ms = steady_ms()
         if self._plan.auto_commit:
             self._state.acknowledge_handed(now_ms)
         return now_ms
 
-    def _take(self, most: int) -> list[ConsumerRecord[Any, Any]]:
+    def _take(self) -> ConsumerRecord[Any, Any] | None:
         if self._callback_error is not None:
             error, self._callback_error = self._callback_error, None
             raise error
@@ -218,23 +221,28 @@ class Consumer(Generic[V, K]):
             )
         if stream.failure is not None:
             raise stream.failure
-        records: list[ConsumerRecord[Any, Any]] = []
-        try:
-            if self._calling is not None:
-                return records
-            if self._of_key is None and self._of_value is None:
-                while len(records) < most and (record := self._state.take()) is not None:
-                    records.append(record)
-            else:
-                while len(records) < most and (record := self._state.peek()) is not None:
-                    records.append(deserialized(record, self._of_key, self._of_value))
-                    self._state.take()
-        except DeserializationError:
-            if not records:  # otherwise the program gets those first, and the error at its next call
-                self._state.take()
-                raise
-        finally:
+        record = self._state.take() if self._calling is None else None
+        if record is None:
             self._tell(wants_more=True)
+            return None
+        stream.wake()
+        return (
+            deserialized(record, self._of_key, self._of_value) if self._of_key or self._of_value else record
+        )
+
+    def _take_many(self, most: int) -> list[ConsumerRecord[Any, Any]]:
+        if (first := self._take()) is None:
+            return []
+        records, state = [first], self._state
+        if self._of_key or self._of_value:
+            with suppress(DeserializationError):  # the record stays, and the next call raises for it
+                while len(records) < most and (record := state.peek()) is not None:
+                    records.append(deserialized(record, self._of_key, self._of_value))
+                    state.take()
+        else:
+            while len(records) < most and (record := state.take()) is not None:
+                records.append(record)
+        self._tell()
         return records
 
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:

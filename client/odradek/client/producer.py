@@ -186,7 +186,7 @@ class Producer(Generic[V, K]):
         DeliveryTimeoutError, UnknownTopicError (no such partition, or no such topic while `auto.create.topics.enable`
         is false), RecordTooLargeError, InvalidRecordError, SequenceError, or another OdradekError.
         """
-        # Not `create_future`: this way costs half, which is paid for every record.
+        # One lookup of the running loop serves the future and the check. It is paid for every record.
         promise: asyncio.Future[RecordMetadata] = asyncio.Future()
         if promise.get_loop() is not self._loop and not self._is_closed:
             check_loop(self._loop)

@@ -54,7 +54,7 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         while not taken.records and self._due is None and (left_ms := deadline_ms - steady_ms()) > 0:
             await self._wait(left_ms)
             self._check_open()
-            taken.records = self._take(max_records)
+            taken.records = self._take_many(max_records)
         taken.callback, self._due = self._due, None
 
     def put_back(self, taken: _Taken) -> None:

@@ -9,7 +9,7 @@ from odradek.client import sync
 
 START = """
 import multiprocessing, sys
-from odradek.client.sync import Admin, Producer, background
+from odradek.client.sync import Admin, Consumer, Producer, background
 
 producer = Producer(sys.argv[1], linger_ms=60_000, compression="gzip")
 
@@ -65,3 +65,9 @@ def test_a_child_of_a_connected_process_is_told_what_to_do_and_the_parent_contin
 def test_the_exit_does_not_wait_for_ever_and_tells_what_is_lost(broker):
     broker.faults.fail("LogService/Produce", error="NOT_ENOUGH_REPLICAS")
     assert "records were not delivered" in run(broker, "background.EXIT_TIMEOUT_S = 0.2; send()")
+
+
+def test_a_closed_consumer_with_a_cancelled_call_does_not_prevent_a_fork(broker):
+    broker.faults.delay("LogService/Metadata", seconds=30, times=1)
+    run(broker, "with Consumer(sys.argv[1], topics=['t']) as kept: kept.poll()\nin_child(send)")
+    assert len(broker.records("t")) == 1
