@@ -11,14 +11,14 @@ import functools
 import inspect
 import logging
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from concurrent.futures import CancelledError, ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
 _THREADS_MAX: Final = 1_000
-_NO_LOOP: Final = ("no running event loop", "There is no current event loop")
+_NO_LOOP: Final = ("no running event loop", "There is no current event loop", "Non-thread-safe operation")
 _ERROR_CHARACTERS_MAX: Final = 2_000
 _thread = threading.local()
 
@@ -43,6 +43,8 @@ class HandlerRunner:
             returned = handler(argument)
         else:
             returned = await self._call_in_thread(handler, argument, timeout_ms)
+        if inspect.isasyncgen(returned):
+            returned = _listed(returned)
         if not inspect.isawaitable(returned):
             return returned
         async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
@@ -85,6 +87,10 @@ def _run(loop: asyncio.AbstractEventLoop, handler: Callable[[T], Any], argument:
         return list(returned) if inspect.isgenerator(returned) else returned
     except (asyncio.CancelledError, CancelledError, StopIteration) as error:  # a future cannot carry these
         raise _ended_with(error) from error
+
+
+async def _listed(yielded: AsyncIterator[T]) -> list[T]:
+    return [one async for one in yielded]
 
 
 def _ended_with(error: BaseException) -> RuntimeError:

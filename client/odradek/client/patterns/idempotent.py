@@ -78,10 +78,17 @@ class IdempotentHandler:
         self.skipped_count = 0
 
     async def __call__(self, record: ConsumerRecord) -> None:
+        await self.attempt(record, None)
+
+    async def attempt(self, record: ConsumerRecord, timeout_ms: int | None) -> None:
+        """The call with the `attempt_timeout_ms` of a `WorkQueue`, which cannot end a plain function."""
         if is_async(self._handler):
-            await self._once(record, self._handler)
+            async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
+                await self._once(record, self._handler)
             return
-        work = asyncio.create_task(self._once(record, partial(self._runner.call, self._handler)))
+        work = asyncio.create_task(
+            self._once(record, partial(self._runner.call, self._handler, timeout_ms=timeout_ms))
+        )
         try:
             await asyncio.shield(work)
         except asyncio.CancelledError:

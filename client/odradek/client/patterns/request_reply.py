@@ -290,13 +290,9 @@ class Responder:
 
     def _failed(self, request: ConsumerRecord, error: Exception) -> Headers:
         self.counts.failed += 1
-        log.warning(
-            "request %d of %s-%d failed: %.2000r",
-            request.offset,
-            request.topic,
-            request.partition,
-            error,
-        )
+        # A handler may raise on purpose, but it does not end cancelled on purpose.
+        level = logging.WARNING if isinstance(error.__cause__, asyncio.CancelledError) else logging.INFO
+        log.log(level, "request %d of %s-%d failed: %.2000r", request.offset, *request.topic_partition, error)
         return [
             field(ERROR_CLASS, type(error).__qualname__),
             field(ERROR_MESSAGE, str(error)[:_MESSAGE_CHARACTERS_MAX]),

@@ -42,6 +42,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from typing import Final, TypeAlias, TypedDict, Unpack
 
@@ -50,7 +51,7 @@ from odradek.client.patterns import dead_letters
 from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
 from odradek.client.patterns.handlers import HandlerRunner, from_any_handler
 from odradek.client.patterns.header_fields import number_of
-from odradek.client.patterns.idempotent import StoreNotOpenError
+from odradek.client.patterns.idempotent import IdempotentHandler, StoreNotOpenError
 from odradek.client.patterns.log_access import Log, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy
 from odradek.client.patterns.service import running
@@ -111,6 +112,9 @@ class WorkQueue:
         self._handler = handler
         self._retry = settings.get("retry", RetryPolicy())
         self._attempt_timeout_ms = settings.get("attempt_timeout_ms")
+        if type(handler) is IdempotentHandler:  # only it knows whether the work runs in a thread
+            self._handler = partial(handler.attempt, timeout_ms=self._attempt_timeout_ms)
+            self._attempt_timeout_ms = None
         self._clock = settings.get("clock") or SystemClock()
         self._random = settings.get("random") or Random()
         concurrency = settings.get("concurrency", 10)

@@ -79,3 +79,11 @@ async def test_a_handler_in_a_thread_stops_its_service_on_the_loop():
     threads = []
     await HandlerRunner().call(from_any_handler(lambda _: threads.append(threading.current_thread())), None)
     assert threads == [threading.current_thread()]
+
+
+async def test_handlers_that_yield_run_to_their_end():
+    async def later(one):
+        yield one
+
+    for handler in (later, lambda one: (yield one)):
+        assert await HandlerRunner().call(handler, 3) == [3]

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from random import Random
 from typing import Any
 
@@ -8,7 +9,7 @@ import pytest
 from tests.unit.client.patterns.memory_log import JumpingClock, MemoryLog, StandingClock
 
 from odradek.client.errors import ClosedError, UnknownTopicError
-from odradek.client.patterns import IdempotentHandler, TopicSeenStore, dead_letters
+from odradek.client.patterns import IdempotentHandler, MemorySeenStore, TopicSeenStore, dead_letters
 from odradek.client.patterns.header_fields import number_of, text_of
 from odradek.client.patterns.retry_policy import Reject, RetryPolicy
 from odradek.client.patterns.service import running
@@ -192,3 +193,15 @@ async def test_a_retry_that_waits_at_a_stop_does_not_repeat_those_behind_it():
             while len(worker.seen) < count:  # noqa: ASYNC110
                 await asyncio.sleep(0)
     assert [record.value for record in worker.seen] == [b"due", b"later"]
+
+
+@pytest.mark.parametrize(
+    "wrap", [lambda plain: plain, lambda plain: IdempotentHandler(plain, MemorySeenStore())]
+)
+async def test_a_plain_function_that_ends_late_has_done_its_work(wrap):
+    log = MemoryLog()
+    log.write("jobs", b"a")
+    queue = WorkQueue(log, "jobs", "workers", wrap(lambda _: time.sleep(0.05)), attempt_timeout_ms=1)
+    async with running(queue):
+        await log.until(lambda: log.committed)
+    assert (queue.counts.done, queue.counts.retried) == (1, 0)
