@@ -8,12 +8,14 @@ import pytest
 from odradek.client.patterns import Cluster, RetryPolicy, Saga, SagaRunner, Step, WorkQueue, running
 from odradek.testing import Broker
 
-# A member that does not release its partitions makes a test hang.
-SETTINGS = {"session_timeout_ms": 1500, "rebalance_timeout_ms": 3_600_000}
+SETTINGS = {"session_timeout_ms": 1500}
 
 
 @pytest.fixture
-async def broker():
+async def broker(monkeypatch):
+    # A member that does not release its partitions makes a test hang. One that counts as idle repeats work.
+    monkeypatch.setattr("odradek.client.consumer_plan.REBALANCE_TIMEOUT_MS", 3_600_000)
+    monkeypatch.setattr("odradek.client.consumer.IDLE_RELEASE_S", 0)
     async with Broker(settings={"num.partitions": 2}) as broker:
         yield broker
 

@@ -261,7 +261,7 @@ class Connection:
         try:
             response: ResponseT = await callable_(request, timeout=timeout_ms / 1000, metadata=self._metadata)
         except grpc.aio.AioRpcError as failed:
-            raise self.on_failure(address, failed) from None
+            error = self.on_failure(address, failed)
         except grpc.aio.UsageError as failed:
             raise self._closed_error() from failed
         except asyncio.CancelledError:
@@ -269,8 +269,11 @@ class Connection:
             if self._closed and not _is_cancelling():
                 raise self._closed_error() from None
             raise
-        self.on_answer(address)
-        return response
+        else:
+            self.on_answer(address)
+            return response
+        del callable_  # an error that the program keeps must not keep the channel, and with it gRPC, alive
+        raise error
 
     def open_stream(self, address: str, method: Method[Any, Any]) -> Stream:
         """A bidirectional stream to the node at `address`. Failures leave as `grpc.aio.AioRpcError`."""

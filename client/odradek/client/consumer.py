@@ -28,6 +28,9 @@ from odradek.client.serializers import converter_of, deserialized
 
 Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
 
+IDLE_RELEASE_S: Final = 5.0
+"""A program that asks for records during a rebalance may need them to reach its next commit. Its partitions are
+released after so long, unless it is known to work in the background."""
 SLOW_REBALANCE_S: Final = 10.0
 """A consumer that holds up a rebalance for so long logs a warning."""
 
@@ -77,7 +80,8 @@ class Consumer(Generic[V, K]):
       leaving the `async with` block without an error. False: call `acknowledge` or `commit`.
     * `session_timeout_ms` (10000): after the node that serves this member dies, the group removes it after so long.
     * `rebalance_timeout_ms` (60000): how long a rebalance waits until the records that were handed out are
-      acknowledged or committed. The consumer hands out no further records meanwhile.
+      acknowledged or committed. The consumer hands out no further records meanwhile. If it is not given, a program that
+      asks for more records gets only 5 s, unless it has acknowledged or committed from another task before.
     * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes may be on their way to this consumer or
       wait in it.
     * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_deserializer`.
@@ -114,7 +118,10 @@ class Consumer(Generic[V, K]):
         self._state = ConsumerState(self._plan)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._turn_ends_ms = 0
-        self._slow_rebalance: asyncio.TimerHandle | None = None
+        self._rebalance_timers: dict[Callable[[], None], asyncio.TimerHandle] = {}
+        self._reading_task: asyncio.Task[Any] | None = None
+        self._works_in_background = "rebalance_timeout_ms" in settings
+        self._is_stopped = False
         self._is_closed = False
         self._waiting: set[asyncio.Future[None]] = set()
         self._events: deque[Event] = deque()
@@ -146,6 +153,11 @@ class Consumer(Generic[V, K]):
             self._loop = asyncio.get_running_loop()
             self._stream = StreamKeeper(self._connection, self._state, self._plan.topics, self._on_change)
 
+    def stop(self) -> None:
+        """End the iteration after the record in progress, which can still be acknowledged. For signal handlers."""
+        self._is_stopped = True
+        self._wake_waiting()
+
     async def close(self) -> None:
         """Commit the acknowledged records, leave the group, and close. This does not acknowledge further records."""
         if self._is_closed:
@@ -158,8 +170,8 @@ class Consumer(Generic[V, K]):
         finally:
             if self._calling is not None:
                 self._calling.cancel()
-            if self._slow_rebalance is not None:
-                self._slow_rebalance.cancel()
+            for timer in self._rebalance_timers.values():
+                timer.cancel()
             self._stream = None  # its cancelled tasks refer to the channels, which would keep gRPC running
             self._state.fail(ClosedError("the consumer is closed"))
             self._wake_waiting()
@@ -171,13 +183,13 @@ class Consumer(Generic[V, K]):
         return self
 
     async def __anext__(self) -> ConsumerRecord[V, K]:
-        """Wait for the next record. The iteration ends when the consumer is closed.
+        """Wait for the next record. The iteration ends when the consumer is stopped or closed.
 
         Raises DeserializationError for one record, and another OdradekError when the consumer cannot continue.
         """
         if self._begin_read() >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
-        while not self._is_closed:
+        while not self._is_closed and not self._is_stopped:
             if (record := self._take()) is not None:
                 return record
             await self._wait(None)
@@ -208,6 +220,8 @@ class Consumer(Generic[V, K]):
         now_ms = steady_ms()
         if self._plan.auto_commit:
             self._state.acknowledge_handed(now_ms)
+        else:
+            self._reading_task = asyncio.current_task(self._loop)
         return now_ms
 
     def _take(self) -> ConsumerRecord[Any, Any] | None:
@@ -251,6 +265,7 @@ class Consumer(Generic[V, K]):
         Nothing is committed if the partition now belongs to another member. Raises InvalidRequestError without a group.
         """
         self._check_group()
+        self._note_background_work()
         self._state.acknowledge(record, steady_ms())
         self._tell()
 
@@ -272,6 +287,7 @@ class Consumer(Generic[V, K]):
         group. Raises CallTimeoutError after `timeout_ms`; the offsets may still be committed later.
         """
         self._check_group()
+        self._note_background_work()
         self._check_open()
         promise: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._state.commit(offsets, promise)
@@ -393,13 +409,32 @@ class Consumer(Generic[V, K]):
         if state.owes_release and self._calling is None and state.is_finished(wants_more=wants_more):
             state.release()
         if state.owes_release and not self._is_closed:
-            if self._slow_rebalance is None and self._loop is not None:
-                self._slow_rebalance = self._loop.call_later(SLOW_REBALANCE_S, self._report_slow_rebalance)
-        elif self._slow_rebalance is not None:
-            self._slow_rebalance.cancel()
-            self._slow_rebalance = None
+            self._once_in_rebalance(SLOW_REBALANCE_S, self._report_slow_rebalance)
+            if wants_more and self._calling is None:
+                self._once_in_rebalance(IDLE_RELEASE_S, self._release_if_idle)
+        else:
+            while self._rebalance_timers:
+                self._rebalance_timers.popitem()[1].cancel()
         if self._stream is not None:
             self._stream.wake()
+
+    def _once_in_rebalance(self, delay_s: float, act: Callable[[], None]) -> None:
+        if act not in self._rebalance_timers and self._loop is not None:
+            self._rebalance_timers[act] = self._loop.call_later(delay_s, act)
+
+    def _note_background_work(self) -> None:
+        reading = self._reading_task
+        if reading is not None and not reading.done() and self._calling is None:
+            self._works_in_background |= reading is not asyncio.current_task(self._loop)
+
+    def _release_if_idle(self) -> None:
+        if not self._works_in_background:
+            log.warning(
+                "group %s rebalances with unacknowledged records, which another member may get again: commit in "
+                "on_revoked, or set rebalance_timeout_ms if they are still in progress",
+                self._plan.group_id,
+            )
+            self.release()
 
     def _report_slow_rebalance(self) -> None:
         log.warning(

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.client.records import Position, TopicPartition, check_int
+from odradek.client.records import INT64_MAX, Position, TopicPartition, check_int
 from odradek.v1 import record_service_pb2 as pb
 
 OFFSET_RESETS: Final = {
@@ -19,7 +19,7 @@ OFFSET_RESETS: Final = {
     "none": pb.OFFSET_RESET_NONE,
 }
 
-MAX_BUFFERED_BYTES: Final = 50_000_000
+REBALANCE_TIMEOUT_MS: Final = 60_000
 TOPICS_ARE_A_LIST: Final = 'topics must be a list of names, for example ["orders"], and not one name'
 
 
@@ -34,9 +34,9 @@ class Plan:
     instance_id: str = ""
     offset_reset: str = "earliest"
     session_timeout_ms: int = 10_000
-    rebalance_timeout_ms: int = 60_000
+    rebalance_timeout_ms: int = REBALANCE_TIMEOUT_MS
     credit: int = 1000
-    max_buffered_bytes: int = MAX_BUFFERED_BYTES
+    max_buffered_bytes: int = 50_000_000
     auto_commit: bool = True
     _starts: dict[TopicPartition, Position | None] = field(default_factory=dict, init=False)
 
@@ -49,7 +49,7 @@ class Plan:
         if self.offset_reset not in OFFSET_RESETS:
             raise ValueError(f"offset_reset {self.offset_reset!r}: allowed are {', '.join(OFFSET_RESETS)}")
         check_int("credit", self.credit, 1)
-        check_int("max_buffered_bytes", self.max_buffered_bytes, 1, (1 << 63) - 1)
+        check_int("max_buffered_bytes", self.max_buffered_bytes, 1, INT64_MAX)
         check_int("rebalance_timeout_ms", self.rebalance_timeout_ms, 1)
         partitions = self.partitions or {}
         if not isinstance(partitions, Mapping) or any(isinstance(tp, str) for tp in partitions):

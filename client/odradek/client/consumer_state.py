@@ -23,7 +23,7 @@ from typing import Any, Final, Literal, NamedTuple, Protocol, TypeAlias
 from odradek.client.consumer_partition import UNKNOWN, Buffer, PartitionProgress
 from odradek.client.consumer_plan import Plan
 from odradek.client.errors import CommitFailedError, InvalidRequestError, OdradekError
-from odradek.client.records import ConsumerRecord, Position, TopicPartition
+from odradek.client.records import INT64_MAX, ConsumerRecord, Position, TopicPartition, check_int
 from odradek.v1 import record_service_pb2 as pb
 
 ACKNOWLEDGE_DELAY_MS: Final = 100
@@ -165,7 +165,10 @@ class ConsumerState:
                 tp: at for tp, one in self._partitions.items() if (at := self._commit_place(one)) is not None
             }
         else:
-            wanted = {TopicPartition(*tp): offset for tp, offset in offsets.items()}
+            wanted = {
+                TopicPartition(*tp): check_int("offset", offset, -INT64_MAX, INT64_MAX)
+                for tp, offset in offsets.items()
+            }
         if not wanted:
             promise.set_result(None)
             return

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import os
+import sys
 import threading
 import time
 from typing import Final
@@ -46,7 +47,11 @@ def check_loop(owner: asyncio.AbstractEventLoop | None) -> None:
 
 
 def check_process() -> None:
-    """Raises RuntimeError in a forked process in which every gRPC call would hang."""
+    """Raises RuntimeError in a process in which every gRPC call would hang."""
+    if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
+        raise RuntimeError(
+            "gRPC needs real threads, and gevent has replaced them: use `gunicorn --threads N` instead"
+        )
     if _is_grpc_inherited:
         raise RuntimeError(
             "this process was forked while gRPC was in use, and gRPC cannot continue after a fork: close all clients "

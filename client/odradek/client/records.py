@@ -12,6 +12,8 @@ from typing_extensions import TypeVar
 if TYPE_CHECKING:
     from odradek.v1 import record_pb2
 
+INT64_MAX: Final = (1 << 63) - 1
+
 Header: TypeAlias = tuple[str, bytes | None]
 Headers: TypeAlias = Sequence[Header]
 
@@ -95,6 +97,7 @@ class Position:
     @classmethod
     def at(cls, offset: int) -> Position:
         """This offset."""
+        offset = check_int("offset", offset, -INT64_MAX, INT64_MAX)
         if offset < 0:
             raise ValueError(f"offset {offset} is negative")
         return cls("offset", offset)
@@ -102,7 +105,7 @@ class Position:
     @classmethod
     def at_time(cls, timestamp_ms: int) -> Position:
         """The first record with this timestamp or a later one; behind the last record if there is none."""
-        return cls("time", timestamp_ms)
+        return cls("time", check_int("timestamp_ms", timestamp_ms, -INT64_MAX, INT64_MAX))
 
     @classmethod
     def of(cls, place: Position | int) -> Position:

@@ -152,8 +152,8 @@ class Broker:
         """host:port for `odradek.client`. Raises RuntimeError with `grpc=False`."""
         if not self._has_grpc:
             raise RuntimeError(
-                "this broker has no gRPC listener: create it with grpc=True, or mark the test with "
-                "@pytest.mark.odradek(grpc=True)"
+                "this broker has no gRPC listener: create it with grpc=True, or for a fixture "
+                "use @pytest.mark.odradek(grpc=True), or odradek_grpc = true in the pytest configuration"
             )
         return f"{HOST}:{self._found_port(self._grpc_port)}"
 

@@ -321,7 +321,8 @@ async def test_a_rebalance_waits_for_work_in_the_background(finish, monkeypatch,
         await end.say(assigned((0, 0)), records(0, [0]))
         record = await anext(consumer)
         await until_revoking(consumer, end)
-        await consumer.poll(timeout_ms=20)
+        await consumer.poll(timeout_ms=0)
+        await asyncio.sleep(0.01)
         assert consumer._state.owes_release and "group g waits" in caplog.text
         finish(consumer, record)
         await end.hears("release")
@@ -335,7 +336,7 @@ async def test_a_program_that_commits_from_time_to_time_releases_at_its_next_pol
         await until_revoking(consumer, end)
         assert consumer._state.owes_release
         await consumer.poll(timeout_ms=0)
-        await end.hears("release")
+        assert not consumer._state.owes_release
 
 
 async def test_a_rebalance_waits_for_on_revoked_even_if_that_ends_cancelled():
@@ -399,3 +400,31 @@ async def test_another_event_loop_gets_no_record():
     async with reading() as (consumer, _, _):
         with pytest.raises(RuntimeError, match="another event loop"):
             await asyncio.to_thread(asyncio.run, consumer.poll())
+
+
+@pytest.mark.parametrize("sign", ["none", "timeout", "task"])
+async def test_a_program_that_asks_for_more_is_released_unless_it_works_in_the_background(sign, monkeypatch):
+    monkeypatch.setattr("odradek.client.consumer.IDLE_RELEASE_S", 0)
+    settings = {"rebalance_timeout_ms": 60_000} if sign == "timeout" else {}
+    async with reading(group_id="g", auto_commit=False, **settings) as (consumer, end, _):
+        await end.say(assigned((0, 0)), records(0, [0, 1]))
+        first, _ = await consumer.poll(timeout_ms=10_000)
+
+        async def finish():
+            consumer.acknowledge(first)
+
+        await (asyncio.create_task(finish()) if sign == "task" else finish())
+        await until_revoking(consumer, end)
+        await consumer.poll(timeout_ms=0)
+        await asyncio.sleep(0.01)
+        assert consumer._state.owes_release is (sign != "none")
+
+
+async def test_a_refused_seek_or_commit_changes_nothing_and_stop_ends_the_iteration():
+    async with reading(group_id="g") as (consumer, end, _):
+        await end.say(assigned((0, 0)), records(0, range(3)))
+        await anext(consumer)
+        for call in (consumer.seek(T0, 2.0), consumer.commit({T0: 2.0})):
+            with pytest.raises(TypeError, match="offset must be an int"):
+                await call
+        assert [consumer.stop() or record.offset async for record in consumer] == [1]

@@ -1,5 +1,7 @@
 import asyncio
+import sys
 import time
+from types import SimpleNamespace
 
 import grpc.aio
 import pytest
@@ -24,3 +26,9 @@ async def test_a_fork_with_an_open_channel_is_noticed(monkeypatch):
     event_loop._in_child()
     with pytest.raises(RuntimeError, match="close all clients before the fork"):
         event_loop.check_loop(None)
+
+
+def test_the_threads_of_gevent_are_refused(monkeypatch):
+    monkeypatch.setitem(sys.modules, "gevent.monkey", SimpleNamespace(is_module_patched="threading".__eq__))
+    with pytest.raises(RuntimeError, match="real threads"):
+        event_loop.check_process()

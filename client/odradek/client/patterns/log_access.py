@@ -113,6 +113,7 @@ class Cluster:
 
     def reader(self, **settings: Unpack[ConsumerSettings]) -> AbstractAsyncContextManager[Reader]:
         from odradek.client.consumer import Consumer
+        from odradek.client.consumer_plan import REBALANCE_TIMEOUT_MS
 
         ours, theirs = settings.get("on_revoked"), self._consumer.get("on_revoked")
         if ours is not None and theirs is not None:
@@ -122,7 +123,9 @@ class Cluster:
                 await result_of(ours(partitions))
 
             settings["on_revoked"] = both
-        return Consumer(self._servers, **cast("ConsumerSettings", {**self._consumer, **settings}))
+        # Given explicitly, the timeout also holds for handlers in the background before the first acknowledgement.
+        chosen = {"rebalance_timeout_ms": REBALANCE_TIMEOUT_MS, **self._consumer, **settings}
+        return Consumer(self._servers, **cast("ConsumerSettings", chosen))
 
     async def create_topic(
         self, topic: str, *, partition_count: int | None = None, configs: Mapping[str, str] | None = None

@@ -13,9 +13,9 @@ import os
 import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
-from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial, wraps
+from queue import SimpleQueue
 from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, Self, TypeVar, overload
 
 from odradek.client.errors import ClosedError
@@ -33,6 +33,8 @@ class Closable(Protocol):
 C = TypeVar("C", bound=Closable)
 T = TypeVar("T")
 P = ParamSpec("P")
+Reply = SimpleQueue[tuple[Any, BaseException | None]]
+"""Takes the result or the error of one call. Ctrl-C can leave the lock of a Future held, which would block the loop."""
 
 
 class Background:
@@ -45,12 +47,15 @@ class Background:
         self.lock = threading.RLock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
-        self._calls: dict[Future[Any], asyncio.Task[None]] = {}
+        self._calls: dict[Reply, asyncio.Task[None]] = {}
         self.clients: set[Closable] = set()
         self._closing: dict[Closable, asyncio.Task[None]] = {}
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
+        return self._loop or self._start()
+
+    def _start(self) -> asyncio.AbstractEventLoop:
         with self.lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
@@ -76,21 +81,24 @@ class Background:
     def run(self, function: Callable[[], Any]) -> Any:
         """Call the function on the loop, and wait for its result. An async iterator becomes a list."""
         self.check_may_wait()
-        future: Future[Any] = Future()
+        reply: Reply = SimpleQueue()
         try:
-            self.loop.call_soon_threadsafe(self._begin, function, future)
-            return future.result()
+            self.loop.call_soon_threadsafe(self._begin, function, reply)
+            result, error = reply.get()
         except BaseException:
             # After Ctrl-C this reaches the loop before anything else that the caller does.
-            self.loop.call_soon_threadsafe(self._cancel, future)
+            self.loop.call_soon_threadsafe(self._cancel, reply)
             raise
+        if error is not None:
+            raise error
+        return result
 
-    def _begin(self, function: Callable[[], Any], future: Future[Any]) -> None:
-        task = self._calls[future] = asyncio.create_task(_answer(function, future))
-        task.add_done_callback(lambda _: self._calls.pop(future))
+    def _begin(self, function: Callable[[], Any], reply: Reply) -> None:
+        task = self._calls[reply] = asyncio.create_task(_answer(function, reply))
+        task.add_done_callback(lambda _: self._calls.pop(reply))
 
-    def _cancel(self, future: Future[Any]) -> None:
-        if task := self._calls.get(future):
+    def _cancel(self, reply: Reply) -> None:
+        if task := self._calls.get(reply):
             task.cancel()
 
     def close(
@@ -113,16 +121,14 @@ class Background:
             self.run(close_all)
 
 
-async def _answer(function: Callable[[], Any], future: Future[Any]) -> None:
+async def _answer(function: Callable[[], Any], reply: Reply) -> None:
     try:
         returned = function()
         if inspect.isasyncgen(returned):
             returned = [one async for one in returned]
-        future.set_result(await returned if inspect.isawaitable(returned) else returned)
-    except asyncio.CancelledError:
-        future.cancel()
-    except Exception as error:  # the boundary of this task: the waiting thread raises it
-        future.set_exception(error)
+        reply.put((await returned if inspect.isawaitable(returned) else returned, None))
+    except BaseException as error:  # the boundary of this task: the waiting thread raises it
+        reply.put((None, error))
 
 
 _background = Background()

@@ -52,6 +52,8 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         """Until there are records, a callback is due, or the deadline has passed."""
         taken.records = await self.poll(max_records, 0)
         while not taken.records and self._due is None and (left_ms := deadline_ms - steady_ms()) > 0:
+            if self._is_stopped:
+                break
             await self._wait(left_ms)
             self._check_open()
             taken.records = self._take_many(max_records)
@@ -67,7 +69,7 @@ class Consumer(Blocking[_PolledConsumer], Generic[V, K]):
     """`odradek.client.Consumer` without `await`: a context manager and an iterator.
 
     Threads that share it get different records. With `auto_commit`, the next call of any of them acknowledges the
-    records of all. `close` from another thread ends the iteration.
+    records of all. `stop`, from a signal handler or another thread, ends the iteration.
     """
 
     def __init__(self, bootstrap: str, **settings: Unpack[consumer.ConsumerSettings[V, K]]) -> None:
@@ -77,15 +79,15 @@ class Consumer(Blocking[_PolledConsumer], Generic[V, K]):
         return self
 
     def __next__(self) -> ConsumerRecord[V, K]:
-        """Wait for the next record. The iteration ends when the consumer is closed."""
+        """Wait for the next record. The iteration ends when the consumer is stopped or closed."""
         try:
-            while not (records := self.poll(1, _ITERATION_POLL_MS)):
-                pass
+            while not self._client._is_stopped:
+                if records := self.poll(1, _ITERATION_POLL_MS):
+                    return records[0]
         except ClosedError:
-            if self._is_closed or self._client._is_closed:
-                raise StopIteration from None
-            raise
-        return records[0]
+            if not self._is_closed and not self._client._is_closed:
+                raise
+        raise StopIteration
 
     def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord[V, K]]:
         """Return the available records, at most `max_records`. Waits for the first one for at most `timeout_ms`."""
@@ -110,6 +112,7 @@ class Consumer(Blocking[_PolledConsumer], Generic[V, K]):
         """The partitions that this consumer reads."""
         return frozenset(self._run(lambda client: client.assignment))
 
+    stop = blocking(consumer.Consumer.stop)
     acknowledge = blocking(consumer.Consumer.acknowledge)
     release = blocking(consumer.Consumer.release)
     commit = blocking(consumer.Consumer.commit)

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Final, Generic, Unpack
 
@@ -24,6 +26,56 @@ QUEUE_BYTES: Final = 128 * 1024
 log = logging.getLogger(__name__)
 
 
+class _Delivery(Future[RecordMetadata]):
+    """A future whose users cannot stop the event loop.
+
+    Ctrl-C or a signal handler can leave the lock of a Future held. So waiting does not use that lock.
+    """
+
+    def __init__(self, report: Callable[[BaseException | None], None] | None) -> None:
+        super().__init__()
+        self.set_running_or_notify_cancel()  # a delivery cannot be cancelled
+        self._report = report
+        self._pending = threading.Lock()
+        self._pending.acquire()
+        super().add_done_callback(_Delivery._on_done)  # type: ignore[arg-type]
+
+    def _on_done(self) -> None:
+        if self._report is not None:
+            self._report(self._exception)
+        self._pending.release()
+
+    def _wait(self, timeout: float | None) -> None:
+        if not self.done():
+            if not self._pending.acquire(timeout=-1 if timeout is None else max(0, timeout)):
+                raise TimeoutError(
+                    f"the record was not acknowledged within {timeout} s, and is still being sent"
+                )
+            self._pending.release()
+
+    def done(self) -> bool:
+        return self._state == "FINISHED"
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        self._wait(timeout)
+        return self._exception
+
+    def result(self, timeout: float | None = None) -> RecordMetadata:
+        if (error := self.exception(timeout)) is not None:
+            raise error
+        assert self._result is not None
+        return self._result
+
+    def add_done_callback(self, fn: Callable[[Future[RecordMetadata]], object]) -> None:
+        def guarded(future: Future[RecordMetadata]) -> None:
+            try:
+                fn(future)
+            except SystemExit as error:  # Future logs an Exception, but this would end the loop
+                raise RuntimeError("the callback of a delivery cannot exit the program") from error
+
+        super().add_done_callback(guarded)
+
+
 class _QueueProducer(producer.Producer[Any, Any]):
     """Runs on the event loop, except for `put`."""
 
@@ -37,12 +89,11 @@ class _QueueProducer(producer.Producer[Any, Any]):
         self.queued_bytes = 0
         """An estimate, because threads add to it without a lock."""
 
-    def put(self, background: Background, *arguments: Any) -> Future[RecordMetadata]:
+    def put(self, background: Background, *arguments: Any, is_reported: bool) -> Future[RecordMetadata]:
         if self._is_ended:
             raise ClosedError("the producer is closed")
         record = self._check(*arguments)
-        future: Future[RecordMetadata] = Future()
-        future.set_running_or_notify_cancel()  # a delivery cannot be cancelled
+        future = _Delivery(self._report if is_reported else None)
         self._queue.append((record, future))
         self.queued_bytes += record[-1]
         if not self._is_drain_due:
@@ -81,9 +132,9 @@ class _QueueProducer(producer.Producer[Any, Any]):
         finally:
             await self.drain()  # fails the records that are left
 
-    def report(self, future: Future[RecordMetadata]) -> None:
+    def _report(self, error: BaseException | None) -> None:
         """Unlike those of asyncio, these futures say nothing if the program does not read them."""
-        text = str(future.exception() or "")
+        text = str(error or "")
         if text and text != self._reported:
             log.warning("records were not delivered: %s", text)
         self._reported = text
@@ -113,9 +164,7 @@ class Producer(Blocking[_QueueProducer], Generic[V, K]):
         client = self._client
         if client.queued_bytes > QUEUE_BYTES and not background.is_current_thread:
             background.run(client.drain)
-        future = client.put(background, topic, value, key, headers, partition, timestamp_ms)
-        future.add_done_callback(client.report)
-        return future
+        return client.put(background, topic, value, key, headers, partition, timestamp_ms, is_reported=True)
 
     def publish(
         self,
@@ -130,7 +179,9 @@ class Producer(Blocking[_QueueProducer], Generic[V, K]):
         """Send a record and wait until it is acknowledged. Raises the errors of `send` and of its future."""
         background = self._started()
         background.check_may_wait()
-        return self._client.put(background, topic, value, key, headers, partition, timestamp_ms).result()
+        return self._client.put(
+            background, topic, value, key, headers, partition, timestamp_ms, is_reported=False
+        ).result()
 
     def flush(self) -> None:
         """Send all buffered records at once, and wait until each is acknowledged or has failed."""

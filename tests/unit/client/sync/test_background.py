@@ -46,6 +46,7 @@ def test_the_clients_have_the_methods_and_arguments_of_their_namesakes(name):
         "send()",
         "send(); del producer",
         "in_child(send)",
+        "try:\n with Admin(sys.argv[1]) as a: a.create_topic('t')\nexcept Exception: in_child(send)",
         "producer.start(); in_child(send)",
         "with Admin(sys.argv[1]) as admin: admin.list_topics()\nin_child(send)",
     ],

@@ -74,3 +74,12 @@ def test_records_of_an_interrupted_call_are_neither_skipped_nor_committed(broker
                 consumer.poll(5)
     with broker.consumer("t", group_id="g") as consumer:
         assert next(consumer).offset == 2
+
+
+def test_stop_ends_a_busy_and_an_idle_iteration_without_a_repeated_record(broker):
+    with broker.consumer("t", group_id="g") as consumer:
+        assert [consumer.stop() or record.offset for record in consumer] == [0]
+    with broker.consumer("t", group_id="g") as consumer:
+        assert [record.offset for record in itertools.islice(consumer, 99)] == list(range(1, 100))
+        threading.Timer(0.05, consumer.stop).start()
+        assert list(consumer) == []

@@ -1,4 +1,5 @@
 import json
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -58,3 +59,14 @@ def test_a_callback_that_would_block_the_client_is_refused(broker, caplog):
         producer.flush()
     assert "cannot wait for a client" in caplog.text
     assert len(broker.records("t")) == 1
+
+
+def test_the_user_of_a_future_cannot_stop_the_loop(broker, caplog, monkeypatch):
+    with broker.producer(linger_ms=60_000) as producer:
+        future = producer.send("t", b"")
+        future.add_done_callback(sys.exit)
+        with monkeypatch.context() as patch, pytest.raises(TimeoutError):
+            patch.setattr(future, "_condition", None)  # the lock that an interrupt could leave held
+            future.result(0.01)
+        producer.flush()
+        assert future.result().offset == 0 and "cannot exit the program" in caplog.text
