@@ -41,9 +41,8 @@ class Background:
     """An event loop in a daemon thread, which starts with the first call."""
 
     def __init__(self, inherited: Background | None = None) -> None:
-        self._inherited = (
-            inherited  # collecting the clients of the parent process would touch its connections
-        )
+        # Collecting the clients of the parent process would touch its connections.
+        self._inherited = inherited
         self.lock = threading.RLock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None

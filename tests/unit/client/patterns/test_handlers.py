@@ -78,6 +78,7 @@ async def test_a_timeout_ends_a_coroutine_and_only_reports_a_thread(caplog):
 async def test_a_handler_in_a_thread_stops_its_service_on_the_loop():
     threads = []
     await HandlerRunner().call(from_any_handler(lambda _: threads.append(threading.current_thread())), None)
+    await asyncio.sleep(0)  # the call does not suspend if the thread has ended already
     assert threads == [threading.current_thread()]
 
 
