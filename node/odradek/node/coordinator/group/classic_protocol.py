@@ -44,7 +44,7 @@ from odradek.proto.kafka.errors import ErrorCode
 class AssignmentStored(NamedTuple):
     """The leader's assignment of this generation is committed."""
 
-    group_id: str
+    group: ClassicGroup  # not its id: a group that is deleted and created again repeats the generations
     generation: int
     assignments: dict[str, bytes]
 
@@ -260,7 +260,7 @@ class ClassicProtocol:
             group.assignment_in_flight = True
             assignments = {m: command.assignments.get(m, b"") for m in group.members}
             out.records.append(group_record(group, assignments))
-            out.then.append(AssignmentStored(group.group_id, group.generation, assignments))
+            out.then.append(AssignmentStored(group, group.generation, assignments))
 
     def _check_sync(self, group: ClassicGroup | None, command: SyncGroup) -> ErrorCode:
         if group is None or group.is_in(EMPTY):
@@ -279,8 +279,8 @@ class ClassicProtocol:
         return ErrorCode.NONE
 
     def on_assignment_stored(self, stored: AssignmentStored, now: Instant, out: Result[object]) -> None:
-        group = self._groups.get(stored.group_id)
-        if group is not None and group.is_in(COMPLETING) and group.generation == stored.generation:
+        group = stored.group
+        if group.is_in(COMPLETING) and group.generation == stored.generation:
             self._rebalances.assign(group, stored.assignments, now, out)
 
     # What could not be stored
@@ -288,8 +288,8 @@ class ClassicProtocol:
     def on_assignment_refused(
         self, stored: AssignmentStored, error: ErrorCode, now: Instant, out: Result[object]
     ) -> None:
-        group = self._groups.get(stored.group_id)
-        if group is not None and group.is_in(COMPLETING) and group.generation == stored.generation:
+        group = stored.group
+        if group.is_in(COMPLETING) and group.generation == stored.generation:
             self._rebalances.answer_all_syncs(group, error, now, out)
             self._rebalances.prepare(group, now, out)
 
