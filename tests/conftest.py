@@ -1,4 +1,4 @@
-"""What holds for all tests: hypothesis has no deadlines, and the garbage collector leaves the collected tests alone."""
+"""What holds for all tests: property tests are seeded, and the garbage collector leaves the collected tests alone."""
 
 import gc
 from collections.abc import Iterator
@@ -7,8 +7,10 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 # No property test fails because the machine was busy: hypothesis measures time by the clock, and tests share it.
-settings.register_profile("odradek", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("odradek")
+settings.register_profile("random", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# Every run tries the same examples. `pytest --hypothesis-profile=random` searches for new ones.
+settings.register_profile("seeded", settings.get_profile("random"), derandomize=True, database=None)
+settings.load_profile("seeded")
 
 
 @pytest.hookimpl(wrapper=True)
