@@ -40,6 +40,9 @@ def main(arguments: Sequence[str]) -> int:
     """The exit code of pytest: that of the first part that failed."""
     # Hundreds of processes import the same modules: they share the bytecode, also where PYTHONDONTWRITEBYTECODE is set.
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    # The tests of the docs run `make start`, which would inherit the arguments of `make test ARGS=-x`.
+    for name in ("ARGS", "MAKEFLAGS"):
+        environment.pop(name, None)
     # A shell starts background jobs with SIGINT ignored, and nohup with SIGHUP. All processes would inherit that, but
     # tests send these signals.
     signal.signal(signal.SIGINT, signal.default_int_handler)
