@@ -84,6 +84,7 @@ class Consumer(Blocking[_PolledConsumer], Generic[V, K]):
             while not self._client._is_stopped:
                 if records := self.poll(1, _ITERATION_POLL_MS):
                     return records[0]
+            self._run(_PolledConsumer._begin_read)  # acknowledges the last record
         except ClosedError:
             if not self._is_closed and not self._client._is_closed:
                 raise

@@ -83,3 +83,11 @@ def test_stop_ends_a_busy_and_an_idle_iteration_without_a_repeated_record(broker
         assert [record.offset for record in itertools.islice(consumer, 99)] == list(range(1, 100))
         threading.Timer(0.05, consumer.stop).start()
         assert list(consumer) == []
+
+
+def test_the_end_of_a_stopped_iteration_acknowledges_its_last_record(broker):
+    for offset in range(2):
+        consumer = broker.consumer("t", group_id="g")
+        offsets = [consumer.stop() or record.offset for record in consumer]
+        consumer.close()  # unlike the end of a `with` block, this acknowledges nothing
+        assert offsets == [offset]
