@@ -223,8 +223,9 @@ class SagaRunner:
             self._release_if_idle()
 
     def _release_if_idle(self) -> None:
-        if self._reader is not None and not self._stable.is_set() and not self._attempt_count:
-            self._reader.release()
+        release = getattr(self._reader, "release", None)  # the reader of a program's own `Log` may have none
+        if release is not None and not self._stable.is_set() and not self._attempt_count:
+            release()
 
     async def _on_assigned(self, partitions: Sequence[TopicPartition]) -> None:
         before, self._assigned = self._assigned or frozenset(), frozenset(partitions)

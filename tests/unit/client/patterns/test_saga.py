@@ -266,3 +266,18 @@ async def test_a_step_that_ends_cancelled_is_retried():
         await runner.start("s")
         assert (await runner.outcome("s")).is_completed
     assert services.keys.count("s/hotel") == 2
+
+
+async def test_a_rebalance_needs_no_release_from_the_log_of_a_program():
+    class OwnLog(MemoryLog):
+        def reader(self, **settings):
+            async def rebalance(partitions):
+                settings["on_revoked"](partitions)
+                await settings["on_assigned"](partitions)
+
+            return super().reader(**{**settings, "on_assigned": rebalance})
+
+    log = OwnLog()
+    async with running(runner_of(log, Services(log))), running(runner := runner_of(log, Services(log))):
+        await runner.start("s")
+        await log.until(lambda: "completed" in kinds(log))
