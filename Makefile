@@ -20,7 +20,7 @@ start: $(VENV)/.installed ## run one node with its data in ./data (DATA=dir, ARG
 cluster: $(VENV)/.installed ## run three nodes on 127.0.0.1:9092-9094 with their data in ./data/cluster (DATA=dir); Ctrl-C stops all
 	@exec $(PY) deploy/cluster.py $(if $(DATA),--data '$(DATA)') $(ARGS)
 
-test: $(VENV)/.installed-test ## run the tests, with real clients against a real node: 13 minutes on 2 cores
+test: $(VENV)/.installed-test ## run the tests, with real clients against a real node: 15 minutes on 2 cores
 	$(PY) -m tests.run $(ARGS)
 
 test-clients: $(VENV)/.installed-test ## test with clients of other languages; skips those whose tools are missing

@@ -165,10 +165,8 @@ class Connection:
     def on_failure(self, address: str, failed: FailedCall) -> OdradekError:
         """The error for a call or stream to `address` that ended with a status."""
         error = from_rpc(failed)
-        if error.reason in (
-            "UNAVAILABLE",
-            "DEADLINE_EXCEEDED",
-        ):  # gRPC's own: a node gives one of Kafka's reasons
+        # These reasons are gRPC's own. A node gives one of Kafka's.
+        if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
             # A deadline says less than an earlier reason, and may be only the last millisecond of a caller's.
             if error.reason == "UNAVAILABLE":
                 self._report(address, error.message)
