@@ -27,6 +27,8 @@ from heapq import heappop, heappush
 from random import Random
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
+from odradek.proto.slices import FIRST_SLICE_S
+
 if TYPE_CHECKING:
     from tests.sim.network import Machine
 
@@ -200,6 +202,8 @@ class HostLoop(asyncio.BaseEventLoop):
         self._rate = rate
         self._born_us = scheduler.now_us
         self._start_s = 1000.0 if random is None else float(random.randrange(10, 100_000))
+        self._step_lengths = Random(self._start_s)
+        self._worked_s = 0.0
         scheduler.loops.append(self)
 
     # -- the simulator's side
@@ -218,6 +222,11 @@ class HostLoop(asyncio.BaseEventLoop):
         self.is_frozen = False
         if self.ready:
             self.scheduler.make_runnable(self)
+
+    def slice_clock(self):
+        """Steps of long work seem slow here, so that work of a few partitions pauses too."""
+        self._worked_s += self._step_lengths.expovariate(1 / FIRST_SLICE_S)
+        return self._worked_s
 
     # -- asyncio's side
 
