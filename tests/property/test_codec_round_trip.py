@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 from tests.property.kafka_messages import all_versions, every_message, messages
 
-from odradek.proto.kafka.codec import decode_exactly, encode, encode_to_bytes
+from odradek.proto.kafka.codec import decode_exactly, decode_steps, encode, encode_steps, encode_to_bytes
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import finish
 
 
 @pytest.mark.parametrize("cls", every_message(), ids=lambda cls: cls.__name__)
@@ -22,3 +23,5 @@ def check_version(cls: type[Message], version: int) -> None:
         moved = b"header" + encoded
         assert decode_exactly(cls, version, memoryview(bytearray(moved)), 6) == message
         assert b"".join(encode(decode_exactly(cls, version, bytearray(encoded)), version)) == encoded
+        assert finish(decode_steps(cls, version, memoryview(bytearray(moved)), 6)) == message
+        assert b"".join(finish(encode_steps(message, version))) == encoded

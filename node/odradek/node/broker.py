@@ -132,6 +132,7 @@ class Broker:
         self._limited_by = config
         self._services.controller.subscribe(self._on_image)
         self._routes = self._services.calls.routes()
+        self.topic_name = self._services.topic_name
         self._between = between
         if between is not None:
             self._routes = {key: between.route(route) for key, route in self._routes.items()}

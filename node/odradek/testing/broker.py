@@ -25,6 +25,7 @@ from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
 from odradek.testing.faults import Faults
+from odradek.testing.kafka_answers import TopicName
 from odradek.testing.kafka_faults import KafkaFaults
 from odradek.testing.memory import ROOT, VolatileDisk, directory_ports, memory_ports
 from odradek.testing.pauses import Pauses
@@ -111,8 +112,8 @@ class Broker:
         if self._node is not None:
             raise RuntimeError("the broker is already running")
         ports = self._ports()
-        seam = _Seam(self.faults)
-        node = Node(self._config(), ports, seam)
+        seam = _Seam(self.faults, lambda topic_id: node.topic_name(topic_id))
+        node: Node = Node(self._config(), ports, seam)
         try:
             await node.start()
         except ConfigError as error:
@@ -258,11 +259,11 @@ class Broker:
 class _Seam:
     """`odradek.node.broker.Between`: faults in both listeners, and a way in that they do not affect. For one start."""
 
-    def __init__(self, faults: Faults) -> None:
+    def __init__(self, faults: Faults, topic_name: TopicName) -> None:
         self.pauses = Pauses()
         self._faults = faults
         self._routes: dict[ApiKey, Route] = {}
-        self._kafka = KafkaFaults(faults, self.pauses, self._topic_name)
+        self._kafka = KafkaFaults(faults, self.pauses, topic_name)
 
     def route(self, route: Route) -> Route:
         self._routes[route.api.key] = route
@@ -278,13 +279,6 @@ class _Seam:
         outcome = await settled(self._routes[key].call(_CONTEXT, request, version))
         assert isinstance(outcome, Message), outcome
         return outcome
-
-    def _topic_name(self, topic_id: bytes) -> str | None:
-        metadata: Any = request_class(ApiKey.METADATA)
-        request = metadata(topics=[metadata.MetadataRequestTopic(topic_id=topic_id, name=None)])
-        response = self._routes[ApiKey.METADATA].call(_CONTEXT, request, 12)
-        name: str | None = response.topics[0].name if response.topics else None
-        return name
 
 
 _CONTEXT: Final = RequestContext(

@@ -105,7 +105,10 @@ class KafkaFaults:
         """The error goes into the real answer: without its list of brokers, a client could not continue."""
         if not self._faults.is_armed("Metadata"):
             return _called(route, context, request, version)
-        response = route.call(context, request, version)
+        return self._metadata_with_fault(_called(route, context, request, version))
+
+    async def _metadata_with_fault(self, answer: Given) -> Outcome:
+        response = await _settled(answer)
         assert isinstance(response, MetadataResponse), response
         names = [topic.name for topic in response.topics if topic.name]
         plan = self._faults.take(
@@ -113,7 +116,7 @@ class KafkaFaults:
         )
         if plan.error is not None and plan.end is not None:
             _fail_topics(response, plan.end.topic, plan.error)
-        return self._in_time("Metadata", plan, lambda: response)
+        return await _settled(self._in_time("Metadata", plan, lambda: response))
 
     # -- time, and connections
 

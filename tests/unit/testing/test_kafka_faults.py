@@ -185,10 +185,10 @@ def metadata(*names):
 
 
 @pytest.mark.parametrize("topic", [None, "orders"])
-def test_metadata_has_its_brokers_also_when_a_topic_fails(topic):
+async def test_metadata_has_its_brokers_also_when_a_topic_fails(topic):
     door = Door(ApiKey.METADATA, lambda _: metadata("orders", "clicks"))
     door.faults.fail("Metadata", error="LEADER_NOT_AVAILABLE", topic=topic, times=1)
-    answer = door.call(MetadataRequest(topics=None))
+    answer = await door.call(MetadataRequest(topics=None))
     assert len(answer.brokers) == 1
     bad = (ErrorCode.LEADER_NOT_AVAILABLE, 0)
     assert [(one.error_code, len(one.partitions)) for one in answer.topics] == [
@@ -198,10 +198,10 @@ def test_metadata_has_its_brokers_also_when_a_topic_fails(topic):
     assert door.call(MetadataRequest(topics=None)).topics[0].error_code == 0
 
 
-def test_metadata_without_topics_has_no_place_for_an_error():
+async def test_metadata_without_topics_has_no_place_for_an_error():
     door = Door(ApiKey.METADATA, lambda _: metadata())
     fault = door.faults.fail("Metadata", error="LEADER_NOT_AVAILABLE", times=1)
-    door.call(MetadataRequest(topics=[]))
+    await door.call(MetadataRequest(topics=[]))
     assert fault.fired == 0 and fault.is_armed
     door.faults.drop_connection("Metadata", when="before", times=1)
-    assert isinstance(door.call(MetadataRequest(topics=[])), CloseConnection)
+    assert isinstance(await door.call(MetadataRequest(topics=[])), CloseConnection)

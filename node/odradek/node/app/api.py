@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from odradek.node.app.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
+from odradek.proto import slices
 from odradek.proto.durations import Durations
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.schema import Message
@@ -60,7 +61,8 @@ class Api(NamedTuple):
     min_version: int
     max_version: int
     handler: Callable[[Any, RequestContext, Any, int], Any]
-    """`handler(node, context, request, version)` returns an `Answer`. The controller's handlers are coroutines."""
+    """`handler(node, context, request, version)` returns an `Answer`, or is a generator of steps that does.
+    The controller's handlers are coroutines."""
     owner: Owner
     resource: Resource | None = None
     operation: Operation | None = None
@@ -114,3 +116,13 @@ async def settled(answer: Answer) -> Any:
         return await answer.wait()
     finally:
         answer.abandon()
+
+
+def answer_of(steps: slices.Steps[Any]) -> Any:
+    """The `Answer` that long work returns: at once if the work needs no pause."""
+    work = slices.run(steps)
+    return work.result() if work.done() else _after(work)
+
+
+async def _after(work: Awaitable[Answer]) -> Any:
+    return await settled(await work)

@@ -13,9 +13,10 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
+from types import GeneratorType
 from typing import Any, Final
 
-from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Owner, Route, settled
+from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Owner, Route, answer_of, settled
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import wrap
 from odradek.node.controller.controller import Controller
@@ -24,10 +25,11 @@ from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.peer import CLIENT_ID, PeerNotReachedError, Peers, decode_response
 from odradek.proto.durations import Durations, new_durations
-from odradek.proto.kafka.error_responses import error_response, with_errors
+from odradek.proto.kafka.error_responses import error_response_steps, with_errors
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.primitives import EncodeError
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import run
 
 WAIT_MS_MIN: Final = 1_000
 """The least time for a forwarded request, longer than the election of a controller."""
@@ -135,9 +137,9 @@ class Calls:
                 response = await self.attempt(
                     context, request, deadline, to=to, version=version, encoded=encoded
                 )
-                if not isinstance(response, Message) or not with_errors(response, moved):
+                if not isinstance(response, Message) or not await run(with_errors(response, moved)):
                     return response
-                was_unknown |= api.once and bool(with_errors(response, _RESIGNED))
+                was_unknown |= api.once and bool(await run(with_errors(response, _RESIGNED)))
             except NoAnswerError as failure:
                 error, reason = failure.error, str(failure)
                 if error is ErrorCode.UNSUPPORTED_VERSION and encoded:
@@ -145,15 +147,15 @@ class Calls:
                 was_unknown |= error is ErrorCode.REQUEST_TIMED_OUT
                 if api.owner is Owner.CONTROLLER:
                     reason = _WITHOUT_CONTROLLER.get(error, reason)
-                response = error_response(request, error, reason)
+                response = await run(error_response_steps(request, error, reason))
                 if error not in moved and error is not ErrorCode.REQUEST_TIMED_OUT:
                     return response
             if to is not None or (was_unknown and api.once) or after(pause_s) >= deadline:
-                if was_unknown and with_errors(response, moved):
+                if was_unknown and bool(await run(with_errors(response, moved))):
                     reason = (
                         f"the {api.owner.value} did not answer in time: check whether the change was made"
                     )
-                    return error_response(request, ErrorCode.REQUEST_TIMED_OUT, reason)
+                    return await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT, reason))
                 return response
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_MS_MAX / 1000)
@@ -204,10 +206,11 @@ class Calls:
         """Check the access and run the handler on this node. Returns an `Answer`."""
         api = self.apis[request.INFO.key]
         if api.is_inter_broker and context.listener != self.own.listener:
-            return error_response(request, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+            return answer_of(error_response_steps(request, ErrorCode.CLUSTER_AUTHORIZATION_FAILED))
         if api.owner is Owner.CONTROLLER:
             return self._as_controller(api, context, request, _version(api, version))
-        return api.handler(self._node, context, request, _version(api, version))
+        answer = api.handler(self._node, context, request, _version(api, version))
+        return answer_of(answer) if isinstance(answer, GeneratorType) else answer
 
     def owner(self, request: Message) -> int | None:
         """The node that has to carry a request out; None while it is unknown."""
@@ -235,7 +238,7 @@ class Calls:
         except ControllerError as failure:
             # NOT_CONTROLLER would have the request sent again.
             error = ErrorCode.REQUEST_TIMED_OUT if failure.is_undecided and api.once else failure.error
-            return error_response(request, error, str(failure))
+            return await run(error_response_steps(request, error, str(failure)))
 
     def _send(
         self, api: Api, target: int, context: RequestContext, request: Message, version: int, deadline: float

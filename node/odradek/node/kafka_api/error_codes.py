@@ -6,17 +6,14 @@ Source: the comments in Kafka's message definitions; KafkaApis, ReplicaManager a
 from __future__ import annotations
 
 from collections.abc import Mapping
-from copy import deepcopy
+from copy import copy
 from functools import cache
-from typing import Final, TypeVar
+from typing import Any, Final
 
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import with_errors
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.schema import Struct
-
-S = TypeVar("S", bound=Struct)
-
+from odradek.proto.slices import Steps, collect
 
 _FIRST_VERSION: Final[Mapping[int, Mapping[ErrorCode, tuple[int, ErrorCode]]]] = {
     ApiKey.PRODUCE: {ErrorCode.KAFKA_STORAGE_ERROR: (4, ErrorCode.NOT_LEADER_OR_FOLLOWER)},
@@ -30,14 +27,15 @@ _FIRST_VERSION: Final[Mapping[int, Mapping[ErrorCode, tuple[int, ErrorCode]]]] =
 """By API and error: the first version whose clients know the error, and what older ones are told."""
 
 
-def for_client(answer: S, key: int, version: int) -> S:
+def for_client(answer: Any, key: int, version: int) -> Steps[Any]:
     """The answer with errors that a client of this version knows."""
     instead = _unknown(key, version)
-    if not instead or not with_errors(answer, instead):
+    if not instead or not (yield from with_errors(answer, instead)):
         return answer
     if key == ApiKey.METADATA:
-        answer = deepcopy(answer)  # its partitions are cached
-    for part in with_errors(answer, instead):
+        for topic in answer.topics:
+            topic.partitions = yield from collect(map(copy, topic.partitions))  # they are cached
+    for part in (yield from with_errors(answer, instead)):
         part.error_code = instead.get(part.error_code, part.error_code)
     return answer
 

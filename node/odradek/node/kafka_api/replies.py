@@ -7,6 +7,7 @@ bytes.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from struct import pack
@@ -15,8 +16,10 @@ from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.net.listener import Buffer, PeerError
+from odradek.proto import slices
 from odradek.proto.durations import Durations
-from odradek.proto.kafka.headers import encode_response_frame
+from odradek.proto.kafka.headers import response_frame_steps
+from odradek.proto.kafka.schema import Message
 
 
 @dataclass(slots=True)
@@ -32,6 +35,8 @@ class SessionRoute:
     durations: Durations
     complete: Callable[[Reply], None]
     """Tells the session that a reply which had to wait can be encoded."""
+    fail: Callable[[Reply, Exception], None]
+    """Has the session close the connection."""
     lane: Lane | None = None
 
 
@@ -53,16 +58,43 @@ class Reply:
         self.outcome = outcome
         self.route.complete(self)
 
-    def encode(self) -> Sequence[Buffer]:
-        """Raises PeerError if the outcome is to close the connection."""
-        outcome, key, version = self.outcome, self.route.api.key, self.route.version
+    def encode(self) -> Sequence[Buffer] | None:
+        """None for a long response, which completes when it is encoded. Raises PeerError to close the connection."""
+        outcome = self.outcome
         if outcome is None:
             return ()
         if isinstance(outcome, CloseConnection):
             raise PeerError(str(outcome))
         if isinstance(outcome, EncodedResponse):
-            return pack(">ii", len(outcome.data), self.correlation_id), outcome.data[4:]
-        return encode_response_frame(self.correlation_id, key, version, for_client(outcome, key, version))
+            return pack(">ii", len(outcome.data), self.correlation_id), memoryview(outcome.data)[4:]
+        steps = self._frame(outcome)
+        try:
+            next(steps)
+        except StopIteration as end:
+            buffers: list[Buffer] = end.value
+            return buffers
+        slices.run(steps).add_done_callback(self._on_encoded)
+        return None
+
+    def _frame(self, response: Message) -> slices.Steps[list[Buffer]]:
+        key, version = self.route.api.key, self.route.version
+        response = yield from for_client(response, key, version)
+        return (yield from response_frame_steps(self.correlation_id, key, version, response))
+
+    def _on_encoded(self, encoding: asyncio.Future[list[Buffer]]) -> None:
+        try:
+            self.buffers = encoding.result()
+        except Exception as error:
+            self.route.fail(self, error)
+            return
+        assert isinstance(self.outcome, Message), self.outcome
+        elements: list[object] = []
+        for field in self.outcome.FIELDS:
+            if field.kind == "array":
+                elements += getattr(self.outcome, field.name) or ()
+        self.outcome = None
+        slices.spawn(slices.release(elements))
+        self.route.complete(self)
 
     def abandon(self) -> None:
         """The connection is gone."""

@@ -17,18 +17,20 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from struct import Struct
 from time import perf_counter_ns
+from typing import Any
 
-from odradek.node.app.api import CloseConnection, Outcome, Route
+from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.replies import Reply, SessionRoute
 from odradek.node.net.listener import Buffer, Connection, PeerError
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.durations import SUM
 from odradek.proto.kafka.api import ApiKey, request_class
-from odradek.proto.kafka.codec import DecodeError, decode
+from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps
 
 _PREFIX = Struct(">hhi")  # api key, api version, correlation id
 _HEADER_BYTES_MIN = 10
@@ -76,7 +78,7 @@ class Session:
         key, version, correlation_id = _PREFIX.unpack_from(frame)
         replies = self._replies
         if replies and not (key == _PRODUCE and self._may_overlap and len(replies) < _PRODUCE_IN_FLIGHT_MAX):
-            self._held = memoryview(bytearray(frame))
+            self._held = _kept(frame)
             return False
         route = self._routes.get(key)
         if (
@@ -132,7 +134,7 @@ class Session:
         header, body_at = decode_request_header(frame)
         context = self._make_context(self._connection, header.client_id)
         route = SessionRoute(
-            api, version, context, bytes(frame[8:body_at]), body_at, durations, self._complete
+            api, version, context, bytes(frame[8:body_at]), body_at, durations, self._complete, self._fail
         )
         if api.lane is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
             self._routes[key] = route
@@ -141,8 +143,11 @@ class Session:
         return route
 
     def _call_handler(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
-        request = decode(request_class(route.api.key), route.version, frame, route.body_at)
-        answer = self._served[route.api.key].call(route.context, request, route.version)
+        request = _decode_short(route, frame)
+        if request is None:
+            answer = answer_of(self._decode_and_call(route, _kept(frame)))
+        else:
+            answer = self._served[route.api.key].call(route.context, request, route.version)
         if isinstance(answer, Deferred):
             if not answer.done:
                 later = _DeferredReply(route, correlation_id)
@@ -161,6 +166,10 @@ class Session:
             task.add_done_callback(self._tasks.discard)
         return reply
 
+    def _decode_and_call(self, route: SessionRoute, frame: memoryview) -> Steps[Any]:
+        request = yield from decode_steps(request_class(route.api.key), route.version, frame, route.body_at)
+        return self._served[route.api.key].call(route.context, request, route.version)
+
     async def _run(self, answer: Awaitable[Outcome], reply: Reply) -> None:
         try:
             reply.resolve(await answer)
@@ -175,6 +184,8 @@ class Session:
         try:
             if reply.buffers is None:
                 reply.buffers = reply.encode()
+                if reply.buffers is None:
+                    return
             elapsed_ns, durations = perf_counter_ns() - reply.started_ns, reply.route.durations
             durations[elapsed_ns.bit_length()] += 1
             durations[SUM] += elapsed_ns
@@ -205,6 +216,20 @@ class Session:
             log.warning("closing connection of %s:%d: %s", connection.peer_host, connection.peer_port, error)
         if connection is not None:
             connection.close()
+
+
+def _decode_short(route: SessionRoute, frame: memoryview) -> Any:
+    """The request, or None if it needs more than one step."""
+    try:
+        next(decode_steps(request_class(route.api.key), route.version, frame, route.body_at))
+    except StopIteration as end:
+        return end.value
+    return None
+
+
+def _kept(frame: memoryview) -> memoryview:
+    """A frame that outlives the turn. One that fills its buffer is not in the listener's."""
+    return frame if len(frame) == memoryview(frame.obj).nbytes else memoryview(bytearray(frame))
 
 
 def _not_served(key: int) -> str:

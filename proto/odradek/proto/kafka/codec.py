@@ -11,7 +11,9 @@ else is copied. Encoded records are the caller's own buffers. Decides: nothing a
 
 from __future__ import annotations
 
-from typing import TypeVar, cast
+from collections.abc import Generator
+from functools import cache
+from typing import TypeVar
 
 from odradek.proto.kafka.decoder import Decoder, compile_decoder
 from odradek.proto.kafka.encoder import Encoder, compile_encoder
@@ -25,8 +27,10 @@ __all__ = [
     "decode",
     "decode_exactly",
     "decode_from",
+    "decode_steps",
     "encode",
     "encode_onto",
+    "encode_steps",
     "encode_to_bytes",
 ]
 
@@ -41,7 +45,7 @@ def decode(cls: type[M], version: int, data: Buffer, offset: int = 0) -> M:
     try:
         decoder = cls.DECODERS[version]
     except KeyError:
-        decoder = _decoder(cls, version)
+        decoder = cls.DECODERS[version] = _decoder(cls, version)
     message: M = decoder(data, offset)[0]
     return message
 
@@ -51,7 +55,7 @@ def decode_from(cls: type[M], version: int, data: Buffer, offset: int = 0) -> tu
     try:
         decoder = cls.DECODERS[version]
     except KeyError:
-        decoder = _decoder(cls, version)
+        decoder = cls.DECODERS[version] = _decoder(cls, version)
     found: tuple[M, int] = decoder(data, offset)
     return found
 
@@ -78,7 +82,7 @@ def encode_onto(message: Message, version: int, prefix: bytearray) -> list[Buffe
     try:
         encoder = message.ENCODERS[version]
     except KeyError:
-        encoder = _encoder(type(message), version)
+        encoder = message.ENCODERS[version] = _encoder(type(message), version)
     buffers: list[Buffer] = encoder(message, prefix)
     return buffers
 
@@ -88,13 +92,30 @@ def encode_to_bytes(message: Message, version: int) -> bytes:
     return b"".join(encode(message, version))
 
 
-def _decoder(cls: type[Message], version: int) -> Decoder:
+def decode_steps(cls: type[M], version: int, data: Buffer, offset: int = 0) -> Generator[None, None, M]:
+    """`decode` as long work for `slices`. A message of few elements never yields."""
+    message: M = (yield from _decoder(cls, version, True)(data, offset))[0]
+    return message
+
+
+def encode_steps(
+    message: Message, version: int, prefix: bytearray | None = None
+) -> Generator[None, None, list[Buffer]]:
+    """`encode_onto` as long work for `slices`. The message must not change meanwhile."""
+    encoder = _encoder(type(message), version, True)
+    buffers: list[Buffer] = yield from encoder(message, bytearray() if prefix is None else prefix)
+    return buffers
+
+
+@cache
+def _decoder(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
     if version not in cls.INFO.versions:
         raise DecodeError(f"{cls.__name__} has no version {version}")
-    return cast(Decoder, cls.DECODERS.setdefault(version, compile_decoder(cls, version)))
+    return compile_decoder(cls, version, in_steps)
 
 
-def _encoder(cls: type[Message], version: int) -> Encoder:
+@cache
+def _encoder(cls: type[Message], version: int, in_steps: bool = False) -> Encoder:
     if version not in cls.INFO.versions:
         raise EncodeError(f"{cls.__name__} has no version {version}")
-    return cast(Encoder, cls.ENCODERS.setdefault(version, compile_encoder(cls, version)))
+    return compile_encoder(cls, version, in_steps)

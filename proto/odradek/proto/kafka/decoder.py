@@ -31,20 +31,20 @@ from odradek.proto.kafka.primitives import DecodeError, array_unpackers, unpacke
 from odradek.proto.kafka.schema import Message, default_source
 from odradek.proto.kafka.source import Source
 
-Decoder = Callable[[Any, int], tuple[Any, int]]
+Decoder = Callable[[Any, int], Any]
 
 
-def compile_decoder(cls: type[Message], version: int) -> Decoder:
+def compile_decoder(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
     """The function for a version that the message has."""
-    writer = _DecoderWriter(cls, version)
+    writer = _DecoderWriter(cls, version, in_steps)
     return writer.source.build("decode", f"decode {cls.__name__} v{version}")
 
 
 class _DecoderWriter:
-    def __init__(self, cls: type[Message], version: int) -> None:
+    def __init__(self, cls: type[Message], version: int, in_steps: bool) -> None:
         self.version = version
         self.flexible = version >= cls.INFO.flexible_from
-        self.zero_copy = has_records(cls, version)
+        self.zero_copy = in_steps or has_records(cls, version)
         self.source = Source(
             {
                 "new": object.__new__,
@@ -64,7 +64,8 @@ class _DecoderWriter:
                 "fail_tags": primitives.fail_tags,
                 "fail_tag_size": primitives.fail_tag_size,
                 "failure": primitives.decode_failure,
-            }
+            },
+            in_steps,
         )
         self._run: list[tuple[str, str]] = []
         self._write(cls)
@@ -78,6 +79,7 @@ class _DecoderWriter:
             else:
                 emit("b = data if type(data) is bytes else bytes(data)")
             emit("n = len(b)")
+            self.source.begin_steps()
             if has_arrays(cls, self.version):
                 emit("m = FLOOR + PER_BYTE * n")
                 with self.source.block("if m > CEILING:"):
@@ -198,6 +200,7 @@ class _DecoderWriter:
             values = f"a{depth}"
             self.source.emit(f"{target} = {values} = []")
             with self.source.block("for _ in range(k):"):
+                self.source.count_element()
                 if isinstance(item.element, str):
                     self._text(item.element, item.compact, False, "x", label)
                     self.source.emit(f"{values}.append(x)")

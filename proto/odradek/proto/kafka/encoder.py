@@ -20,20 +20,20 @@ from typing import Any
 from odradek.proto.kafka import primitives
 from odradek.proto.kafka.layout import CODES, Item, Layout, has_records, layout_of
 from odradek.proto.kafka.primitives import EncodeError, array_packers, packer
-from odradek.proto.kafka.schema import Buffer, Message, default_source
+from odradek.proto.kafka.schema import Message, default_source
 from odradek.proto.kafka.source import Source
 
-Encoder = Callable[[Any, bytearray], list[Buffer]]
+Encoder = Callable[[Any, bytearray], Any]
 
 
-def compile_encoder(cls: type[Message], version: int) -> Encoder:
+def compile_encoder(cls: type[Message], version: int, in_steps: bool = False) -> Encoder:
     """The function for a version that the message has."""
-    writer = _EncoderWriter(cls, version)
+    writer = _EncoderWriter(cls, version, in_steps)
     return writer.source.build("encode", f"encode {cls.__name__} v{version}")
 
 
 class _EncoderWriter:
-    def __init__(self, cls: type[Message], version: int) -> None:
+    def __init__(self, cls: type[Message], version: int, in_steps: bool) -> None:
         self.version = version
         self.flexible = version >= cls.INFO.flexible_from
         self.has_records = has_records(cls, version)
@@ -45,7 +45,8 @@ class _EncoderWriter:
                 "pack_array": primitives.pack_array,
                 "fail_uuid": primitives.fail_uuid,
                 "failure": primitives.encode_failure,
-            }
+            },
+            in_steps,
         )
         self._run: list[tuple[str, str]] = []
         self._write(cls)
@@ -53,6 +54,7 @@ class _EncoderWriter:
     def _write(self, cls: type[Message]) -> None:
         emit = self.source.emit
         with self.source.block("def encode(o0, out):"):
+            self.source.begin_steps()
             if self.has_records:
                 emit("buffers = []")
             with self.source.block("try:"):
@@ -183,6 +185,7 @@ class _EncoderWriter:
             self._numbers(item.element, values)
             return
         with self.source.block(f"for o{depth + 1} in {values} or ():"):
+            self.source.count_element()
             if not isinstance(item.element, str):
                 self._structure(layout_of(item.element, self.version, self.flexible), depth + 1)
             elif item.element == "uuid":

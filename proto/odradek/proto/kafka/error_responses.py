@@ -14,6 +14,8 @@ from typing import Any, Final
 from odradek.proto.kafka.api import ApiKey, response_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message, Struct, resolve
+from odradek.proto.kafka.source import ELEMENTS_PER_STEP
+from odradek.proto.slices import Steps, collect, finish
 
 _ALSO_MIRRORED: Final = {
     ApiKey.FETCH,
@@ -55,32 +57,42 @@ _UNKNOWN: Final = {
 
 
 def error_response(request: Message, error: ErrorCode, message: str | None = None) -> Any:
+    """`error_response_steps` for a request that is small."""
+    return finish(error_response_steps(request, error, message))
+
+
+def error_response_steps(request: Message, error: ErrorCode, message: str | None = None) -> Steps[Any]:
     """An instance of the response class of `request`, which can be encoded in every version."""
     key = request.INFO.key
     assert key is not None, request
     cls = response_class(key)
     values = {**_UNKNOWN, "error_code": error, "error_message": message}
     if key == ApiKey.FETCH and error in _OF_FETCH_SESSION:
-        return _mirror(cls, request, values)
-    response = _mirror(cls, request, values, with_elements=key in _ALSO_MIRRORED)
+        return (yield from _mirror(cls, request, values))
+    response = yield from _mirror(cls, request, values, with_elements=key in _ALSO_MIRRORED)
     if key == ApiKey.FETCH:
         response.error_code = ErrorCode.NONE
     if key in _EACH_TOPIC_ONCE:
         (name,) = _arrays_with_errors(cls)
-        setattr(response, name, list({repr(one): one for one in getattr(response, name)}.values()))
+        topics = yield from collect((repr(one), one) for one in getattr(response, name))
+        setattr(response, name, list(dict(topics).values()))
     return response
 
 
-def with_errors(response: Any, errors: Container[int]) -> list[Any]:
+def with_errors(response: Any, errors: Container[int]) -> Steps[list[Any]]:
     """The structures of a response, itself included, whose `error_code` is one of `errors`."""
-    found = [response] if getattr(response, "error_code", None) in errors else []
-    for name in _arrays_with_errors(response.__class__):
-        for element in getattr(response, name) or ():
-            found += with_errors(element, errors)
+    found, parts = [], [response]
+    for count, part in enumerate(parts, 1):
+        if getattr(part, "error_code", None) in errors:
+            found.append(part)
+        for name in _arrays_with_errors(part.__class__):
+            parts += getattr(part, name) or ()
+        if count % ELEMENTS_PER_STEP == 0:
+            yield
     return found
 
 
-def _mirror(cls: type[Struct], asked: Any, values: dict[str, Any], with_elements: bool = False) -> Any:
+def _mirror(cls: type[Struct], asked: Any, values: dict[str, Any], with_elements: bool = False) -> Steps[Any]:
     fields = [field.name for field in cls.FIELDS]
     if isinstance(asked, Struct):
         keys = {
@@ -91,7 +103,11 @@ def _mirror(cls: type[Struct], asked: Any, values: dict[str, Any], with_elements
     mirror = cls(**{name: value for name, value in (values | keys).items() if name in fields})
     if with_elements or "error_code" not in fields:
         for name, element in _arrays_with_errors(cls).items():
-            setattr(mirror, name, [_mirror(element, one, values) for one in _elements(asked, name)])
+            elements = []
+            for one in _elements(asked, name):
+                elements.append((yield from _mirror(element, one, values)))
+                yield
+            setattr(mirror, name, elements)
     return mirror
 
 

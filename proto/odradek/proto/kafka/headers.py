@@ -12,9 +12,10 @@ from struct import Struct, error
 from typing import NamedTuple
 
 from odradek.proto.kafka.api import APIS, ApiKey
-from odradek.proto.kafka.codec import encode_onto
+from odradek.proto.kafka.codec import encode_steps
 from odradek.proto.kafka.primitives import DecodeError, EncodeError, decode_failure, skip_tags
 from odradek.proto.kafka.schema import NO_VERSION, Buffer, Message
+from odradek.proto.slices import Steps, finish
 
 _REQUEST = Struct(">hhih")
 _SIZE_AND_CORRELATION = Struct(">ii")
@@ -57,6 +58,10 @@ def decode_request_header(frame: Buffer) -> tuple[RequestHeader, int]:
 
 
 def encode_request_frame(header: RequestHeader, message: Message) -> list[Buffer]:
+    return finish(request_frame_steps(header, message))
+
+
+def request_frame_steps(header: RequestHeader, message: Message) -> Steps[list[Buffer]]:
     """The size, the header and the body of a request; the size is in the first buffer. Raises EncodeError."""
     client_id = b"" if header.client_id is None else header.client_id.encode()
     length = -1 if header.client_id is None else len(client_id)
@@ -69,16 +74,22 @@ def encode_request_frame(header: RequestHeader, message: Message) -> list[Buffer
     prefix += client_id
     if header.api_version >= _FLEXIBLE_FROM[header.api_key]:
         prefix += b"\0"
-    buffers = encode_onto(message, header.api_version, prefix)
+    buffers = yield from encode_steps(message, header.api_version, prefix)
     _SIZE.pack_into(prefix, 0, sum(map(len, buffers)) - 4)
     return buffers
 
 
 def encode_response_frame(correlation_id: int, key: int, version: int, message: Message) -> list[Buffer]:
+    return finish(response_frame_steps(correlation_id, key, version, message))
+
+
+def response_frame_steps(
+    correlation_id: int, key: int, version: int, message: Message
+) -> Steps[list[Buffer]]:
     """The size, the header and the body of a response; the size is in the first buffer. Raises
     EncodeError."""
     prefix = bytearray(9 if version >= _TAGGED_RESPONSE_FROM[key] else 8)
-    buffers = encode_onto(message, version, prefix)
+    buffers = yield from encode_steps(message, version, prefix)
     size = len(prefix) if len(buffers) == 1 else sum(map(len, buffers))
     _SIZE_AND_CORRELATION.pack_into(prefix, 0, size - 4, correlation_id)
     return buffers

@@ -13,13 +13,19 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from importlib.util import cache_from_source
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, Final, cast
+
+ELEMENTS_PER_STEP: Final = 256
 
 
 class Source:
-    """One function being written. `scope` holds the objects that its text refers to by name."""
+    """One function being written. `scope` holds the objects that its text refers to by name.
 
-    def __init__(self, scope: dict[str, Any]) -> None:
+    With `in_steps` it is a generator for `slices`, and `y` counts the elements that are left of a step.
+    """
+
+    def __init__(self, scope: dict[str, Any], in_steps: bool = False) -> None:
+        self._in_steps = in_steps
         self.lines: list[str] = []
         self.scope = scope
         self._depth = 0
@@ -38,6 +44,18 @@ class Source:
         if len(self.lines) == before:
             self.emit("pass")
         self._depth -= 1
+
+    def begin_steps(self) -> None:
+        if self._in_steps:
+            self.emit(f"y = {ELEMENTS_PER_STEP}")
+            self.emit("yield from ()")  # a generator also for a message without arrays
+
+    def count_element(self) -> None:
+        if self._in_steps:
+            self.emit("y -= 1")
+            with self.block("if not y:"):
+                self.emit(f"y = {ELEMENTS_PER_STEP}")
+                self.emit("yield")
 
     def constant(self, prefix: str, value: Any) -> str:
         """The name by which the text refers to `value`."""

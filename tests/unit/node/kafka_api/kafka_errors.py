@@ -14,6 +14,7 @@ from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message, Struct
+from odradek.proto.slices import finish
 
 M = TypeVar("M", bound=Message)
 
@@ -108,7 +109,7 @@ def over_the_wire(message, version):
     """A request or an answer as the other side reads it. Each error of an answer is one that Kafka sends."""
     key = message.INFO.key
     assert key is not None
-    answer = for_client(message, key, version)
+    answer = finish(for_client(message, key, version))
     if key in _SENT:
         unknown = {ErrorCode(code) for code in errors_in(answer)} - known(key, version)
         assert not unknown, f"{ApiKey(key).name} {version} answers {unknown}, which Kafka does not"

@@ -7,6 +7,7 @@ from odradek.node.kafka_api.table import TABLE
 from odradek.proto.kafka.api import ApiKey, response_class, versions
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import resolve
+from odradek.proto.slices import finish
 
 each_api = pytest.mark.parametrize(
     "api", [api for api in TABLE if not api.is_inter_broker], ids=lambda api: api.key.name
@@ -36,7 +37,9 @@ def test_clients_of_each_version_get_only_errors_that_kafka_sends_them(api):
     for version in range(api.min_version, api.max_version + 1):
         for sent in errors_of(api.key):
             told = set(
-                errors_in(for_client(everywhere(response_class(api.key), sent.error), api.key, version))
+                errors_in(
+                    finish(for_client(everywhere(response_class(api.key), sent.error), api.key, version))
+                )
             )
             if version >= sent.first:
                 assert told == {sent.error}, version
@@ -46,5 +49,6 @@ def test_clients_of_each_version_get_only_errors_that_kafka_sends_them(api):
 
 def test_cached_metadata_keeps_its_errors():
     answer = everywhere(response_class(ApiKey.METADATA), ErrorCode.LISTENER_NOT_FOUND)
-    for_client(answer, ApiKey.METADATA, 5)
-    assert set(errors_in(answer)) == {ErrorCode.LISTENER_NOT_FOUND}
+    (cached,) = answer.topics[0].partitions
+    finish(for_client(answer, ApiKey.METADATA, 5))
+    assert cached.error_code == ErrorCode.LISTENER_NOT_FOUND != answer.topics[0].partitions[0].error_code

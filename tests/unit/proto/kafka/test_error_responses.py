@@ -17,6 +17,7 @@ from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.reassignment import AlterPartitionReassignmentsRequest, ElectLeadersRequest
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest, DeleteTopicsRequest
 from odradek.proto.kafka.schema import Struct, parse_versions
+from odradek.proto.slices import finish
 
 ERROR = ErrorCode.NOT_LEADER_OR_FOLLOWER
 KEYS = {APIS[api.key].name: api.key for api in TABLE}
@@ -142,8 +143,8 @@ def test_each_partition_gets_a_slot_beside_the_error_of_the_whole():
     move = filled(AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsRequest)
     move.allow_replication_factor_change = False
     move.topics[0].partitions[0].partition_index = 4
-    whole, partition = with_errors(error_response(move, ERROR), [ERROR])
+    whole, partition = finish(with_errors(error_response(move, ERROR), [ERROR]))
     assert (whole.allow_replication_factor_change, partition.partition_index) == (False, 4)
 
     delete = filled(OffsetDeleteRequest, OffsetDeleteRequest)
-    assert len(with_errors(error_response(delete, ERROR), [ERROR])) == 2
+    assert len(finish(with_errors(error_response(delete, ERROR), [ERROR]))) == 2

@@ -22,6 +22,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, decode_request_header, encode_response_frame
 from odradek.proto.kafka.messages.controller import EnvelopeRequest, EnvelopeResponse
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import finish
 
 
 async def envelope(
@@ -37,7 +38,8 @@ async def envelope(
     if node.calls.apis[header.api_key].is_inter_broker:
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
     response = await node.calls.here(replace(client, client_id=header.client_id), inner, header.api_version)
-    if with_errors(response, (ErrorCode.NOT_CONTROLLER,)):  # the other broker looks for the next controller
+    # The other broker looks for the next controller.
+    if finish(with_errors(response, (ErrorCode.NOT_CONTROLLER,))):
         return EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER)
     return EnvelopeResponse(response_data=_encode(header, response))
 
@@ -73,6 +75,6 @@ def _decode(node: Services, frame: bytes) -> tuple[RequestHeader, Message]:
 def _encode(header: RequestHeader, response: Message) -> bytes:
     """From its header on, without the size."""
     key, version, correlation_id, _ = header
-    return b"".join(encode_response_frame(correlation_id, key, version, for_client(response, key, version)))[
-        4:
-    ]
+    return b"".join(
+        encode_response_frame(correlation_id, key, version, finish(for_client(response, key, version)))
+    )[4:]

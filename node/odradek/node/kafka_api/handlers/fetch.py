@@ -101,7 +101,7 @@ class _FetchReply(Fetch, Reply):
     def on_answer(self) -> None:
         self.route.complete(self)
 
-    def encode(self) -> Sequence[Buffer]:
+    def encode(self) -> Sequence[Buffer] | None:
         packed = self._pack() if self.reads and self.version >= FIRST_WITH_RACK else None
         if packed is not None:
             return (packed,)
