@@ -1,47 +1,49 @@
 """The state machine of a group on this node, and how far it is.
 
-Decides when there is enough new for a snapshot. Invariant: `index` is the last entry in the machine's state; the core's
-log is ahead of that while a snapshot is installed. Whatever the machine raises becomes an ApplyError, which ends the
-group.
+Committed entries and snapshots wait in a backlog, and `step` gives them to the machine in order. Invariant: `index` is
+the last entry that the machine has applied completely. Whatever the machine raises becomes an ApplyError, which ends
+the group.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from typing import Final, TypeVar
+from collections import deque
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from odradek.proto.slices import Steps
 
 from .core.types import NORMAL, Entry
 from .ports import ApplyError, StateMachine
-from .slices import cut
-
-_T = TypeVar("_T")
 
 _ENTRY_OVERHEAD_BYTES: Final = 64
 """What an entry costs beside its data, in memory and on disk."""
 
 
 class Applied:
-    """All methods raise ApplyError."""
+    """`step`, `tell` and the pieces of `snapshot` raise ApplyError."""
 
-    def __init__(self, group_id: int, machine: StateMachine, index: int) -> None:
+    def __init__(self, group_id: int, machine: StateMachine) -> None:
         self._group_id = group_id
         self._machine = machine
-        self.index = index
+        self.backlog: deque[Steps[None]] = deque()
+        self.index = 0
+        self.is_within_entry = False
         self.log_bytes = 0
         """Applied since the last snapshot began."""
         self.snapshot_bytes = 0
         """How long the last snapshot was."""
 
-    def apply(self, first_index: int, entries: Sequence[Entry]) -> None:
-        """Take committed entries."""
-        index, size = first_index, 0
+    def add_entries(self, first_index: int, entries: Sequence[Entry]) -> None:
+        self.backlog.append(self._apply(first_index, entries))
+
+    def add_snapshot(self, index: int, data: bytes) -> None:
+        self.backlog.append(self._restore(index, data))
+
+    def step(self) -> None:
+        """Do one step of the backlog, which must not be empty."""
         try:
-            for index, entry in enumerate(entries, first_index):
-                if entry.kind == NORMAL:
-                    self._machine.apply(index, entry.data)
-                size += len(entry.data)
-        except Exception as error:
-            raise ApplyError(self._group_id, index) from error
-        self.log_bytes += size + _ENTRY_OVERHEAD_BYTES * len(entries)
-        self.index = first_index + len(entries) - 1
+            next(self.backlog[0])
+        except StopIteration:
+            self.backlog.popleft()
 
     def tell(self, is_leader: bool, term: int) -> None:
         """See `StateMachine.on_leadership`."""
@@ -52,17 +54,32 @@ class Applied:
 
     def snapshot(self) -> Iterator[bytes]:
         """The state as it is at the first step, in pieces."""
-        self.log_bytes = 0
-        return self._in_steps(self.index, lambda: cut(self._machine.snapshot()))
-
-    def restore(self, index: int, data: bytes) -> Iterator[None]:
-        """Have the state of a snapshot after the last step."""
-        yield from self._in_steps(index, lambda: self._machine.restore(data) or iter(()))
-        self.index = index
-        self.log_bytes, self.snapshot_bytes = 0, len(data)
-
-    def _in_steps(self, index: int, work: Callable[[], Iterator[_T]]) -> Iterator[_T]:
+        assert not self.is_within_entry, self.index
+        index, self.log_bytes = self.index, 0
         try:
-            yield from work()
+            data = self._machine.snapshot()
+            yield from data if isinstance(data, Iterator) else (data,)
         except Exception as error:
             raise ApplyError(self._group_id, index) from error
+
+    def _apply(self, first_index: int, entries: Sequence[Entry]) -> Steps[None]:
+        for index, entry in enumerate(entries, first_index):
+            if index > first_index:
+                yield
+            if entry.kind == NORMAL:
+                self.is_within_entry = True
+                try:
+                    yield from self._machine.apply(index, entry.data) or ()
+                except Exception as error:
+                    raise ApplyError(self._group_id, index) from error
+                self.is_within_entry = False
+            self.log_bytes += len(entry.data) + _ENTRY_OVERHEAD_BYTES
+            self.index = index
+
+    def _restore(self, index: int, data: bytes) -> Steps[None]:
+        try:
+            yield from self._machine.restore(data) or ()
+        except Exception as error:
+            raise ApplyError(self._group_id, index) from error
+        self.index = index
+        self.log_bytes, self.snapshot_bytes = 0, len(data)

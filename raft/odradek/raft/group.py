@@ -2,16 +2,18 @@
 asked for.
 
 Decides nothing about consensus. Order kept here: nothing marked after-durable leaves before its write and
-all earlier ones are durable; a received snapshot is stored before it is restored, and restored before
+all earlier ones are durable; a received snapshot is stored before it is restored, and before
 anything later is written; loss of leadership is told before entries of the next leader are applied, gain
-after everything older is applied.
+after everything older is applied. The machine works in slices, and the group answers its peers meanwhile.
 """
 
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+
+from odradek.proto.slices import Steps
 
 from .applied import Applied
 from .core.messages import Message, SnapshotChunk, TimeoutNow
@@ -29,7 +31,7 @@ from .ports import (
     TransferError,
 )
 from .requests import Requests, stopped
-from .slices import SlicedWork, cut
+from .snapshot_queue import SnapshotQueue
 from .snapshot_store import SnapshotStore
 from .wal import Wal
 from .wal_writer import WalWriter
@@ -44,7 +46,9 @@ class GroupServices:
     wal: Wal
     writer: WalWriter
     snapshots: SnapshotStore
-    slices: SlicedWork
+    snapshot_queue: SnapshotQueue
+    run: Callable[[Steps[None]], None]
+    """Run steps in slices until the host ends."""
     send: Callable[[int, int, Message], None]
     """Have a message (to, group id, message) sent at the end of this turn."""
     now_ms: Callable[[], int]
@@ -63,7 +67,9 @@ class RaftGroup:
         self.raft = raft
         # Set by the host: the deadline under which the group is in its heap.
         self.scheduled_ms: int | None = None
-        self._applied = Applied(group_id, machine, raft.log.base_index)
+        self._applied = Applied(group_id, machine)
+        self._may_apply = False
+        self._is_applying = False
         self._services = services
         self._requests = Requests(group_id)
         self._unsynced: deque[tuple[int, list[Message]]] = deque()
@@ -99,7 +105,7 @@ class RaftGroup:
     def is_installing(self) -> bool:
         """A snapshot of the leader is not in the machine yet, whose state is old until then. A disk that takes nothing
         can make that last."""
-        return self._installing
+        return self._installing or self._applied.index < self.raft.log.base_index
 
     @property
     def applied_index(self) -> int:
@@ -146,9 +152,10 @@ class RaftGroup:
                 return ProposalTooLargeError(f"a proposal of {len(data)} bytes exceeds the limit of {limit}")
         return None if proposals else ValueError("nothing to propose")
 
-    def read_index(self) -> asyncio.Future[int]:
+    def read_index(self, *, applied: bool = True) -> asyncio.Future[int]:
         """Done once this node's machine shows everything that was acknowledged before this call, anywhere: whoever
         reads it then reads linearizably. On the leader and on every other member; the result is the index.
+        Without `applied` it is done when a quorum has confirmed the leader, and the machine may be behind.
 
         Fails with NotLeaderError when no leader could vouch for it in time (try again), or RaftStoppedError.
         """
@@ -156,7 +163,7 @@ class RaftGroup:
         if self._failure is not None:
             future.set_exception(stopped(self.group_id, self._failure))
             return future
-        self._requests.add_read(self.raft.read(self._services.now_ms()), future)
+        self._requests.add_read(self.raft.read(self._services.now_ms()), future, applied=applied)
         self._services.wake(self)
         return future
 
@@ -241,7 +248,7 @@ class RaftGroup:
         """Store a snapshot of the machine soon; nothing when one is under way or nothing was applied since."""
         if not self._snapshot_running and self._has_news:
             self._snapshot_running = True
-            self._services.slices.add(self._write_snapshot)
+            self._services.snapshot_queue.add(self._write_snapshot)
 
     @property
     def _has_news(self) -> bool:
@@ -292,8 +299,7 @@ class RaftGroup:
         self._services.wake(self)
 
     def process(self) -> None:
-        """Do everything that the core asks for now. Raises DiskError, and ApplyError when the machine raised: this
-        group ends there, and with it this entry on every node."""
+        """Do everything that the core asks for now. Raises DiskError, ApplyError."""
         if self._failure is not None:
             return
         # A change may be complete because it removed this node: that comes before the loss of the leadership.
@@ -305,15 +311,20 @@ class RaftGroup:
             else:
                 self._perform(ready)
         self._requests.settle(self.raft)
-        self._tell_gain()
         self._tell_membership()
-        if self._applied.log_bytes > max(self._services.snapshot_log_bytes, self._applied.snapshot_bytes):
-            self.take_snapshot()
+        if self._applied.backlog and self._may_apply and not self._is_applying:
+            self._services.run(self._apply_backlog())
 
-    def restore(self, data: bytes) -> None:
-        """Give the machine the state of a stored snapshot at once, before anything else happens. Raises ApplyError."""
-        for _ in self._applied.restore(self._applied.index, data):
-            pass
+    def add_snapshot(self, index: int, data: bytes) -> None:
+        """The stored snapshot, before anything else happens."""
+        self._applied.add_snapshot(index, data)
+
+    def load(self, *, at_once: bool = False) -> None:
+        """Begin to give the machine its snapshot and the committed entries. `at_once` raises ApplyError."""
+        while at_once and self._applied.backlog:
+            self._applied.step()
+        self._may_apply = True
+        self._services.wake(self)
 
     def stop(self, failure: BaseException) -> None:
         """End: nothing is sent, written, applied or completed any more. Idempotent."""
@@ -346,10 +357,26 @@ class RaftGroup:
         for chunk in ready.chunks:
             self._send_chunk(chunk)
         if ready.committed:
-            self._applied.apply(ready.committed_first, ready.committed)
-            self._requests.on_applied(self._applied.index)
+            self._applied.add_entries(ready.committed_first, ready.committed)
         if ready.reads:
             self._requests.on_reads(ready.reads, self._applied.index, self.leader_id)
+
+    def _apply_backlog(self) -> Steps[None]:
+        self._is_applying = True
+        while self._applied.backlog and self._failure is None:
+            self._step()
+            if self._applied.backlog:
+                yield
+        self._is_applying = False
+
+    def _step(self) -> None:
+        applied, before = self._applied, self._applied.index
+        applied.step()
+        if applied.index > before:
+            self._requests.on_applied(applied.index)
+            self._tell_gain()
+            if applied.log_bytes > max(self._services.snapshot_log_bytes, applied.snapshot_bytes):
+                self.take_snapshot()
 
     def _tell_loss(self) -> None:
         if self._leading_term is None or self.is_leader:
@@ -405,8 +432,12 @@ class RaftGroup:
 
     # -- snapshots
 
-    def _write_snapshot(self) -> Iterator[None]:
-        """The machine's state as it is when this begins."""
+    def _write_snapshot(self) -> Steps[None]:
+        # This work completes the current entry itself: on a busy group, `_apply_backlog` rarely pauses between two.
+        while self._applied.is_within_entry and self._has_news:
+            self._step()
+            if self._applied.is_within_entry:
+                yield
         if not self._has_news:
             self._snapshot_running = False
             return
@@ -419,42 +450,27 @@ class RaftGroup:
         )
 
     def _install(self, ready: Ready) -> None:
-        """Store the leader's snapshot and restore it; the group pauses until that is done."""
+        """Store the leader's snapshot. The group pauses until it is durable."""
         snapshot = ready.snapshot
         assert snapshot is not None
         self._installing = True
-        slices, snapshots = self._services.slices, self._services.snapshots
+        services, index, term = self._services, snapshot.index, snapshot.term
 
-        def write() -> Iterator[None]:
-            yield from snapshots.write(
-                self.group_id,
-                snapshot.index,
-                snapshot.term,
-                snapshot.configuration,
-                cut(snapshot.data),
-                on_stored,
+        def write() -> Steps[None]:
+            yield from services.snapshots.write(
+                self.group_id, index, term, snapshot.configuration, (snapshot.data,), on_stored
             )
 
         def on_stored(_: SnapshotMeta) -> None:
-            slices.add(restore)
+            if self._failure is None:
+                self._installing = False
+                services.wal.note_reset(self.group_id, index, term)
+                services.wal.note_snapshot(self.group_id, index)
+                self._applied.add_snapshot(index, snapshot.data)
+                self._perform(ready)
+                services.wake(self)
 
-        def restore() -> Iterator[None]:
-            yield from self._applied.restore(snapshot.index, snapshot.data)
-            self._on_installed(ready)
-
-        slices.add(write)
-
-    def _on_installed(self, ready: Ready) -> None:
-        snapshot = ready.snapshot
-        assert snapshot is not None
-        if self._failure is not None:
-            return
-        self._installing = False
-        self._services.wal.note_reset(self.group_id, snapshot.index, snapshot.term)
-        self._services.wal.note_snapshot(self.group_id, snapshot.index)
-        self._perform(ready)
-        self._requests.on_applied(self._applied.index)
-        self._services.wake(self)
+        services.snapshot_queue.add(write)
 
     def _on_snapshot_stored(self, meta: SnapshotMeta) -> None:
         self._snapshot_running = False

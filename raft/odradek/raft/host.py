@@ -13,7 +13,9 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
+from odradek.proto import slices
 from odradek.proto.durations import Durations
+from odradek.proto.slices import Steps
 from odradek.storage.disk import (
     Disk,
     DiskError,
@@ -42,7 +44,7 @@ from .ports import (
     StateMachine,
     Transport,
 )
-from .slices import SlicedWork
+from .snapshot_queue import SnapshotQueue
 from .snapshot_store import SnapshotStore
 from .wal import DEFAULT_SEGMENT_BYTES, Wal
 from .wal_format import is_blank
@@ -172,7 +174,8 @@ class RaftHost:
             wal,
             WalWriter(self.path, wal, self._call_later, self._on_writable),
             snapshots,
-            SlicedWork(self.path, self._call_later, loop.time, self._on_broken),
+            SnapshotQueue(self.path, self._run_later, loop.time, self._on_broken),
+            self._run,
             self._queue,
             self._now_ms,
             self._wake,
@@ -196,10 +199,11 @@ class RaftHost:
         *,
         may_found: bool = True,
         only_here: bool = False,
+        load: bool = True,
     ) -> RaftGroup:
         """Bring a group back: the machine gets the last snapshot at once, and the committed entries after it
         as soon as they are known to be committed. A group whose only voter is this node leads after one
-        write.
+        write. Without `load` the group votes and replicates, but the machine gets nothing until `RaftGroup.load`.
 
         `voters` found the group, once all of them are there; they mean nothing once the disk says who takes part. A
         node that is not among them waits until the leader makes it a learner or a voter. Without `may_found` this node
@@ -235,10 +239,13 @@ class RaftHost:
         )
         group = RaftGroup(group_id, raft, machine, services)
         if snapshot is not None:
+            group.add_snapshot(snapshot.index, data)
+        if load:
             try:
-                group.restore(data)
+                group.load(at_once=True)
             except ApplyError as error:
                 raise _reason(error)  # noqa: B904  # it is the cause itself, or has one
+        if snapshot is not None:
             services.wal.note_snapshot(group_id, snapshot.index)
         if hard_state.damaged:
             services.wal.append(group.on_durable, 0, group_id, hard_state, 0, 0, (), 0)
@@ -329,7 +336,7 @@ class RaftHost:
         services, self._services = self._services, None
         try:
             if services is not None:
-                services.slices.close()
+                services.snapshot_queue.close()
                 services.writer.close()
                 if self.failure is None:
                     services.wal.close()
@@ -390,6 +397,24 @@ class RaftHost:
 
     def _call_later(self, seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
         return self._loop.call_later(seconds, self._guard, callback)
+
+    def _run_later(self, seconds: float, steps: Steps[None]) -> None:
+        self._call_later(seconds, partial(self._run, steps))
+
+    def _run(self, steps: Steps[None]) -> None:
+        slices.run(self._guarded(steps))
+
+    def _guarded(self, steps: Steps[None]) -> Steps[None]:
+        """`_guard` for long work."""
+        try:
+            for _ in steps:
+                yield
+                if self._services is None or self.failure is not None:
+                    return
+        except ApplyError as error:
+            self._on_broken(error)
+        except Exception as error:
+            self._fail(error)
 
     def _guard(self, callback: Callable[[], None]) -> None:
         """The boundary of all work on the loop: whatever escapes ends the host, a failing disk and a broken

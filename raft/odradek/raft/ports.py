@@ -15,12 +15,13 @@ class StateMachine(Protocol):
     every node, at this very entry; so data is validated before it is proposed. LaterReleaseError stops it on this
     node alone."""
 
-    def apply(self, index: int, data: bytes) -> None:
-        """Take one committed proposal. Indexes grow, not always by one."""
+    def apply(self, index: int, data: bytes) -> Iterator[None] | None:
+        """Take one committed proposal. Indexes grow, not always by one. An iterator does it in steps (see
+        `odradek.proto.slices`). Between them, the only call that the machine may get is the loss of leadership."""
 
     def snapshot(self) -> bytes | Iterator[bytes]:
         """The whole state, after everything applied so far. In pieces where the state may be large: the event loop
-        turns between two of them, and what is applied meanwhile does not change them."""
+        may turn between two of them, and what is applied meanwhile does not change them."""
 
     def restore(self, data: bytes) -> Iterator[None] | None:
         """Replace the whole state by that of a snapshot. An iterator does it in steps, between which the event loop

@@ -28,6 +28,7 @@ class Requests:
         # Reads without an index yet, by id; and with one, waiting for it to be applied.
         self._reads: dict[int, list[asyncio.Future[int]]] = {}
         self._reads_at: list[tuple[int, int, list[asyncio.Future[int]]]] = []
+        self._confirmations: set[asyncio.Future[int]] = set()  # reads that do not wait for the machine
         self._change: tuple[Configuration, asyncio.Future[None]] | None = None
         # The successor, the term that ends, and whoever waits for that.
         self._transfer: tuple[int, int, asyncio.Future[None]] | None = None
@@ -39,8 +40,11 @@ class Requests:
         """Indexes come in order."""
         self._proposals.append((index, future))
 
-    def add_read(self, read_id: int, future: asyncio.Future[int]) -> None:
+    def add_read(self, read_id: int, future: asyncio.Future[int], *, applied: bool = True) -> None:
         self._reads.setdefault(read_id, []).append(future)
+        if not applied:
+            self._confirmations.add(future)
+            future.add_done_callback(self._confirmations.discard)
 
     def set_change(self, target: Configuration, future: asyncio.Future[None]) -> None:
         assert self._change is None, self._change
@@ -80,6 +84,9 @@ class Requests:
                 for future in futures:
                     _fail(future, NotLeaderError(leader_id))
             elif futures:
+                for future in futures:
+                    if future in self._confirmations:
+                        _complete(future, result.index)
                 heappush(self._reads_at, (result.index, result.read_id, futures))
         self.on_applied(applied)
 

@@ -26,6 +26,7 @@ _HEADER: Final = struct.Struct("<8siQQQIII")
 _CRC: Final = struct.Struct("<I")
 _HEADER_SIZE: Final = _HEADER.size + _CRC.size
 _SUFFIX: Final = ".snap"
+_WRITE_BYTES: Final = 256 * 1024
 KEPT: Final = 2
 
 
@@ -77,7 +78,7 @@ class SnapshotStore:
         data: Iterable[bytes],
         done: Callable[[SnapshotMeta], None],
     ) -> Iterator[None]:
-        """Store a snapshot, one piece of its data at each step; `done` follows when it is durable. Raises DiskError;
+        """Store a snapshot in steps, from pieces of any size; `done` follows when it is durable. Raises DiskError;
         after a DiskFullError nothing is left of it."""
         name = self._name(group_id, index, term)
         self._disk.remove(f"{name}.tmp")
@@ -85,9 +86,10 @@ class SnapshotStore:
         size = crc = 0
         try:
             file.append([bytes(_HEADER_SIZE)])
-            for piece in data:
-                file.append([piece])
-                size, crc = size + len(piece), extend(crc, piece)
+            for piece in _writes(data):
+                if piece:
+                    file.append([piece])
+                    size, crc = size + len(piece), extend(crc, piece)
                 yield
             encoded = encode_configuration(configuration)
             file.append([encoded])
@@ -132,6 +134,19 @@ class SnapshotStore:
 
     def _name(self, group_id: int, index: int, term: int) -> str:
         return f"{self._path}/{group_id}-{index:020d}-{term}{_SUFFIX}"
+
+
+def _writes(pieces: Iterable[bytes]) -> Iterator[bytes]:
+    """The same data in pieces of about `_WRITE_BYTES`. An empty piece is a step that only collects."""
+    collected = bytearray()
+    for piece in pieces:
+        for start in range(0, len(piece), _WRITE_BYTES):
+            collected += piece[start : start + _WRITE_BYTES]
+            if len(collected) >= _WRITE_BYTES:
+                yield bytes(collected)
+                collected.clear()
+        yield b""
+    yield bytes(collected)
 
 
 def _decode(content: bytes, group_id: int, index: int, term: int) -> tuple[SnapshotMeta, bytes] | None:

@@ -14,7 +14,7 @@ from typing import Final
 from odradek.storage.disk import DiskFullError
 from odradek.storage.writability import SYNC_MS_MAX
 
-from .slices import ROOM_RETRY_S
+from .snapshot_queue import ROOM_RETRY_S
 from .wal import Wal
 
 logger = logging.getLogger(__name__)

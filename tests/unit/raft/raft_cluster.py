@@ -29,6 +29,8 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self):
         return self.now
 
+    slice_clock = time
+
     def _run_once(self):
         if not self._ready and self._scheduled:
             self.now = max(self.now, self._scheduled[0].when())

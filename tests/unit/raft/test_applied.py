@@ -40,33 +40,42 @@ def entries(*numbers):
     return [Entry(1, NORMAL, b"%d" % number) for number in numbers]
 
 
+def catch_up(applied):
+    while applied.backlog:
+        applied.step()
+
+
 def test_the_index_follows_the_machine():
     machine = Numbers()
-    applied = Applied(7, machine, 3)
-    applied.apply(4, [*entries(1, 2), Entry(2, NOOP, b"")])
+    applied = Applied(7, machine)
+    applied.add_entries(4, [*entries(1, 2), Entry(2, NOOP, b"")])
+    applied.step()
+    assert (applied.index, machine.state) == (4, [1])
+    catch_up(applied)
     assert (applied.index, machine.state) == (6, [1, 2])
     assert applied.log_bytes > 3 * 50
     pieces = applied.snapshot()
     assert next(pieces) == b"1," and applied.log_bytes == 0
-    applied.apply(7, entries(3))
+    applied.add_entries(7, entries(3))
+    applied.add_snapshot(20, b"8,9,")
+    applied.step()
     assert list(pieces) == [b"2,"]
-    restoring = applied.restore(20, b"8,9,")
-    next(restoring)
+    applied.step()
     assert (applied.index, machine.state) == (7, [1, 2, 3])
-    assert len(list(restoring)) == 1
+    catch_up(applied)
     assert (applied.index, machine.state, applied.snapshot_bytes) == (20, [8, 9], 4)
 
 
 @pytest.mark.parametrize(
     ("action", "index"),
     [
-        (lambda applied: applied.apply(4, entries(1, 13)), 5),
-        (lambda applied: list(applied.restore(9, b"1,13,")), 9),
-        (lambda applied: applied.tell(True, 13), 3),
+        (lambda applied: applied.add_entries(4, entries(1, 13)) or catch_up(applied), 5),
+        (lambda applied: applied.add_snapshot(9, b"1,13,") or catch_up(applied), 9),
+        (lambda applied: applied.tell(True, 13), 0),
     ],
 )
 def test_what_the_machine_raises_names_the_group_and_the_entry(action, index):
     with pytest.raises(ApplyError) as caught:
-        action(Applied(7, Numbers(), 3))
+        action(Applied(7, Numbers()))
     assert (caught.value.group_id, caught.value.index) == (7, index)
     assert isinstance(caught.value.__cause__, ValueError)

@@ -346,3 +346,57 @@ class TestMembership:
         await cluster.until(lambda: cluster.machines[2].items == [b"alone", b"together", b"alone again"])
         for host in cluster.hosts.values():
             await host.stop()
+
+
+def apply_in_steps(machine, steps):
+    """The state is wrong between the steps of an entry. Each step takes a millisecond."""
+
+    def apply(index, data):
+        machine.items.append(b"half")
+        for _ in range(steps):
+            asyncio.get_running_loop().now += 0.001
+            yield
+        machine.items[-1] = data
+
+    machine.apply = apply
+
+
+@in_virtual_time
+async def test_a_leader_stays_leader_while_it_applies_a_long_entry_and_reads_wait_for_its_end():
+    cluster, leader = await three_nodes()
+    group, machine = cluster.groups[leader], cluster.machines[leader]
+    apply_in_steps(machine, 1_500)
+    proposed = group.propose(b"a")
+    await cluster.until(lambda: machine.items == [b"half"])
+    await group.read_index(applied=False)
+    assert not proposed.done()
+    await group.read_index()
+    assert machine.items == [b"a"] and await proposed
+    assert machine.leadership == [(True, group.term)]
+
+
+@in_virtual_time
+async def test_a_snapshot_begins_between_two_entries_and_a_stop_ends_the_current_one():
+    disk = new_disk()
+    host = host_on(disk)
+    group, machine = await open_one(host)
+    apply_in_steps(machine, 101)
+    first, rest = group.propose(b"a"), group.propose_many([b"b", b"c", b"d"])
+    await first
+    await asyncio.sleep(0.01)
+    group.take_snapshot()
+    await asyncio.sleep(0.15)
+    assert group.raft.snapshot
+    await host.stop()
+    await asyncio.sleep(1)
+    assert machine.items[-1] == b"half" and isinstance(rest.exception(), RaftStoppedError)
+
+    host, machine = host_on(disk), Journal()
+    await host.start()
+    group = host.open_group(0, [1], machine, load=False)
+    await asyncio.sleep(1)
+    assert (group.leader_id, group.is_leader, machine.items) == (1, False, [])
+    group.load()
+    await group.wait_until_leader()
+    assert (machine.restored, machine.items) == (1, [b"a", b"b", b"c", b"d"])
+    await host.stop()

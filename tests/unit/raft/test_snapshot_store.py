@@ -69,7 +69,7 @@ def test_a_snapshot_that_was_not_finished_leaves_nothing():
         if is_full:
             bench.disk.fail_call(1, full=True)
             with pytest.raises(DiskFullError):
-                next(writing)
+                list(writing)
             assert bench.disk.listdir("s") == []
         else:
             writing.close()

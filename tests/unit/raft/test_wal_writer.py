@@ -8,7 +8,7 @@ from tests.unit.raft.raft_cluster import in_virtual_time, three_nodes
 
 from odradek.raft.core.types import NORMAL, Entry, HardState
 from odradek.raft.ports import NotLeaderError
-from odradek.raft.slices import ROOM_RETRY_S
+from odradek.raft.snapshot_queue import ROOM_RETRY_S
 from odradek.raft.wal import Wal
 from odradek.raft.wal_writer import WalWriter
 from odradek.storage.memory_disk import MemoryDisk

@@ -1,11 +1,12 @@
-"""Long work on the event loop: one slice a turn, one after the other, and again when there is room."""
+"""Snapshots are written one after the other, and again when there is room."""
 
 import logging
 
 import pytest
 
+from odradek.proto.slices import finish
 from odradek.raft.ports import ApplyError
-from odradek.raft.slices import ROOM_RETRY_S, SlicedWork, cut
+from odradek.raft.snapshot_queue import ROOM_RETRY_S, SnapshotQueue
 from odradek.storage.disk import DiskError, DiskFullError
 
 
@@ -15,17 +16,17 @@ class Bench:
         self.called = []
         self.broken = []
         self.steps = []
-        self.work = SlicedWork("raft", self._call_later, lambda: self.now, self.broken.append)
+        self.work = SnapshotQueue("raft", self._run_later, lambda: self.now, self.broken.append)
 
-    def _call_later(self, seconds, callback):
-        self.called.append((seconds, callback))
+    def _run_later(self, seconds, steps):
+        self.called.append((seconds, steps))
 
-    def turn(self):
-        """The pause before this turn of the loop."""
-        ((seconds, callback),) = self.called
+    def attempt(self):
+        """The pause before this attempt."""
+        ((seconds, steps),) = self.called
         self.called.clear()
         self.now += seconds
-        callback()
+        finish(steps)
         return seconds
 
     def add(self, name, count, failures=None):
@@ -42,17 +43,16 @@ class Bench:
         self.work.add(steps)
 
 
-def test_one_slice_a_turn_and_one_work_at_a_time():
+def test_one_write_at_a_time():
     bench = Bench()
     bench.add("a", 2)
     bench.add("b", 1)
-    for count in (1, 2, 2, 3):
-        assert bench.turn() == 0
+    for count in (2, 3):
+        assert bench.attempt() == 0
         assert len(bench.steps) == count
-    bench.turn()
     assert bench.steps == ["a0", "a1", "b0"] and not bench.called
     bench.add("c", 1)
-    bench.turn()
+    bench.attempt()
     assert bench.steps[-1] == "c0"
 
 
@@ -63,7 +63,7 @@ def test_work_that_finds_no_room_begins_again_after_the_rest(caplog):
     bench.add("b", 0)
     pauses = []
     while bench.called:
-        pauses.append(bench.turn())
+        pauses.append(bench.attempt())
     assert bench.steps == ["a0", "a1"] * 3
     # Two steps of 0.1 s: the attempts take a tenth of the time at most.
     assert max(pauses) == pytest.approx(2) and sum(pause > ROOM_RETRY_S for pause in pauses) == 2
@@ -74,24 +74,17 @@ def test_a_broken_machine_ends_its_work_and_a_broken_disk_everything():
     bench = Bench()
     bench.add("a", 1, [ApplyError(3, 9)])
     bench.add("b", 1, [DiskError("x", "gone")])
-    for _ in range(3):
-        bench.turn()
-    assert [error.group_id for error in bench.broken] == [3] and bench.steps == ["a0", "b0"]
+    bench.attempt()
+    assert [error.group_id for error in bench.broken] == [3] and bench.steps == ["a0"]
     with pytest.raises(DiskError):
-        bench.turn()
+        bench.attempt()
 
 
 def test_nothing_is_done_after_the_end():
     bench = Bench()
     bench.add("a", 3)
-    bench.turn()
+    bench.add("b", 1)
+    next(bench.called[0][1])
     bench.work.close()
-    bench.turn()
+    bench.attempt()
     assert bench.steps == ["a0"] and not bench.called
-
-
-def test_a_snapshot_of_one_piece_is_cut():
-    data = bytes(range(256)) * 10_000
-    pieces = list(cut(data))
-    assert b"".join(pieces) == data and len(pieces) == 3
-    assert list(cut(iter([b"a", b"b"]))) == [b"a", b"b"]
