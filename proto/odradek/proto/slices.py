@@ -10,8 +10,10 @@ All long work of a loop shares one slice in each turn. So thirty large requests 
 from __future__ import annotations
 
 import asyncio
+import heapq
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
+from itertools import islice
 from time import perf_counter
 from typing import Any, Final, TypeVar
 from weakref import WeakValueDictionary
@@ -24,27 +26,39 @@ FIRST_SLICE_S: Final = 0.0005
 """New work runs so long at once, so a small request does not queue behind large ones."""
 SLICE_S: Final = 0.002
 """Short, because a Produce needs about four turns on each node."""
+_FIRST_SLICES_S: Final = 0.004
+_BRIEF_S: Final = 0.00005
+"""The first slice after those of one turn have taken _FIRST_SLICES_S together."""
+_SORTED_PER_STEP: Final = 2000
 
 
 def run(steps: Steps[T]) -> asyncio.Future[T]:
     """Begin the work. The future of short work is done already. To cancel the future ends the work at its pause."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
-    # A loop with virtual time brings its own clock, so that a simulation pauses at the same steps in each run.
-    clock = getattr(loop, "slice_clock", perf_counter)
-    if not _advance(steps, future, clock, clock() + FIRST_SLICE_S):
-        queue = _queues.get(loop)
-        if queue is None:
-            queue = _queues[loop] = deque()
-            loop.call_soon(_take_turn, loop, queue, clock)
-        queue.append((steps, future))
+    clock, queue = _clock(loop), _queues.get(loop)
+    is_crowded = queue is not None and queue.first_slices_s >= _FIRST_SLICES_S
+    began = clock()
+    if not _advance(steps, future, clock, began + (_BRIEF_S if is_crowded else FIRST_SLICE_S)):
+        _queue(loop).new.append((steps, future))
+    if (took_s := clock() - began) > _BRIEF_S:
+        _queue(loop).first_slices_s += took_s
     return future
 
 
 def spawn(steps: Steps[None]) -> asyncio.Future[None]:
     """`run` for work that is not awaited. Its exception reaches the loop's handler, like that of a callback."""
     future = run(steps)
-    future.add_done_callback(lambda done: done.cancelled() or done.result())
+    future.add_done_callback(_raise_its_error)
+    return future
+
+
+def later(steps: Steps[None]) -> asyncio.Future[None]:
+    """`spawn` without a step before it returns."""
+    loop = asyncio.get_running_loop()
+    future: asyncio.Future[None] = loop.create_future()
+    future.add_done_callback(_raise_its_error)
+    _queue(loop).new.append((steps, future))
     return future
 
 
@@ -67,6 +81,15 @@ def collect(items: Iterable[T]) -> Steps[list[T]]:
     return collected
 
 
+def in_order(items: Iterable[T], key: Any = None) -> Steps[list[T]]:
+    """`sorted` in steps."""
+    rest, runs = iter(items), []
+    while part := sorted(islice(rest, _SORTED_PER_STEP), key=key):
+        runs.append(part)
+        yield
+    return runs[0] if len(runs) == 1 else (yield from collect(heapq.merge(*runs, key=key)))
+
+
 def release(items: list[Any]) -> Steps[None]:
     """Empty a list that has the last references to its items. To free a million objects takes 50 ms."""
     while items:
@@ -74,21 +97,53 @@ def release(items: list[Any]) -> Steps[None]:
         yield
 
 
-_Queue = deque[tuple[Steps[Any], asyncio.Future[Any]]]
-# Only the scheduled `_take_turn` holds a queue, so a loop that is closed drops its work.
+class _Queue:
+    """The paused work of a loop. Half a slice is for what began in the last turn, because most of that is short."""
+
+    def __init__(self) -> None:
+        self.first_slices_s = 0.0
+        self.new: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
+        self.old: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
+
+    def take_turn(self, loop: asyncio.AbstractEventLoop) -> None:
+        clock = _clock(loop)
+        began = clock()
+        self.first_slices_s = 0.0
+        new, self.new = self.new, deque()
+        for works, until in (new, began + SLICE_S / 2), (self.old, began + SLICE_S):
+            while works:
+                work = works.popleft()
+                if not _advance(*work, clock, until):
+                    self.old.append(work)
+                if clock() >= until:
+                    break
+        self.old += new
+        if self.new or self.old:
+            loop.call_soon(self.take_turn, loop)
+        else:
+            del _queues[loop]
+
+
+# Only the scheduled `take_turn` holds a queue, so a loop that is closed drops its work.
 _queues: WeakValueDictionary[asyncio.AbstractEventLoop, _Queue] = WeakValueDictionary()
 
 
-def _take_turn(loop: asyncio.AbstractEventLoop, queue: _Queue, clock: Callable[[], float]) -> None:
-    until = clock() + SLICE_S
-    while queue:
-        steps, future = queue.popleft()
-        if not _advance(steps, future, clock, until):
-            queue.append((steps, future))
-        if queue and clock() >= until:
-            loop.call_soon(_take_turn, loop, queue, clock)
-            return
-    del _queues[loop]
+def _queue(loop: asyncio.AbstractEventLoop) -> _Queue:
+    queue = _queues.get(loop)
+    if queue is None:
+        queue = _queues[loop] = _Queue()
+        loop.call_soon(queue.take_turn, loop)
+    return queue
+
+
+def _clock(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
+    """A loop with virtual time brings its own, so that a simulation pauses at the same steps in each run."""
+    return getattr(loop, "slice_clock", perf_counter)
+
+
+def _raise_its_error(future: asyncio.Future[None]) -> None:
+    if not future.cancelled():
+        future.result()
 
 
 def _advance(steps: Steps[T], future: asyncio.Future[T], clock: Callable[[], float], until: float) -> bool:

@@ -30,7 +30,12 @@ def test_all_long_work_shares_one_slice_a_turn_and_short_work_does_not_wait(runn
     async def check(loop):
         endless = slices.run(loop.work(10**9))
         works = asyncio.gather(*(slices.run(loop.work(25)) for _ in range(30)))
+        assert loop.steps == 7 * 3 + 24, "only seven got a whole first slice"
+        await asyncio.sleep(0)
         assert slices.run(loop.work(2)).result() == "done"
+        short = slices.run(loop.work(6))
+        await asyncio.sleep(0)
+        assert short.done()
         while not works.done():
             before = loop.steps
             await asyncio.sleep(0)
@@ -57,3 +62,11 @@ def test_an_exception_ends_only_its_own_work(runner, steps):
         assert (await other, reported) == ("done", [IndexError])
 
     runner.run(check(runner.get_loop()))
+
+
+@pytest.mark.parametrize("count", [0, 10, 5000])
+def test_a_sort_in_steps_is_stable(count):
+    def key(number):
+        return number % 7
+
+    assert slices.finish(slices.in_order(range(count), key)) == sorted(range(count), key=key)
