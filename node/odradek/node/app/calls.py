@@ -240,15 +240,15 @@ class Calls:
             error = ErrorCode.REQUEST_TIMED_OUT if failure.is_undecided and api.once else failure.error
             return await run(error_response_steps(request, error, str(failure)))
 
-    def _send(
+    async def _send(
         self, api: Api, target: int, context: RequestContext, request: Message, version: int, deadline: float
-    ) -> Awaitable[Any]:
+    ) -> Any:
         timeout_ms = max(int((deadline - after(0)) * 1000), 1)
         if api.owner is not Owner.CONTROLLER:
-            return self._brokers.request(target, request, version, timeout_ms, context.client_id or "")
+            return await self._brokers.request(target, request, version, timeout_ms, context.client_id or "")
         if _is_forwarded(api):
-            request, version = wrap(context, request, version, self._node_id), 0
-        return self._controllers.request(target, request, version, timeout_ms)
+            request, version = await run(wrap(context, request, version, self._node_id)), 0
+        return await self._controllers.request(target, request, version, timeout_ms)
 
     async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
         """A frozen owner breaks no connection, so the request is given up when a successor is known."""
@@ -268,6 +268,7 @@ class Calls:
                 return await sending
             finally:
                 timer.cancel()
+                del watch  # it refers to itself, and to the request
 
 
 def _is_forwarded(api: Api) -> bool:

@@ -12,11 +12,12 @@ from struct import Struct
 from typing import Final
 
 from odradek.node.app.context import RequestContext
-from odradek.node.net.peer import encode_request
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
+from odradek.proto.kafka.headers import RequestHeader, request_frame_steps
 from odradek.proto.kafka.messages.controller import EnvelopeRequest
 from odradek.proto.kafka.primitives import DecodeError
 from odradek.proto.kafka.schema import Message, boolean, int32, string
+from odradek.proto.slices import Steps
 
 _VERSION: Final = Struct(">h")
 _IDENTITY_VERSION: Final = 0
@@ -40,7 +41,7 @@ class IdentityError(Exception):
     """The identity in an envelope cannot be read."""
 
 
-def wrap(context: RequestContext, request: Message, version: int, node_id: int) -> EnvelopeRequest:
+def wrap(context: RequestContext, request: Message, version: int, node_id: int) -> Steps[EnvelopeRequest]:
     """An envelope for a request that `node_id` received."""
     kind, _, name = context.principal.partition(":")
     identity = ForwardedIdentity(
@@ -52,8 +53,12 @@ def wrap(context: RequestContext, request: Message, version: int, node_id: int) 
         local_port=context.local_port,
         connection_id=context.connection_id,
     )
+    assert request.INFO.key is not None, request
+    frame = yield from request_frame_steps(
+        RequestHeader(request.INFO.key, version, 0, context.client_id), request
+    )
     return EnvelopeRequest(
-        request_data=encode_request(request, version, context.client_id),
+        request_data=b"".join(frame)[4:],
         request_principal=_VERSION.pack(_IDENTITY_VERSION) + encode_to_bytes(identity, _IDENTITY_VERSION),
         client_host_address=_packed(context.client_host),
     )

@@ -24,6 +24,7 @@ from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, Enve
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.reassignment import ElectLeadersRequest
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteTopicsRequest
+from odradek.proto.slices import finish
 from odradek.testing import Broker
 
 CLIENT = RequestContext("me", "User:alice:b", "EXTERNAL", "dialled", 19092, "c7", "10.0.0.7")
@@ -158,7 +159,7 @@ async def test_a_version_that_the_controller_lacks_closes_the_connection():
 @pytest.mark.parametrize("host", ["10.0.0.7", "2001:db8::7", ""])
 def test_an_envelope_has_the_client_in_the_format_of_kafka(host):
     client = replace(CLIENT, client_host=host, client_id=None)
-    envelope = wrap(client, DELETE, 6, 3)
+    envelope = finish(wrap(client, DELETE, 6, 3))
     assert unwrap(envelope, replace(CLIENT, listener="INTERNAL")) == replace(client, received_by=3)
     assert envelope.request_principal.startswith(b"\0\0\x05User\x08alice:b\0")
     envelope.request_principal = b"\0\0\x05User\x04bob\0\0"
@@ -170,7 +171,7 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
         node = broker._node._services
 
         async def sent(request=ELECT, version=0, context=node.calls.own, **changes):
-            envelope = wrap(CLIENT, request, version, 2)
+            envelope = finish(wrap(CLIENT, request, version, 2))
             for name, value in changes.items():
                 setattr(envelope, name, value)
             response = await settled(node.calls.here(context, envelope))

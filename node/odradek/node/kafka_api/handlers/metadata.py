@@ -6,7 +6,7 @@ be used. Version 0 has no offline replicas: it leaves them out, with REPLICA_NOT
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from odradek.node.app.api import Resource
@@ -15,7 +15,7 @@ from odradek.node.app.context import RequestContext
 from odradek.node.controller.image import BrokerImage, PartitionImage, TopicImage
 from odradek.node.controller.topics import name_error
 from odradek.node.services import Services
-from odradek.proto.kafka.error_responses import error_response
+from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.metadata import (
     DescribeTopicPartitionsRequest,
@@ -24,6 +24,7 @@ from odradek.proto.kafka.messages.metadata import (
     MetadataResponse,
 )
 from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.proto.slices import Steps, collect, in_order
 
 _Topic = MetadataResponse.MetadataResponseTopic
 _Partition = MetadataResponse.MetadataResponsePartition
@@ -31,14 +32,17 @@ _Partition = MetadataResponse.MetadataResponsePartition
 
 def metadata(
     node: Services, context: RequestContext, request: MetadataRequest, version: int
-) -> MetadataResponse:
+) -> Steps[MetadataResponse]:
+    """The whole response is of the image at the request's arrival."""
     image, view = node.image, _View(node.image.brokers, context.listener)
+    brokers, controller_id = node.cluster.brokers(context), node.cluster.controller_id
     operations = Resource.TOPIC.authorized_operations(request.include_topic_authorized_operations)
 
-    def described(name: str | None, topic_id: bytes) -> _Topic:
+    def described(name: str | None, topic_id: bytes) -> Steps[_Topic]:
         if topic_id != ZERO_UUID:
-            if (name := node.topic_name(topic_id)) is None:
+            if (topic := image.topics_by_id.get(topic_id)) is None:
                 return _Topic(error_code=ErrorCode.UNKNOWN_TOPIC_ID, name=None, topic_id=topic_id)
+            name = topic.name
         elif name is None:
             return _Topic(error_code=ErrorCode.INVALID_REQUEST, name=None)
         answer = _Topic(
@@ -47,23 +51,30 @@ def metadata(
         if (topic := image.topic(name)) is None:
             answer.error_code = _missing(name)
             return answer
-        cached = node.described_partitions.setdefault(topic.topic_id, {})
-        known = cached.get(context.listener)
+        known = node.described_partitions.get(topic.topic_id, {}).get(context.listener)
         if known is None or known[0] is not topic or known[1] is not image.brokers:
-            known = cached[context.listener] = topic, image.brokers, _partitions(topic, view)
+            known = topic, image.brokers, (yield from collect(_partitions(topic, view)))
+            if node.image.topic(name) is topic:
+                node.described_partitions.setdefault(topic.topic_id, {})[context.listener] = known
         answer.topic_id, answer.partitions = topic.topic_id, known[2]
         if version == 0:
-            answer.partitions = [view.only_alive(partition) for partition in answer.partitions]
+            answer.partitions = yield from collect(map(view.only_alive, answer.partitions))
         return answer
 
-    asked = [(topic.name, topic.topic_id) for topic in request.topics or ()]
+    asked = yield from collect((topic.name, topic.topic_id) for topic in request.topics or ())
     if request.topics is None or (version == 0 and not asked):
-        topics = [described(name, ZERO_UUID) for name in sorted(image.topics_by_name)]
-    elif version < 12 and any(name is None or topic_id != ZERO_UUID for name, topic_id in asked):
+        names = yield from in_order(image.topics_by_name)
+        asked += yield from collect((name, ZERO_UUID) for name in names)
+    if version < 12 and any(name is None or topic_id != ZERO_UUID for name, topic_id in asked):
         invalid = ErrorCode.INVALID_REQUEST
-        topics = [_Topic(error_code=invalid, name=name or "", topic_id=topic_id) for name, topic_id in asked]
+        topics = yield from collect(
+            _Topic(error_code=invalid, name=name or "", topic_id=topic_id) for name, topic_id in asked
+        )
     else:
-        topics = [described(*one) for one in dict.fromkeys(asked)]
+        topics = []
+        for key in dict.fromkeys(asked):
+            topics.append((yield from described(*key)))
+            yield
         if request.allow_auto_topic_creation:
             unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
             node.auto_topics.create(one.name for one in topics if one.name and one.error_code == unknown)
@@ -71,11 +82,10 @@ def metadata(
     asks_operations = request.include_cluster_authorized_operations
     return MetadataResponse(
         brokers=[
-            broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack)
-            for one in node.cluster.brokers(context)
+            broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack) for one in brokers
         ],
         cluster_id=image.cluster_id,
-        controller_id=node.cluster.controller_id,
+        controller_id=controller_id,
         topics=topics,
         cluster_authorized_operations=Resource.CLUSTER.authorized_operations(asks_operations),
     )
@@ -83,22 +93,23 @@ def metadata(
 
 def describe_topic_partitions(
     node: Services, context: RequestContext, request: DescribeTopicPartitionsRequest, version: int
-) -> Any:
+) -> Steps[Any]:
     """A page of partitions, by the name of their topic, from the cursor on. No topics ask for all."""
     cursor = request.cursor or request.Cursor()
     if cursor.partition_index < 0:
-        return error_response(request, ErrorCode.INVALID_REQUEST)
-    view = _View(node.image.brokers, context.listener)
+        return (yield from error_response_steps(request, ErrorCode.INVALID_REQUEST))
+    image, view = node.image, _View(node.image.brokers, context.listener)
     budget = max(min(request.response_partition_limit, node.config.max_request_partition_size_limit), 1)
     response = DescribeTopicPartitionsResponse()
-    names = {topic.name for topic in request.topics} or node.image.topics_by_name
-    for name in sorted(name for name in names if name >= cursor.topic_name):
+    names = {topic.name for topic in request.topics} or image.topics_by_name
+    for name in (yield from in_order(name for name in names if name >= cursor.topic_name)):
+        yield
         answer = response.DescribeTopicPartitionsResponseTopic(
             name=name,
             is_internal=name in INTERNAL_TOPICS,
             topic_authorized_operations=Resource.TOPIC.authorized_operations(True),
         )
-        if (topic := node.image.topic(name)) is None:
+        if (topic := image.topic(name)) is None:
             answer.error_code = _missing(name)
             response.topics.append(answer)
             continue
@@ -106,9 +117,9 @@ def describe_topic_partitions(
         end = min(len(topic.partitions), first + budget)
         if first < end:
             answer.topic_id = topic.topic_id
-            answer.partitions = [
+            answer.partitions = yield from collect(
                 _with_elr(index, topic.partitions[index], view) for index in range(first, end)
-            ]
+            )
             response.topics.append(answer)
             budget -= end - first
         if end < len(topic.partitions):
@@ -173,9 +184,8 @@ class _View:
         return broker is not None and not broker.fenced and self._listener in broker.endpoints
 
 
-def _partitions(topic: TopicImage, view: _View) -> list[_Partition]:
+def _partitions(topic: TopicImage, view: _View) -> Iterator[_Partition]:
     """Equal neighbours, which are one object in the image, share their lists of brokers."""
-    partitions = []
     previous: PartitionImage | None = None
     for index, image in enumerate(topic.partitions):
         if image is not previous:
@@ -183,18 +193,15 @@ def _partitions(topic: TopicImage, view: _View) -> list[_Partition]:
             leader, error = view.leader(image)
             replicas, isr = list(image.replicas), list(image.isr)
             offline = view.offline(image)
-        partitions.append(
-            _Partition(
-                error_code=error,
-                partition_index=index,
-                leader_id=leader,
-                leader_epoch=image.leader_epoch,
-                replica_nodes=replicas,
-                isr_nodes=isr,
-                offline_replicas=offline,
-            )
+        yield _Partition(
+            error_code=error,
+            partition_index=index,
+            leader_id=leader,
+            leader_epoch=image.leader_epoch,
+            replica_nodes=replicas,
+            isr_nodes=isr,
+            offline_replicas=offline,
         )
-    return partitions
 
 
 def _with_elr(

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
+import contextlib
+from collections import Counter, defaultdict
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
 from odradek.node.partition.partition import Partition
+from odradek.node.runtime.deferred import Deferred
 from odradek.node.services import Services
-from odradek.proto.kafka.error_responses import error_response
+from odradek.proto.kafka.error_responses import error_response, error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.list_offsets import (
     ListOffsetsRequest,
@@ -24,6 +26,7 @@ from odradek.proto.kafka.messages.transactions import (
     InitProducerIdRequest,
     InitProducerIdResponse,
 )
+from odradek.proto.slices import Steps, collect, release, run
 
 _CONSUMER, _DEBUGGER = -1, -2
 """In the place of a replica id. A debugger may look at any replica."""
@@ -35,13 +38,17 @@ _Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 def list_offsets(
     node: Services, context: RequestContext, request: ListOffsetsRequest, version: int
-) -> ListOffsetsResponse:
-    counts = Counter((topic.name, at.partition_index) for topic in request.topics for at in topic.partitions)
+) -> Steps[ListOffsetsResponse]:
+    counts: defaultdict[str, Counter[int]] = defaultdict(Counter)
+    for topic in request.topics:
+        for at in topic.partitions:
+            counts[topic.name][at.partition_index] += 1
+            yield
     response = ListOffsetsResponse()
     for topic in request.topics:
         response.topics.append(response.ListOffsetsTopicResponse(name=topic.name))
         for at in topic.partitions:
-            if counts[topic.name, at.partition_index] > 1:
+            if counts[topic.name][at.partition_index] > 1:
                 listed = _Listed(error_code=ErrorCode.INVALID_REQUEST)
             elif at.timestamp < _PENDING_UPLOAD or version < _FIRST_VERSION.get(at.timestamp, 0):
                 listed = _Listed(error_code=ErrorCode.UNSUPPORTED_VERSION)
@@ -49,6 +56,8 @@ def list_offsets(
                 listed = _list_offset(node, request, topic.name, at)
             listed.partition_index = at.partition_index
             response.topics[-1].partitions.append(listed)
+            yield
+        yield
     return response
 
 
@@ -102,7 +111,7 @@ def _look_up(partition: Partition, timestamp: int, end: int) -> _Listed:
 
 def offset_for_leader_epoch(
     node: Services, context: RequestContext, request: OffsetForLeaderEpochRequest, version: int
-) -> OffsetForLeaderEpochResponse:
+) -> Steps[OffsetForLeaderEpochResponse]:
     response = OffsetForLeaderEpochResponse()
     for topic in request.topics:
         response.topics.append(response.OffsetForLeaderTopicResult(topic=topic.topic))
@@ -118,6 +127,8 @@ def offset_for_leader_epoch(
             else:
                 result.leader_epoch, result.end_offset = partition.end_of_epoch(at.leader_epoch)
             response.topics[-1].partitions.append(result)
+            yield
+        yield
     return response
 
 
@@ -125,30 +136,39 @@ async def delete_records(
     node: Services, context: RequestContext, request: DeleteRecordsRequest, version: int
 ) -> DeleteRecordsResponse:
     """Answered when no live replica has the records, or at the timeout."""
-    response: DeleteRecordsResponse = error_response(request, ErrorCode.REQUEST_TIMED_OUT)
-    deletions = [
-        (result, _Deletion(node, topic.name, at.partition_index, at.offset).outcome)
-        for topic, results in zip(request.topics, response.topics, strict=True)
-        for at, result in zip(topic.partitions, results.partitions, strict=True)
-    ]
-    if waiting := [outcome for _, outcome in deletions if not outcome.done()]:
-        await asyncio.wait(waiting, timeout=request.timeout_ms / 1000)
-    for result, outcome in deletions:
-        if outcome.done():
-            result.error_code, result.low_watermark = outcome.result()
+    response: DeleteRecordsResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
+    deletions = await run(
+        collect(
+            _Deletion(node, topic.name, at.offset, result)
+            for topic, results in zip(request.topics, response.topics, strict=True)
+            for at, result in zip(topic.partitions, results.partitions, strict=True)
+        )
+    )
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(request.timeout_ms / 1000):
+            for deletion in deletions:
+                if not deletion.done:
+                    await deletion.wait()
+    await run(release(deletions))
     return response
 
 
-class _Deletion:
+class _Deletion(Deferred[None]):
     """Deletes the records below `offset`, or with -1 below the high watermark, and waits for the followers."""
 
-    def __init__(self, node: Services, topic: str, index: int, offset: int) -> None:
+    def __init__(
+        self,
+        node: Services,
+        topic: str,
+        offset: int,
+        result: DeleteRecordsResponse.DeleteRecordsPartitionResult,
+    ) -> None:
+        super().__init__()
         self._replicas = node.replicas
-        self.outcome: asyncio.Future[tuple[ErrorCode, int]] = asyncio.get_running_loop().create_future()
-        """The error and the low watermark."""
-        partition = node.replicas.find(topic, index)
+        self._result = result
+        partition = node.replicas.find(topic, result.partition_index)
         if error := partition if isinstance(partition, ErrorCode) else self._delete(partition, offset):
-            self.outcome.set_result((error, -1))
+            self._end(error, -1)
 
     def _delete(self, partition: Partition, offset: int) -> ErrorCode:
         if partition.log.is_offline:
@@ -167,16 +187,20 @@ class _Deletion:
         return ErrorCode.NONE
 
     def on_passed(self, partition: Partition) -> None:
-        self.outcome.set_result((ErrorCode.NONE, self._replicas.low_watermark(partition)))
+        self._end(ErrorCode.NONE, self._replicas.low_watermark(partition))
 
     def on_failed(self, partition: Partition, error: ErrorCode) -> None:
-        self.outcome.set_result((error, -1))
+        self._end(error, -1)
+
+    def _end(self, error: ErrorCode, low_watermark: int) -> None:
+        self._result.error_code, self._result.low_watermark = error, low_watermark
+        self.resolve(None)
 
 
 def describe_producers(
     node: Services, context: RequestContext, request: DescribeProducersRequest, version: int
-) -> DescribeProducersResponse:
-    response: DescribeProducersResponse = error_response(request, ErrorCode.NONE)
+) -> Steps[DescribeProducersResponse]:
+    response: DescribeProducersResponse = yield from error_response_steps(request, ErrorCode.NONE)
     for topic in response.topics:
         for result in topic.partitions:
             partition = node.replicas.find(topic.name, result.partition_index)
@@ -184,7 +208,10 @@ def describe_producers(
                 result.error_code = partition
             else:
                 producers = partition.log.active_producers()
-                result.active_producers = [response.ProducerState(**one._asdict()) for one in producers]
+                result.active_producers = yield from collect(
+                    response.ProducerState(**one._asdict()) for one in producers
+                )
+            yield
     return response
 
 
