@@ -10,18 +10,19 @@ import uvloop
 
 from odradek.node.broker import Broker
 from odradek.node.config import load_config
-from odradek.node.runtime.memory import settle_garbage_collector
+from odradek.node.runtime.garbage import GarbageCollector
 
 
 async def main(data: str, *settings: str) -> None:
     broker = Broker(load_config(data=data, listen="127.0.0.1:0", assignments=settings).config)
     await broker.start()
-    settle_garbage_collector()
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)
     sys.stdout.write(f"{broker.addresses[0]} {broker.grpc_address}\n")
     sys.stdout.flush()
-    await stopping.wait()
+    with GarbageCollector(asyncio.get_running_loop()) as collector:
+        collector.on_started()
+        await stopping.wait()
     await broker.stop()
 
 

@@ -9,6 +9,7 @@ Each load runs for two lengths. The difference of the counts leaves out what it 
 
 import argparse
 import asyncio
+import gc
 import os
 import re
 import shutil
@@ -23,7 +24,6 @@ import uvloop
 from odradek.node.broker import Broker
 from odradek.node.config import load_config
 from odradek.node.net.listener import Connection
-from odradek.node.runtime.memory import settle_garbage_collector
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
@@ -174,7 +174,7 @@ async def run_loads(folder):
     create = request_class(ApiKey.CREATE_TOPICS)
     topic = create.CreatableTopic(name="bench", num_partitions=PARTITIONS, replication_factor=1)
     topic_id = (await clients[0].ask(create(topics=[topic], timeout_ms=60_000), 7)).topics[0].topic_id
-    settle_garbage_collector()
+    gc.disable()  # as in a node, whose passes depend on time
     start_counting()
     await produce(clients, topic_id, is_idempotent=False)
     await fetch(clients, topic_id, await produce(clients, topic_id, is_idempotent=True))

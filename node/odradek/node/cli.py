@@ -204,13 +204,15 @@ async def _live(
     import logging
 
     from odradek.node.config import ConfigError
-    from odradek.node.runtime.memory import settle_garbage_collector
+    from odradek.node.runtime.garbage import GarbageCollector
+    from odradek.node.runtime.long_turns import LongTurns
     from odradek.node.runtime.output import STDOUT, Output
     from odradek.node.runtime.signals import StopSignals
     from odradek.storage.disk import DiskError
 
     log = logging.getLogger("odradek.node")
-    with StopSignals(asyncio.get_running_loop()) as signals:
+    loop = asyncio.get_running_loop()
+    with StopSignals(loop) as signals, GarbageCollector(loop) as collector:
         waiting = [asyncio.ensure_future(_asked(signals))]
         try:
             node = open_node(config)
@@ -220,9 +222,10 @@ async def _live(
             await asyncio.wait([started, *waiting], return_when=asyncio.FIRST_COMPLETED)
             if started.done():
                 started.result()
-                settle_garbage_collector()
+                collector.on_started()
                 Output(STDOUT).write(announcement(config, node.addresses, node.grpc_address))
-            done, _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+            with LongTurns(loop):
+                done, _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             code, text = next(iter(done)).result()
             log.log(logging.INFO if code == EXIT_CLEAN else logging.ERROR, "stopping: %s", text)
             if started.done():

@@ -17,6 +17,7 @@ from odradek.node.http_api.groups import write_groups
 from odradek.node.http_api.partitions import PartitionFamilies
 from odradek.node.http_api.sources import Sources
 from odradek.node.http_api.text import Family, Page, labels
+from odradek.node.runtime import long_turns
 from odradek.proto.durations import SUM
 from odradek.proto.kafka.api import ApiKey
 
@@ -46,6 +47,11 @@ def _process(page: Page, sources: Sources) -> None:
     page.gauge("odradek_node_ready", "1 if the node serves clients").add(int(not sources.why_not_ready()))
     lag = page.histogram("odradek_event_loop_lag_seconds", "Delay of timers on the event loop")
     lag.add_durations(sources.loop_lag.durations)
+    turns = page.counter(
+        "odradek_event_loop_long_turns", "Turns of the event loop above 100 ms, by their cause"
+    )
+    for cause, count in {"unknown": 0, **long_turns.COUNTS}.items():
+        turns.add(count, labels(cause=cause))
     pauses = page.histogram("odradek_gc_pause_seconds", "Duration of one garbage collection")
     for generation, durations in enumerate(sources.gc_pauses.durations):
         pauses.add_durations(durations, labels(generation=generation))
@@ -184,4 +190,4 @@ def _clients(page: Page, sources: Sources) -> Iterator[None]:
             if families[stem][:2] == (name, is_counter) and (name, series) not in seen:
                 seen.add((name, series))
                 families[stem][2].add(value, series)
-        yield
+            yield

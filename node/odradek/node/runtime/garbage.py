@@ -1,0 +1,72 @@
+"""When the process of a node looks for garbage cycles.
+
+A pass of Python's collector cannot pause, and takes about 0.1 s for each million objects that it visits. So the node
+runs the passes itself, and freezes the survivors as soon as there are many. Later passes skip frozen objects.
+
+A frozen object still dies by reference count, but not as part of a cycle. So connections, requests, partitions and
+groups break their cycles when they end. A rare pass over all objects finds the cycles that libraries leave.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import sys
+from typing import Final
+
+INTERVAL_S: Final = 0.02
+UNFROZEN_MAX: Final = 10_000
+START_S: Final = 5.0
+"""No pass runs for so long while the node starts, because nearly all objects of a start stay."""
+FULL_INTERVAL_S: Final = 3600.0
+FULL_GROWTH: Final = 2
+"""A full pass runs only if the heap has grown by this factor since the last one."""
+_COUNT_EVERY: Final = 5
+
+
+class GarbageCollector:
+    """A context manager. It changes the whole process, so a broker inside a test does not use it."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._ticks = 0
+
+    def __enter__(self) -> GarbageCollector:
+        gc.disable()
+        self._timer = self._loop.call_later(START_S, self.on_started)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._timer.cancel()
+        gc.freeze()  # the interpreter's last pass would take a large node apart for seconds
+        gc.enable()
+
+    def on_started(self) -> None:
+        self._timer.cancel()
+        gc.freeze()
+        self._blocks = sys.getallocatedblocks()
+        self._full_at_s = self._loop.time() + FULL_INTERVAL_S
+        self._tick()
+
+    def _tick(self) -> None:
+        self._timer = self._loop.call_later(INTERVAL_S, self._tick)
+        self._ticks += 1
+        # Python's count is cheap, but it misses new objects that replace frozen ones.
+        if gc.get_count()[0] > UNFROZEN_MAX or (
+            self._ticks % _COUNT_EVERY == 0 and _unfrozen() > UNFROZEN_MAX
+        ):
+            gc.collect()
+            if _unfrozen() > UNFROZEN_MAX // 2:
+                gc.freeze()
+        if self._loop.time() >= self._full_at_s:
+            self._full_at_s = self._loop.time() + FULL_INTERVAL_S
+            if sys.getallocatedblocks() > FULL_GROWTH * self._blocks:
+                gc.unfreeze()
+                gc.collect()
+                gc.freeze()
+                self._blocks = sys.getallocatedblocks()
+
+
+def _unfrozen() -> int:
+    # One call, so that no other thread runs while the list refers to a tuple which that thread builds (bpo-15108).
+    return next(map(len, iter(gc.get_objects, None)))

@@ -1,0 +1,107 @@
+"""Counts and logs each turn of the event loop above 100 ms, with its cause.
+
+A timer on the loop notes the time. While the timer is late, a thread samples the loop's stack. The request is found in
+the variables of that stack, so requests pay nothing for being named.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sys
+import threading
+from collections import Counter
+from time import monotonic, thread_time
+from traceback import walk_stack
+from types import FrameType
+from typing import Any, Final, NamedTuple
+
+from odradek.proto.kafka.api import APIS
+from odradek.proto.kafka.schema import Message
+
+LONG_TURN_S: Final = 0.1
+TICK_S: Final = 0.02
+"""A turn is measured from the tick before it, so it can seem longer by this much."""
+_SAMPLED_FROM_S: Final = 0.06
+_PLUMBING: Final = ("odradek.node.cli", "odradek.proto.slices", "odradek.node.runtime.alarm", __name__)
+_FUNCTIONS_SHOWN: Final = 4
+
+log = logging.getLogger(__name__)
+
+COUNTS: Final[Counter[str]] = Counter()
+"""The long turns of this process, by `Cause.name`."""
+
+
+class Cause(NamedTuple):
+    name: str
+    """A Kafka API, a gRPC method, or the function that does the node's own work. Clients cannot choose it."""
+    detail: str
+
+
+_UNKNOWN: Final = Cause("unknown", " (a library ran, or the process was paused or waited for a core)")
+
+
+class LongTurns:
+    """A context manager, entered on the loop's thread."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._samples: Counter[Cause] = Counter()
+        self._ended = threading.Event()
+
+    def __enter__(self) -> None:
+        self._ticked_s, self._cpu_s = monotonic(), thread_time()
+        self._tick()
+        threading.Thread(
+            target=self._sample, args=(threading.get_ident(),), name="long-turns", daemon=True
+        ).start()
+
+    def __exit__(self, *_: object) -> None:
+        self._timer.cancel()
+        self._ended.set()
+
+    def _tick(self) -> None:
+        now_s, cpu_s = monotonic(), thread_time()
+        took_s, self._ticked_s = now_s - self._ticked_s, now_s
+        if took_s > LONG_TURN_S:
+            samples = dict(self._samples) or {_UNKNOWN: 1}
+            cause = max(samples, key=samples.__getitem__)
+            COUNTS[cause.name] += 1
+            text = "a turn of the event loop took %d ms (%d ms of CPU): %s%s"
+            log.warning(text, took_s * 1000, (cpu_s - self._cpu_s) * 1000, *cause)
+        self._cpu_s = cpu_s
+        self._samples.clear()
+        self._timer = self._loop.call_later(TICK_S, self._tick)
+
+    def _sample(self, thread: int) -> None:
+        while not self._ended.wait(max(TICK_S, self._ticked_s + _SAMPLED_FROM_S - monotonic())):
+            if monotonic() >= self._ticked_s + _SAMPLED_FROM_S:
+                self._samples[cause_of(sys._current_frames()[thread])] += 1
+
+
+def cause_of(innermost: FrameType) -> Cause:
+    """Relies on the names `request`, `route`, `method` and `context`, as variables or as attributes of `self`."""
+    name = client = ""
+    functions = []
+    for frame, _ in walk_stack(innermost):
+        module = frame.f_globals.get("__name__", "")
+        if not module.startswith("odradek.") or module in _PLUMBING:
+            continue
+        functions.append(f"{module.rpartition('.')[2]}.{frame.f_code.co_qualname}")
+        variables: Any = frame.f_locals
+        request, route, method, context = (
+            variables.get(known, getattr(variables.get("self"), known, None))
+            for known in ("request", "route", "method", "context")
+        )
+        # Outer frames win: they have the request that the client sent.
+        if hasattr(route, "api") and hasattr(route, "context"):
+            name, context = APIS[route.api.key].name, route.context
+        elif isinstance(request, Message):
+            name = type(request).__name__.removesuffix("Request")
+        elif hasattr(method, "shape"):
+            name = f"gRPC {method.name}"
+        if hasattr(context, "client_host"):
+            client = f" of client {context.client_id!r:.100} at {context.client_host}"
+    if not functions:
+        return _UNKNOWN
+    return Cause(name or functions[-1], f"{client}, in {' < '.join(functions[:_FUNCTIONS_SHOWN])}")

@@ -1,0 +1,60 @@
+import gc
+import weakref
+
+import pytest
+
+from odradek.node.runtime import garbage
+
+
+class Loop:
+    now_s = 0
+
+    def time(self):
+        return self.now_s
+
+    def call_later(self, _, callback):
+        self.callback = callback
+        return self
+
+    def cancel(self):
+        pass
+
+    def run(self, seconds=0):
+        self.now_s += seconds
+        for _ in range(5):
+            self.callback()
+
+
+class Cycle:
+    def __init__(self):
+        self.itself = self
+
+
+@pytest.fixture
+def loop():
+    with garbage.GarbageCollector(loop := Loop()) as collector:
+        collector.on_started()
+        yield loop
+    gc.unfreeze()
+
+
+def test_young_cycles_are_collected_and_survivors_leave_the_passes(loop):
+    kept = [None] * (garbage.UNFROZEN_MAX + 1)
+    for _ in ("new objects", "objects that replace frozen ones"):
+        dead = weakref.ref(Cycle())
+        for place in range(len(kept)):
+            kept[place] = set()
+        loop.run()
+        assert dead() is None
+        assert len(gc.get_objects()) < 1000
+
+
+def test_a_frozen_cycle_is_collected_after_an_hour_if_the_heap_has_grown(loop, monkeypatch):
+    dead = weakref.ref(Cycle())
+    gc.freeze()
+    loop.run(garbage.FULL_INTERVAL_S)
+    monkeypatch.setattr(garbage, "FULL_GROWTH", 0.5)
+    loop.run(garbage.FULL_INTERVAL_S - 1)
+    assert dead() is not None
+    loop.run(1)
+    assert dead() is None
