@@ -4,25 +4,44 @@ Pure: the shell asks for a buffer, fills it, says how much arrived, and takes th
 loop share one receive buffer, because a reader is filled and drained in one turn: an idle connection therefore
 owns no buffer at all. What is left of a small frame at the end of a turn is stashed; a frame that does not fit is
 received into a buffer of its own, which grows with the bytes that really came, so a claimed length allocates
-nothing (CVE-2022-34917).
+nothing (CVE-2022-34917). After its first megabyte the buffer gets its full size.
 
 Invariant: a frame returned by `next_frame` is valid until the next bytes arrive for any reader on that buffer.
-Frames are writable views, so that offsets can be stamped in place.
+`keep` makes it last. Frames are writable views, so that offsets can be stamped in place.
 """
 
 from __future__ import annotations
 
+import mmap
+from contextlib import suppress
 from struct import Struct
 
 _LENGTH = Struct(">i")
 _LARGE_FROM = 64 * 1024
 _GROW_FROM = 4 * 1024
+_DOUBLED_BYTES_MAX = 1024 * 1024
+_MAPPED_FROM = 4 * 1024 * 1024
 _TLS_HANDSHAKE = 0x1603  # the first two bytes of a client that expects TLS
 _HTTP = (b"GET ", b"POST", b"HEAD", b"PRI ")  # the last one begins HTTP/2, which gRPC uses
 
 
 class FrameError(ValueError):
     """The peer broke the framing; its connection must be closed."""
+
+
+def keep(frame: memoryview) -> memoryview:
+    """The frame for use in a later turn. One that has a buffer of its own is not copied."""
+    return frame if len(memoryview(frame.obj)) == len(frame) else memoryview(bytearray(frame))
+
+
+def allocate(size: int) -> memoryview:
+    """A writable buffer. A large one gets its pages when they are written, because zeroing them takes a long turn."""
+    if size < _MAPPED_FROM:
+        return memoryview(bytearray(size))
+    mapped = mmap.mmap(-1, size, mmap.MAP_PRIVATE)
+    with suppress(AttributeError, OSError):  # only Linux has huge pages, which save most page faults
+        mapped.madvise(mmap.MADV_HUGEPAGE)
+    return memoryview(mapped)
 
 
 class FrameReader:
@@ -39,7 +58,7 @@ class FrameReader:
         self._start = 0
         self._end = 0
         # A frame too large for the shared buffer: _have of its _size bytes are in _large.
-        self._large: bytearray | None = None
+        self._large: memoryview | None = None
         self._size = 0
         self._have = 0
 
@@ -47,8 +66,8 @@ class FrameReader:
         """Where the next bytes belong; never empty. Changes nothing; to be called after `settle`."""
         if self._large is not None:
             if self._have == len(self._large):
-                self._grow()
-            return memoryview(self._large)[self._have :]
+                self._grow(self._large)
+            return self._large[self._have : self._have + len(self._shared)]
         # Why nothing is moved here: the loop may ask for a buffer, read nothing into it, and serve another
         # connection with the same one next.
         kept = self._end - self._start
@@ -84,8 +103,7 @@ class FrameReader:
         if self._large is not None:
             if self._have < self._size:
                 return None
-            frame = memoryview(self._large)
-            self._large = None
+            frame, self._large = self._large, None
             return frame
         window = self._window
         available = self._end - self._start
@@ -105,8 +123,7 @@ class FrameReader:
         if size >= _LARGE_FROM:
             self._have = available - 4
             self._size = size
-            self._large = bytearray(min(size, max(_GROW_FROM, 2 * self._have)))
-            self._large[: self._have] = window[start + 4 : self._end]
+            self._grow(window[start + 4 : self._end])
             self._start = self._end
         return None
 
@@ -117,9 +134,7 @@ class FrameReader:
             self._window = memoryview(bytearray(self._window[self._start : self._end])) if kept else None
             self._start, self._end = 0, kept
 
-    def _grow(self) -> None:
-        assert self._large is not None
-        # Why a new buffer: the event loop may still hold a view of the old one, and a viewed bytearray cannot grow.
-        grown = bytearray(min(self._size, 2 * len(self._large)))
-        grown[: self._have] = self._large
-        self._large = grown
+    def _grow(self, received: memoryview) -> None:
+        doubled = max(_GROW_FROM, 2 * self._have)
+        self._large = allocate(min(self._size, doubled) if self._have < _DOUBLED_BYTES_MAX else self._size)
+        self._large[: self._have] = received
