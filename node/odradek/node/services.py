@@ -36,6 +36,7 @@ from odradek.node.interbroker.directory_reports import DirectoryReports
 from odradek.node.interbroker.lease import Lease
 from odradek.node.interbroker.lifecycle import Lifecycle, Obstacles
 from odradek.node.net.controller_requests import ControllerRequests
+from odradek.node.net.limits import memory_limit
 from odradek.node.net.peer import Peers
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replication import Replication
@@ -83,6 +84,7 @@ class Services:
         self.quorum = quorum
         self.wall_ms = ports.wall_ms
         self.random = ports.random
+        self.memory = memory_limit(config)
         self.client_metrics = ClientMetrics()
         self.warnings = Repeats(logging.getLogger(__name__))
         self.directory_ids: Mapping[str, bytes] = {}

@@ -1,4 +1,4 @@
-"""The limits of a listener's connections, from the settings of its node.
+"""The limits of a listener's connections and of their memory, from the settings of the node.
 
 Decides: which addresses `max.connections.per.ip.overrides` is about; a host name stands for all of its addresses.
 """
@@ -8,7 +8,14 @@ from __future__ import annotations
 import socket
 
 from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.machine_memory import allowed_bytes
 from odradek.node.net.listener import ConnectionLimits
+from odradek.node.runtime.memory_limit import MemoryLimit
+
+
+def memory_limit(config: NodeConfig) -> MemoryLimit:
+    configured = config.queued_max_request_bytes
+    return MemoryLimit(configured if configured > 0 else allowed_bytes() // 4)
 
 
 def connection_limits(config: NodeConfig) -> ConnectionLimits:

@@ -1,0 +1,40 @@
+"""How much memory this process may use: that of the machine, or the lowest limit of its cgroup and their ancestors.
+
+Source: cgroups(7), proc_pid_mountinfo(5).
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+_LIMIT_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")  # the last one is of cgroup v1
+
+
+def allowed_bytes(process: Path = Path("/proc/self")) -> int:
+    limits = [_text(group / name).strip() for group in _cgroups(process) for name in _LIMIT_FILES]
+    physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return min([physical, *(int(limit) for limit in limits if limit.isdecimal())])
+
+
+def _cgroups(process: Path) -> Iterator[Path]:
+    own = {}  # by the type of the file system
+    for line in _text(process / "cgroup").splitlines():
+        _, controllers, path = line.split(":", 2)
+        if not controllers or "memory" in controllers.split(","):
+            own["cgroup" if controllers else "cgroup2"] = Path(path)
+    for line in _text(process / "mountinfo").splitlines():
+        mount, _, source = line.partition(" - ")
+        if (group := own.get(source.partition(" ")[0])) is not None:
+            # A container sees only a subtree, which begins at `root`.
+            root, mount_point = mount.split()[3:5]
+            below = group.relative_to(root) if group.is_relative_to(root) else Path()
+            yield from (mount_point / one for one in (below, *below.parents))
+
+
+def _text(path: Path) -> str:
+    try:
+        return path.read_text(errors="replace")
+    except OSError:
+        return ""

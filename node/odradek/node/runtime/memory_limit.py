@@ -1,0 +1,153 @@
+"""The one limit of a node for the memory of requests and responses on their way.
+
+Each holder has a `Claim`. It *reserves* memory before it takes it, and may have to wait. It *holds* what it has
+already, which never waits. Requests up to SMALL_BYTES need no claim, so they are served when the limit is reached.
+
+Reservations of one kind and of similar size wait in one queue. Each queue may have one reservation even above the
+limit. So a request that is larger than the limit is served, and large requests do not block smaller ones. A Produce
+that waits for followers does not block their Fetch either.
+
+While memory is short, holders whose peers have stalled are closed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+SMALL_BYTES: Final = 32 * 1024
+STALL_S: Final = 2
+PROGRESS_BYTES_MIN: Final = 128 * 1024
+"""A peer has stalled if it sends or reads less in STALL_S."""
+
+_Queue = tuple[int, str]
+"""Size as a power of four, and kind."""
+
+
+class MemoryLimit:
+    def __init__(self, limit_bytes: int) -> None:
+        self.limit_bytes = limit_bytes
+        self.used_bytes = 0
+        self.is_tight = False
+        """More than half is used. A holder that grows bit by bit must then reserve all that it will need."""
+        self.stalls = 0
+        """Holders that were closed, since the start."""
+        self._waiting: dict[_Queue, dict[Claim, tuple[int, Callable[[], object]]]] = {}
+        self._granted: Counter[_Queue] = Counter()
+        self._watched: dict[Claim, Callable[[], object]] = {}
+        self._is_granting = self._is_checking = False
+
+    @property
+    def waiters(self) -> int:
+        return sum(map(len, self._waiting.values()))
+
+    def _has_room(self, queue: _Queue, more_bytes: int) -> bool:
+        return self.used_bytes + more_bytes <= self.limit_bytes or not self._granted[queue]
+
+    def _on_shortage(self) -> None:
+        loop = asyncio.get_running_loop()
+        if self._waiting and not self._is_granting:
+            self._is_granting = True
+            loop.call_soon(self._grant_next)
+        if not self._is_checking:
+            self._is_checking = True
+            loop.call_later(STALL_S, self._close_stalled, {one: one.moved_bytes for one in self._watched})
+
+    def _grant_next(self) -> None:
+        """One in a turn, because its holder goes to work at once."""
+        self._is_granting = False
+        for queue in sorted(self._waiting):
+            claim, (size, on_room) = next(iter(self._waiting[queue].items()))
+            if self._has_room(queue, size - claim.size):
+                claim._leave_queue()
+                claim._grant(queue, size)
+                on_room()
+                return
+
+    def _close_stalled(self, moved_before: dict[Claim, int]) -> None:
+        self._is_checking = False
+        if not self._waiting and self.used_bytes <= self.limit_bytes:
+            return
+        for claim, before in moved_before.items():
+            has_stalled = claim in self._watched and claim.moved_bytes - before < PROGRESS_BYTES_MIN
+            if has_stalled and claim.size > SMALL_BYTES:
+                self.stalls += 1
+                self._watched.pop(claim)()
+        self._on_shortage()
+
+
+class Claim:
+    """The memory of one holder, which must call `release` in the end. It may be used again afterwards."""
+
+    __slots__ = ("_memory", "_queue", "is_reserved", "moved_bytes", "size")
+
+    def __init__(self, memory: MemoryLimit) -> None:
+        self._memory = memory
+        self._queue: _Queue | None = None
+        self.is_reserved = False
+        self.size = 0
+        self.moved_bytes = 0
+        """A holder that is watched adds what its peer has sent or read."""
+
+    def hold(self, size: int) -> None:
+        """Count `size` bytes instead of those counted before."""
+        memory = self._memory
+        used = memory.used_bytes = memory.used_bytes + size - self.size
+        self.size = size
+        memory.is_tight = 2 * used > memory.limit_bytes
+        if memory._waiting or used > memory.limit_bytes:
+            memory._on_shortage()
+
+    def reserve(self, size: int, kind: str, on_room: Callable[[], object]) -> bool:
+        """Hold `size` bytes if there is room. Otherwise return False, and call `on_room` when they are held.
+
+        The holder of a reservation must not wait for another one of the same kind.
+        """
+        assert self._queue is None, f"a second reservation, after one in {self._queue}"
+        memory, queue = self._memory, (size.bit_length() // 2, kind)
+        if queue not in memory._waiting and memory._has_room(queue, size - self.size):
+            self._grant(queue, size)
+            return True
+        self._queue = queue
+        memory._waiting.setdefault(queue, {})[self] = size, on_room
+        memory._on_shortage()
+        return False
+
+    async def reserved(self, size: int, kind: str) -> None:
+        """`reserve` for a coroutine."""
+        has_room = asyncio.Event()
+        if not self.reserve(size, kind, has_room.set):
+            await has_room.wait()
+
+    def watch(self, close: Callable[[], object]) -> None:
+        """Only the peer can free this memory. `close` is called if it stalls while memory is short."""
+        self._memory._watched[self] = close
+
+    def unwatch(self) -> None:
+        if self._memory._watched.pop(self, None) is not None:
+            self.moved_bytes += PROGRESS_BYTES_MIN  # a later wait is not the same stall
+
+    def release(self) -> None:
+        """Hold nothing, and wait no longer."""
+        self._leave_queue()
+        self.unwatch()
+        self.hold(0)
+
+    def _grant(self, queue: _Queue, size: int) -> None:
+        self._queue, self.is_reserved = queue, True
+        self._memory._granted[queue] += 1
+        self.hold(size)
+
+    def _leave_queue(self) -> None:
+        memory, queue = self._memory, self._queue
+        if queue is None:
+            return
+        if self.is_reserved:
+            memory._granted[queue] -= 1
+        else:
+            del memory._waiting[queue][self]
+            if not memory._waiting[queue]:
+                del memory._waiting[queue]
+        self._queue, self.is_reserved = None, False
