@@ -20,7 +20,8 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.records import RecordError, read_records, scan_records, skip_records
-from odradek.storage import batch_validator
+from odradek.proto.slices import finish
+from odradek.storage import record_checks
 from odradek.storage.batch_validator import Rejected, Validated, validate, validate_follower
 from odradek.storage.log_config import LogConfig
 
@@ -42,7 +43,7 @@ def judge(data: bytes) -> None:
         if isinstance(result, Validated):
             header = parse_header(result.records)
             assert header.crc == rb.compute_crc(result.records, 0, len(result.records))
-            if header.record_count <= batch_validator.FULL_SCAN_RECORDS:
+            if header.record_count <= record_checks.FULL_SCAN_RECORDS:
                 assert len(iter_records(result.records)) == header.record_count
     validate_follower(data)
 
@@ -107,7 +108,7 @@ def test_decompression_of_anything(codec: int, data: bytes, cut: int) -> None:
             with contextlib.suppress(CompressionError):
                 assert len(decompress(codec, source, size)) <= size
             with contextlib.suppress(CompressionError):
-                decompress_prefix(codec, source, size, 10_000)
+                finish(decompress_prefix(codec, source, size, 10_000))
 
 
 @given(st.binary(max_size=400))

@@ -39,7 +39,7 @@ UnifiedLog.analyzeAndValidateRecords, ProduceRequest.validateRecords of Kafka 4.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from odradek.proto.kafka.compression import (
@@ -47,19 +47,17 @@ from odradek.proto.kafka.compression import (
     GZIP,
     LZ4,
     NONE,
+    SNAPPY,
     ZSTD,
     Buffer,
     CompressionError,
     DecompressionLimitError,
-    compress,
-    decompress,
-    decompress_prefix,
+    compressed_pieces,
 )
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import (
     CODEC_MASK,
     CONTROL,
-    DEFAULT_DECOMPRESSION_LIMIT,
     DELETE_HORIZON,
     HEADER_SIZE,
     LOG_APPEND_TIME,
@@ -70,33 +68,27 @@ from odradek.proto.kafka.record_batch import (
     TRANSACTIONAL,
     BatchHeader,
     InvalidBatchError,
-    assemble,
+    assemble_steps,
     compute_crc,
+    crc_steps,
     iter_headers,
     parse_header,
     rewrite_times,
     stamp,
 )
 from odradek.proto.kafka.records import (
-    COMPILED,
     RecordError,
     Scan,
-    read_records,
-    read_varint,
-    scan_records,
-    skip_records,
+    read_runs,
 )
+from odradek.proto.slices import Steps, finish
 from odradek.storage.log_config import LogConfig
+from odradek.storage.record_checks import AUDIT_MASK, MAX_DECOMPRESSED_BYTES, has_larger_record, inspect
 
-FULL_SCAN_RECORDS: Final = 4096 if COMPILED else 4
-"""Batches of up to this many records are scanned whole (when they also fit in PROBE_BYTES)."""
-PROBE_RECORDS: Final = 32
-PROBE_BYTES: Final = 16 * 1024
-AUDIT_MASK: Final = 31
-"""Batches whose CRC has these bits clear have all their record lengths followed."""
-MAX_DECOMPRESSED_BYTES: Final = DEFAULT_DECOMPRESSION_LIMIT
-MAX_SCANNED_RECORDS: Final = 1_000_000
-"""A compressed batch that must be looked at record by record may not have more: a bomb's other dimension."""
+LARGE_BYTES: Final = 2 << 20
+"""A larger batch is checked and written in steps."""
+_LONG_SCAN_BYTES: Final = 16 * 1024
+_LONG_SNAPPY_BYTES: Final = 256 * 1024
 MAX_RECORD_ERRORS: Final = 1000
 """Record errors reported for one batch; the batch is refused whole in any case."""
 
@@ -104,7 +96,6 @@ _FLAGS: Final = LOG_APPEND_TIME | TRANSACTIONAL | CONTROL | DELETE_HORIZON
 _PRODUCE_VERSION_WITH_ZSTD: Final = 7
 _OFFSET_OF_MAGIC: Final = 16
 _MIN_LEGACY_LENGTH: Final = 14
-_MAX_LENGTH_SIZE: Final = 5
 
 
 class RecordFault(NamedTuple):
@@ -143,6 +134,15 @@ class Validated:
         """As it stands in `records`: stamped."""
         return parse_header(self.records)
 
+    def at(self, base_offset: int, leader_epoch: int) -> Validated:
+        """The same batch, stamped again: the log may have changed while it was validated in steps."""
+        stamp(self.records, 0, base_offset, leader_epoch)
+        header = self.header
+        producer_header = self.producer_header and header
+        return replace(
+            self, producer_header=producer_header, base_offset=base_offset, last_offset=header.last_offset
+        )
+
 
 class ValidatedReplica(NamedTuple):
     """Whole, intact batches from the leader.
@@ -168,25 +168,62 @@ def validate(
     `records` must be writable. `produce_version` is the version of the Produce request; other callers pass the
     newest. Never raises for what the bytes hold.
     """
-    if len(records) < HEADER_SIZE:
+    return finish(validate_steps(records, config, next_offset, leader_epoch, now_ms, produce_version))
+
+
+def takes_long(records: Buffer, config: LogConfig, now_ms: int) -> bool:
+    """Whether `validate` and the write may take more than a few milliseconds."""
+    size = len(records)
+    if not HEADER_SIZE <= size <= LARGE_BYTES:
+        return size > LARGE_BYTES
+    header = parse_header(records)
+    codec = header.attributes & CODEC_MASK
+    if codec == NONE and size <= _LONG_SCAN_BYTES:
+        return False
+    return (
+        not header.crc & AUDIT_MASK
+        or (codec == SNAPPY and size > _LONG_SNAPPY_BYTES)  # the probe decompresses a whole block
+        or (codec != NONE and config.max_decompressed_message_bytes < MAX_DECOMPRESSED_BYTES)
+        or (config.compression_type != "producer" and _target_codec(config) != codec)
+        or config.is_compacted
+        or _times_need_scan(header, config, now_ms)
+    )
+
+
+def validate_steps(
+    records: bytearray | memoryview,
+    config: LogConfig,
+    next_offset: int,
+    leader_epoch: int,
+    now_ms: int,
+    produce_version: int,
+) -> Steps[Validated | Rejected]:
+    """`validate` in steps."""
+    size = len(records)
+    if size < HEADER_SIZE:
         return _misframed(records)
     header = parse_header(records)
     rejected = _check_header(records, header, config, produce_version)
     if rejected is not None:
         return rejected
+    crc = (yield from crc_steps(records)) if size > LARGE_BYTES else compute_crc(records, 0, size)
+    rejected = _wrong_crc(header) if crc != header.crc else _check_fields(header, config)
+    if rejected is not None:
+        return rejected
     try:
-        return _append(records, header, config, next_offset, leader_epoch, now_ms)
+        return (yield from _append(records, header, config, next_offset, leader_epoch, now_ms))
     except DecompressionLimitError as error:
         return Rejected(ErrorCode.MESSAGE_TOO_LARGE, str(error))
     except (CompressionError, RecordError) as error:
         return Rejected(ErrorCode.INVALID_RECORD, f"The records of the batch are malformed: {error}")
 
 
-def validate_follower(records: Buffer) -> ValidatedReplica | Rejected:
+def validate_follower(records: Buffer, crc: int | None = None) -> ValidatedReplica | Rejected:
     """Check headers and CRCs of batches fetched from the leader. Changes nothing and looks at no record.
 
     A batch that is cut off at the end is left out (a fetch is cut at its size limit); any other damage is
     CORRUPT_MESSAGE. Gaps between offsets are normal (compaction), going back is not.
+    `crc` is that of the first batch, if the caller has computed it.
     """
     headers: list[tuple[int, BatchHeader]] = []
     end = 0
@@ -199,7 +236,7 @@ def validate_follower(records: Buffer) -> ValidatedReplica | Rejected:
                     f"Offsets {header.base_offset} to {header.last_offset} ({header.record_count} records) "
                     f"follow offset {last_offset}",
                 )
-            if compute_crc(records, pos, header.size) != header.crc:
+            if (compute_crc(records, pos, header.size) if pos or crc is None else crc) != header.crc:
                 return _wrong_crc(header)
             headers.append((pos, header))
             last_offset = header.last_offset
@@ -250,7 +287,7 @@ def _check_frame(records: Buffer, pos: int) -> Rejected | None:
 
 
 def _check_header(records: Buffer, header: BatchHeader, config: LogConfig, version: int) -> Rejected | None:
-    """The rules that the header alone decides: sizes before the CRC, and the CRC before anything it protects."""
+    """The rules that Kafka checks before the CRC."""
     size = len(records)
     if header.batch_length != size - LOG_OVERHEAD or header.magic != MAGIC:
         return _misframed(records)
@@ -259,11 +296,11 @@ def _check_header(records: Buffer, header: BatchHeader, config: LogConfig, versi
         return _unsupported_codec(codec, version)
     if header.base_offset != 0:
         return _invalid(f"The base offset of a produced batch has to be 0, not {header.base_offset}")
-    rejected = _check_size(size, config)
-    if rejected is not None:
-        return rejected
-    if compute_crc(records, 0, size) != header.crc:
-        return _wrong_crc(header)
+    return _check_size(size, config)
+
+
+def _check_fields(header: BatchHeader, config: LogConfig) -> Rejected | None:
+    """The rules for the fields that the CRC protects."""
     if header.last_offset_delta + 1 != header.record_count or header.record_count <= 0:
         return _invalid(f"{header.record_count} records with last offset delta {header.last_offset_delta}")
     if header.producer_id >= 0 and header.base_sequence < 0:
@@ -309,7 +346,7 @@ def _append(
     next_offset: int,
     leader_epoch: int,
     now_ms: int,
-) -> Validated | Rejected:
+) -> Steps[Validated | Rejected]:
     """Look into the batch as far as the rules need, then stamp it, or rebuild it where stamping is not
     enough.
     """
@@ -320,12 +357,12 @@ def _append(
     must_scan = compacted or (not append_time and _times_need_scan(header, config, now_ms))
     area = (records if type(records) is memoryview else memoryview(records))[HEADER_SIZE:]
     most = config.max_decompressed_message_bytes
-    if codec != NONE and most < MAX_DECOMPRESSED_BYTES and _has_larger_record(area, header, most):
+    if codec != NONE and most < MAX_DECOMPRESSED_BYTES and (yield from has_larger_record(area, header, most)):
         return _invalid(f"A record is larger than max.decompressed.message.bytes allows, which is {most}")
-    data, scan = _inspect(area, header, must_scan, must_inflate=target != codec)
+    data, scan = yield from inspect(area, header, must_scan, must_inflate=target != codec)
     max_timestamp = header.max_timestamp
     if scan is not None:
-        rejected = _check_scan(data, header, scan, config, now_ms)
+        rejected = yield from _check_scan(data, header, scan, config, now_ms)
         if rejected is not None:
             return rejected
         newest = header.base_timestamp + scan.max_timestamp_delta
@@ -341,14 +378,14 @@ def _append(
             attributes=(attributes & ~CODEC_MASK) | target,
             max_timestamp=max_timestamp,
         )
-        records = assemble(header, compress(target, data, _level(target, config)))
+        records = yield from assemble_steps(header, compressed_pieces(target, data, _level(target, config)))
         rejected = _check_size(len(records), config)
         if rejected is not None:
             return rejected
     else:
         stamp(records, 0, next_offset, leader_epoch)
         if attributes != header.attributes or max_timestamp != header.max_timestamp:
-            rewrite_times(
+            yield from rewrite_times(
                 records,
                 0,
                 header.size,
@@ -366,24 +403,6 @@ def _append(
     )
 
 
-def _has_larger_record(area: memoryview, header: BatchHeader, most: int) -> bool:
-    """Whether a record of the compressed batch has more than `most` bytes. CompressionError, RecordError."""
-    room = header.record_count * (
-        most + _MAX_LENGTH_SIZE
-    )  # no more is decompressed than they may take in all
-    try:
-        data = decompress(header.attributes & CODEC_MASK, area, min(room, MAX_DECOMPRESSED_BYTES))
-    except DecompressionLimitError:
-        if room < MAX_DECOMPRESSED_BYTES:
-            return True
-        raise
-    pos, end, length = 0, len(data), 0
-    while end - pos > most and 0 <= length <= most:
-        length, pos = read_varint(data, pos, end)
-        pos += length
-    return length > most
-
-
 def _times_need_scan(header: BatchHeader, config: LogConfig, now_ms: int) -> bool:
     """Whether the batch's own time range is out of bounds or cannot be true."""
     base = header.base_timestamp
@@ -397,50 +416,9 @@ def _times_need_scan(header: BatchHeader, config: LogConfig, now_ms: int) -> boo
     )
 
 
-def _inspect(
-    area: memoryview, header: BatchHeader, must_scan: bool, must_inflate: bool
-) -> tuple[bytes, Scan | None]:
-    """The records area uncompressed (after a probe: its beginning), and what a scan found if there was one.
-
-    CompressionError, RecordError; DecompressionLimitError for a batch that is larger inside than anybody
-    may send.
-    """
-    codec = header.attributes & CODEC_MASK
-    count = header.record_count
-    if not must_scan and not must_inflate and header.crc & AUDIT_MASK:
-        return _probe(area, codec, count)
-    data = area.tobytes() if codec == NONE else decompress(codec, area, MAX_DECOMPRESSED_BYTES)
-    if must_scan or count <= FULL_SCAN_RECORDS:
-        if count > MAX_SCANNED_RECORDS and codec != NONE:
-            raise DecompressionLimitError(f"{count} records in one batch, {MAX_SCANNED_RECORDS} are allowed")
-        return data, scan_records(data, count)
-    _follow_lengths(data, count, len(data), MAX_SCANNED_RECORDS)
-    return data, None
-
-
-def _probe(area: memoryview, codec: int, count: int) -> tuple[bytes, Scan | None]:
-    size = len(area)
-    if codec == NONE:
-        head = area.tobytes() if size <= PROBE_BYTES else bytes(area[:PROBE_BYTES])
-    else:
-        head = decompress_prefix(codec, area, PROBE_BYTES + 1, MAX_DECOMPRESSED_BYTES)
-        size = len(head) if len(head) <= PROBE_BYTES else MAX_DECOMPRESSED_BYTES
-    if count <= FULL_SCAN_RECORDS and len(head) == size:
-        return head, scan_records(head, count)
-    _follow_lengths(head, count, size, PROBE_RECORDS)
-    return head, None
-
-
-def _follow_lengths(data: bytes, count: int, end: int, most: int) -> None:
-    pos = skip_records(data, count, end, most)
-    # Where only the beginning is at hand, the end is known to lie behind it and not more.
-    if 0 <= pos < len(data) or (pos >= 0 and len(data) == end and pos != end):
-        raise RecordError(f"bytes after the last of {count} records, at {pos}")
-
-
 def _check_scan(
     data: bytes, header: BatchHeader, scan: Scan, config: LogConfig, now_ms: int
-) -> Rejected | None:
+) -> Steps[Rejected | None]:
     """The rules about single records; the records are read only to name those that break one."""
     if not scan.is_sequential:
         return _invalid("The offset deltas of the records are not 0, 1, 2, ...")
@@ -456,21 +434,27 @@ def _check_scan(
     if not times_bad and not (keys_apply and scan.has_null_key):
         return None
     faults: list[RecordFault] = []
-    out_of_time = False
-    for index, record in enumerate(read_records(data, header.record_count, 0, header.base_timestamp)):
-        if keys_apply and record.key is None:
-            faults.append(RecordFault(index, "A compacted topic rejects records without a key"))
-        elif times_apply and record.timestamp != NO_TIMESTAMP and not earliest <= record.timestamp <= latest:
-            out_of_time = True
-            side, bound = ("after", latest) if record.timestamp > latest else ("before", earliest)
-            refusal = f"Timestamp {record.timestamp} is {side} {bound} (message.timestamp.{side}.max.ms)"
-            faults.append(RecordFault(index, refusal))
+    out_of_time, count = False, 0
+    for run in read_runs(data, header.record_count, 0, header.base_timestamp):
+        for index, timestamp, key, _, _ in run:
+            if keys_apply and key is None:
+                refusal = "A compacted topic rejects records without a key"
+            elif times_apply and timestamp != NO_TIMESTAMP and not earliest <= timestamp <= latest:
+                out_of_time = True
+                side, bound = ("after", latest) if timestamp > latest else ("before", earliest)
+                refusal = f"Timestamp {timestamp} is {side} {bound} (message.timestamp.{side}.max.ms)"
+            else:
+                continue
+            count += 1
+            if count <= MAX_RECORD_ERRORS:
+                faults.append(RecordFault(index, refusal))
+        yield
     if not faults:
         return None
     # Why the first fault: some clients show only this message, not those of single records.
-    message = f"{faults[0].message} ({len(faults)} of {header.record_count} records)"
+    message = f"{faults[0].message} ({count} of {header.record_count} records)"
     error = ErrorCode.INVALID_TIMESTAMP if out_of_time else ErrorCode.INVALID_RECORD
-    return Rejected(error, message, tuple(faults[:MAX_RECORD_ERRORS]))
+    return Rejected(error, message, tuple(faults))
 
 
 def _target_codec(config: LogConfig) -> int:

@@ -17,8 +17,13 @@ readers do).
 
 from __future__ import annotations
 
+import io
 import zlib
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from odradek.proto.slices import Steps, finish
 
 if TYPE_CHECKING:
     from zstandard import ZstdDecompressor
@@ -41,6 +46,11 @@ Its meaning there is the fast compressor, not level 9 of the slow one.
 """
 
 _CHUNK: Final = 256 * 1024
+"""Decompressed in one step."""
+_INPUT_CHUNK: Final = 32 * 1024
+"""Given to a codec in one step. gzip compresses it in about a millisecond."""
+_LARGE_SNAPPY_BLOCK: Final = 4 << 20
+_STEP_S: Final = 0.0005
 _MAX_GZIP_MEMBERS: Final = 16
 _MAX_SNAPPY_RATIO: Final = 32
 """A copy element of 3 bytes yields at most 64: a block that claims more than this ratio lies."""
@@ -70,107 +80,132 @@ def decompress(codec: int, data: Buffer, limit: int) -> bytes:
 
     CompressionError; DecompressionLimitError when it is more.
     """
-    if codec == SNAPPY:
-        out = _inflate_snappy(data, limit + 1, limit)
-    else:
-        out = _inflate(codec, data, limit + 1)
+    if codec == NONE and len(data) <= limit:
+        return bytes(data)
+    return finish(decompress_steps(codec, data, limit))
+
+
+def decompress_steps(codec: int, data: Buffer, limit: int) -> Steps[bytes]:
+    """`decompress` in steps."""
+    out = yield from decompress_prefix(codec, data, limit + 1, limit)
     if len(out) > limit:
         raise DecompressionLimitError(f"{_name(codec)} data decompresses to more than {limit} bytes")
     return out
 
 
-def decompress_prefix(codec: int, data: Buffer, size: int, limit: int) -> bytes:
+def decompress_prefix(codec: int, data: Buffer, size: int, limit: int) -> Steps[bytes]:
     """At least the first `size` decompressed bytes, or all when there are fewer.
 
     Costs what the prefix costs, except for a raw snappy block, which has to be decompressed whole: a block
     larger than `limit` is DecompressionLimitError. CompressionError for whatever is found wrong on the way.
     """
+    view = memoryview(data)
     if codec == SNAPPY:
-        return _inflate_snappy(data, size, limit)
-    return _inflate(codec, data, size)
+        return _join(_inflate_snappy(view, size, limit))
+    if codec == GZIP:
+        return _join(_inflate_gzip(view, size))
+    if codec == LZ4:
+        return _join(_inflate_lz4(view, size))
+    if codec == ZSTD:
+        return _join(_inflate_zstd(view, size))
+    if codec == NONE:
+        return _join(pieces(view[:size]))
+    raise CompressionError(f"unknown codec {codec}")
 
 
 def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:
     """`data` framed as `codec` wants it. `level` is the value of Kafka's `compression.<codec>.level`."""
-    if codec == NONE:
-        return bytes(data)
+    return b"".join(compressed_pieces(codec, data, level))
+
+
+def compressed_pieces(codec: int, data: Buffer, level: int | None = None) -> Iterator[Buffer]:
+    """`compress`, lazily: each piece is one step of work, and may be empty."""
+    deflater: Any
+    if codec in (NONE, SNAPPY):
+        yield from pieces(data) if codec == NONE else _compress_xerial(data)
+        return
     if codec == GZIP:
         deflater = zlib.compressobj(-1 if level is None else level, zlib.DEFLATED, 31)
-        return deflater.compress(data) + deflater.flush()
-    if codec == SNAPPY:
-        return _compress_xerial(data)
-    if codec == LZ4:
-        return _compress_lz4(data, level)
-    if codec == ZSTD:
+    elif codec == LZ4:
+        import lz4.frame
+
+        deflater = lz4.frame.LZ4FrameCompressor(
+            block_size=lz4.frame.BLOCKSIZE_MAX64KB,
+            block_linked=False,
+            compression_level=0 if level is None or level == LZ4_DEFAULT_LEVEL else level,
+        )
+        yield deflater.begin()
+    elif codec == ZSTD:
         import zstandard
 
-        return zstandard.ZstdCompressor(level=3 if level is None else level).compress(data)
-    raise CompressionError(f"unknown codec {codec}")
+        deflater = zstandard.ZstdCompressor(level=3 if level is None else level).compressobj(len(data))
+    else:
+        raise CompressionError(f"unknown codec {codec}")
+    yield from map(deflater.compress, pieces(data, _INPUT_CHUNK))
+    yield deflater.flush()
+
+
+def pieces(data: Buffer, size: int = _CHUNK) -> Iterator[memoryview]:
+    """Consecutive views of at most `size` bytes."""
+    view = memoryview(data)
+    for at in range(0, len(view), size):
+        yield view[at : at + size]
+
+
+def _join(parts: Iterator[Buffer]) -> Steps[bytes]:
+    # `bytes.join` would copy everything in one step. BytesIO hands out its own buffer.
+    out = io.BytesIO()
+    out.write(next(parts, b""))
+    for part in parts:
+        out.write(part)
+        yield
+    return out.getvalue()
 
 
 def _name(codec: int) -> str:
     return CODEC_NAMES[codec] if 0 <= codec < len(CODEC_NAMES) else str(codec)
 
 
-def _inflate(codec: int, data: Buffer, size: int) -> bytes:
-    """At least `size` bytes, or all of them; never more than `size` plus a codec block."""
-    if codec == GZIP:
-        return _inflate_gzip(data, size)
-    if codec == LZ4:
-        return _inflate_lz4(data, size)
-    if codec == ZSTD:
-        return _inflate_zstd(data, size)
-    if codec == NONE:
-        return bytes(memoryview(data)[:size])
-    raise CompressionError(f"unknown codec {codec}")
-
-
-def _inflate_gzip(data: Buffer, size: int) -> bytes:
-    # Members may be concatenated. Their number is capped because each one copies the rest of the input.
-    parts: list[bytes] = []
-    have = 0
+def _inflate_gzip(data: memoryview, size: int) -> Iterator[Buffer]:
     for _ in range(_MAX_GZIP_MEMBERS):
         inflater = zlib.decompressobj(31)
-        try:
-            part = inflater.decompress(data, size - have)
-        except zlib.error as error:
-            raise CompressionError(f"gzip: {error}") from error
-        parts.append(part)
-        have += len(part)
-        if have >= size:
-            return b"".join(parts)
-        if not inflater.eof:
-            raise CompressionError("gzip: data is cut off")
-        data = inflater.unused_data
-        if data[:2] != b"\x1f\x8b":
-            return parts[0] if len(parts) == 1 else b"".join(parts)
+        while not inflater.eof:
+            source = data[:_INPUT_CHUNK]  # zlib copies the input that it leaves over
+            try:
+                part = inflater.decompress(source, min(size, _CHUNK))
+            except zlib.error as error:
+                raise CompressionError(f"gzip: {error}") from error
+            yield part
+            size -= len(part)
+            if size <= 0:
+                return
+            if not source and not part:
+                raise CompressionError("gzip: data is cut off")
+            left = inflater.unused_data if inflater.eof else inflater.unconsumed_tail
+            data = data[len(source) - len(left) :]
+        if bytes(data[:2]) != b"\x1f\x8b":
+            return
     raise CompressionError(f"gzip: more than {_MAX_GZIP_MEMBERS} members")
 
 
-def _inflate_lz4(data: Buffer, size: int) -> bytes:
+def _inflate_lz4(data: memoryview, size: int) -> Iterator[Buffer]:
     import lz4.frame
 
-    # max_length is reserved at once by the library, so a large output is fetched in chunks.
-    inflater = lz4.frame.LZ4FrameDecompressor()
-    parts: list[bytes] = []
-    have = 0
-    source: Buffer = data
-    while have < size:
+    context = lz4.frame.create_decompression_context()
+    has_ended = False
+    while size > 0 and not has_ended:
         try:
-            part: bytes = inflater.decompress(source, max_length=min(size - have, _CHUNK))
-        except (RuntimeError, EOFError, ValueError, MemoryError) as error:
+            part, used, has_ended = lz4.frame.decompress_chunk(context, data[:_CHUNK], min(size, _CHUNK))
+        except (RuntimeError, ValueError, MemoryError) as error:
             raise CompressionError(f"lz4: {error}") from error
-        parts.append(part)
-        have += len(part)
-        if inflater.eof:
-            break
-        if not part:
+        if not (part or used or has_ended):
             raise CompressionError("lz4: data is cut off")
-        source = b""
-    return parts[0] if len(parts) == 1 else b"".join(parts)
+        yield part
+        size -= len(part)
+        data = data[used:]
 
 
-def _inflate_zstd(data: Buffer, size: int) -> bytes:
+def _inflate_zstd(data: memoryview, size: int) -> Iterator[Buffer]:
     import zstandard
 
     # One decompressor serves one thread at a time: a free list, whose pop and append are atomic.
@@ -181,11 +216,15 @@ def _inflate_zstd(data: Buffer, size: int) -> bytes:
     try:
         content_size = zstandard.frame_content_size(data)
         if 0 <= content_size < min(size, _CHUNK):
-            return inflater.decompress(data, allow_extra_data=False)
-        out = _read_zstd_stream(inflater, data, size)
-        if len(out) < min(size, content_size):
+            yield inflater.decompress(data, allow_extra_data=False)
+            return
+        have = 0
+        with inflater.stream_reader(data, read_across_frames=True) as reader:
+            while have < size and (part := reader.read(min(size - have, _CHUNK))):
+                have += len(part)
+                yield part
+        if have < min(size, content_size):
             raise CompressionError("zstd: data is cut off")
-        return out
     except (zstandard.ZstdError, MemoryError) as error:
         raise CompressionError(f"zstd: {error}") from error
     finally:
@@ -195,43 +234,29 @@ def _inflate_zstd(data: Buffer, size: int) -> bytes:
 _idle_zstd: list[ZstdDecompressor] = []
 
 
-def _read_zstd_stream(inflater: ZstdDecompressor, data: Buffer, size: int) -> bytes:
-    parts: list[bytes] = []
-    have = 0
-    with inflater.stream_reader(data, read_across_frames=True) as reader:
-        while have < size:
-            part = reader.read(min(size - have, _CHUNK))
-            if not part:
-                break
-            parts.append(part)
-            have += len(part)
-    return parts[0] if len(parts) == 1 else b"".join(parts)
-
-
-def _inflate_snappy(data: Buffer, size: int, limit: int) -> bytes:
-    view = memoryview(data)
+def _inflate_snappy(view: memoryview, size: int, limit: int) -> Iterator[Buffer]:
     if bytes(view[:8]) != _XERIAL_MAGIC:
-        return _inflate_snappy_block(view, limit)
+        yield from _inflate_snappy_block(view, size, limit)
+        return
     if len(view) < len(_XERIAL_HEADER):
         raise CompressionError("snappy: stream header is cut off")
-    parts: list[bytes] = []
-    have = 0
+    blocks = have = 0
     pos = len(_XERIAL_HEADER)
     while pos < len(view) and have < size:
         length = int.from_bytes(view[pos : pos + 4], "big")
         pos += 4
         if length <= 0 or length > len(view) - pos:
             raise CompressionError(f"snappy: block of {length} bytes with {len(view) - pos} left")
-        part = _inflate_snappy_block(view[pos : pos + length], limit - have)
-        parts.append(part)
-        have += len(part)
+        for part in _inflate_snappy_block(view[pos : pos + length], size - have, limit - have):
+            have += len(part)
+            yield part
         pos += length
-        if len(parts) > _MIN_SNAPPY_BLOCKS + have // _MIN_SNAPPY_BLOCK:
-            raise CompressionError(f"snappy: {len(parts)} blocks for {have} bytes")
-    return b"".join(parts)
+        blocks += 1
+        if blocks > _MIN_SNAPPY_BLOCKS + have // _MIN_SNAPPY_BLOCK:
+            raise CompressionError(f"snappy: {blocks} blocks for {have} bytes")
 
 
-def _inflate_snappy_block(block: memoryview, limit: int) -> bytes:
+def _inflate_snappy_block(block: memoryview, size: int, limit: int) -> Iterator[Buffer]:
     import cramjam
 
     try:
@@ -240,31 +265,25 @@ def _inflate_snappy_block(block: memoryview, limit: int) -> bytes:
             raise DecompressionLimitError(f"snappy block of {claimed} bytes where {limit} are allowed")
         if claimed > len(block) * _MAX_SNAPPY_RATIO:
             raise CompressionError(f"snappy: {len(block)} bytes cannot hold {claimed}")
-        return bytes(cramjam.snappy.decompress_raw(block))
+        out: Any
+        if claimed < _LARGE_SNAPPY_BLOCK:
+            out = cramjam.snappy.decompress_raw(block)
+        else:  # the library cannot pause inside a block, but it releases the interpreter lock
+            pool = ThreadPoolExecutor(1, "snappy")
+            running = pool.submit(cramjam.snappy.decompress_raw, block)
+            pool.shutdown(wait=False)
+            while wait([running], _STEP_S).not_done:
+                yield b""
+            out = running.result()
     except cramjam.DecompressionError as error:
         raise CompressionError(str(error)) from error
+    yield from pieces(memoryview(out)[:size])
 
 
-def _compress_xerial(data: Buffer) -> bytes:
+def _compress_xerial(data: Buffer) -> Iterator[Buffer]:
     import cramjam
 
-    view = memoryview(data)
-    out = bytearray(_XERIAL_HEADER)
-    for pos in range(0, len(view), _XERIAL_BLOCK):
-        block = bytes(cramjam.snappy.compress_raw(view[pos : pos + _XERIAL_BLOCK]))
-        out += len(block).to_bytes(4, "big")
-        out += block
-    return bytes(out)
-
-
-def _compress_lz4(data: Buffer, level: int | None) -> bytes:
-    import lz4.frame
-
-    options: dict[str, Any] = {
-        "block_size": lz4.frame.BLOCKSIZE_MAX64KB,
-        "block_linked": False,
-        "store_size": False,
-        "compression_level": 0 if level is None or level == LZ4_DEFAULT_LEVEL else level,
-    }
-    compressed: bytes = lz4.frame.compress(data, **options)
-    return compressed
+    yield _XERIAL_HEADER
+    for piece in pieces(data, _XERIAL_BLOCK):
+        block = bytes(cramjam.snappy.compress_raw(piece))
+        yield len(block).to_bytes(4, "big") + block

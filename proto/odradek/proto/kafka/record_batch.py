@@ -11,16 +11,32 @@ producer's CRC. Records are decompressed only when asked for, and never past a l
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 import google_crc32c
 
-from odradek.proto.kafka.compression import Buffer, CompressionError, compress, decompress
+from odradek.proto.kafka.compression import (
+    Buffer,
+    CompressionError,
+    compress,
+    compressed_pieces,
+    decompress,
+    decompress_steps,
+    pieces,
+)
+from odradek.proto.kafka.records import (
+    RUN_RECORDS,
+    RecordError,
+    encode_entries,
+    encode_records,
+    read_records,
+    read_runs,
+)
 from odradek.proto.kafka.records import Entry as Entry
 from odradek.proto.kafka.records import Header as Header
 from odradek.proto.kafka.records import Record as Record
-from odradek.proto.kafka.records import RecordError, encode_entries, encode_records, read_records
+from odradek.proto.slices import Steps, finish
 
 HEADER_SIZE: Final = 61
 LOG_OVERHEAD: Final = 12
@@ -188,9 +204,15 @@ def compute_crc(buf: Buffer, pos: int, size: int) -> int:
     view = buf if type(buf) is memoryview else memoryview(buf)
     if end - start <= _CRC_CHUNK:
         return _crc32c(view[start:end].tobytes())
+    return finish(crc_steps(view[pos:end]))
+
+
+def crc_steps(batch: Buffer) -> Steps[int]:
+    """`compute_crc` of one batch, in steps."""
     crc: int = 0
-    for at in range(start, end, _CRC_CHUNK):
-        crc = google_crc32c.extend(crc, bytes(view[at : min(at + _CRC_CHUNK, end)]))
+    for piece in pieces(memoryview(batch)[OFFSET_OF_ATTRIBUTES:], _CRC_CHUNK):
+        crc = google_crc32c.extend(crc, piece.tobytes())
+        yield
     return crc
 
 
@@ -202,11 +224,11 @@ def rewrite_times(
     attributes: int,
     base_timestamp: int,
     max_timestamp: int,
-) -> None:
+) -> Steps[None]:
     """Set attributes and both timestamps of the batch at `pos` and recompute its CRC."""
     struct.pack_into(">h", buf, pos + OFFSET_OF_ATTRIBUTES, attributes)
     _TIMES.pack_into(buf, pos + 27, base_timestamp, max_timestamp)
-    _CRC.pack_into(buf, pos + _OFFSET_OF_CRC, compute_crc(buf, pos, size))
+    _CRC.pack_into(buf, pos + _OFFSET_OF_CRC, (yield from crc_steps(memoryview(buf)[pos : pos + size])))
 
 
 def records_area(buf: Buffer, pos: int, header: BatchHeader) -> memoryview:
@@ -237,6 +259,25 @@ def iter_records(buf: Buffer, pos: int = 0, limit: int = DEFAULT_DECOMPRESSION_L
             header.base_offset,
             header.base_timestamp,
             header.max_timestamp if header.is_log_append_time else None,
+        )
+    except (CompressionError, RecordError) as error:
+        raise InvalidBatchError(f"batch at offset {header.base_offset}: {error}") from error
+
+
+def record_runs(buf: Buffer, pos: int = 0) -> Iterator[list[Record]]:
+    """`iter_records`, lazily. Each list is one step of work, and is empty while the batch is decompressed."""
+    header = parse_header(buf, pos)
+    steps = decompress_steps(header.codec, records_area(buf, pos, header), DEFAULT_DECOMPRESSION_LIMIT)
+    fixed_timestamp = header.max_timestamp if header.is_log_append_time else None
+    try:
+        try:
+            while True:
+                next(steps)
+                yield []
+        except StopIteration as end:
+            data = end.value
+        yield from read_runs(
+            data, header.record_count, header.base_offset, header.base_timestamp, fixed_timestamp
         )
     except (CompressionError, RecordError) as error:
         raise InvalidBatchError(f"batch at offset {header.base_offset}: {error}") from error
@@ -304,47 +345,63 @@ def build_batch(
     )
 
 
-def build_new_batch(
+def build_new_batch(entries: Sequence[Entry], **fields: int) -> bytearray:
+    """`new_batch_steps` without a pause."""
+    return finish(new_batch_steps(entries, **fields))
+
+
+def new_batch_steps(
     entries: Sequence[Entry],
     *,
     codec: int = 0,
     producer_id: int = NO_PRODUCER_ID,
     producer_epoch: int = NO_PRODUCER_EPOCH,
     base_sequence: int = NO_SEQUENCE,
-) -> bytearray:
+) -> Steps[bytearray]:
     """A batch as a producer makes it, with offsets from 0 on. Faster than `build_batch`."""
     if not entries:
         raise ValueError("a batch needs records")
     base_timestamp = entries[0][0]
     if base_timestamp < 0 and max(entry[0] for entry in entries) - base_timestamp >= 2**63:
         base_timestamp = 0  # the distance would not fit its type, and no reader could decode the batch
-    area, max_timestamp = encode_entries(entries, base_timestamp)
-    return assemble(
-        BatchHeader(
-            base_offset=0,
-            batch_length=0,
-            partition_leader_epoch=-1,
-            magic=MAGIC,
-            crc=0,
-            attributes=codec,
-            last_offset_delta=len(entries) - 1,
-            base_timestamp=base_timestamp,
-            max_timestamp=max_timestamp,
-            producer_id=producer_id,
-            producer_epoch=producer_epoch,
-            base_sequence=base_sequence,
-            record_count=len(entries),
-        ),
-        area if codec == 0 else compress(codec, area),
+    area, max_timestamp = bytearray(), base_timestamp
+    for first in range(0, len(entries), RUN_RECORDS):
+        run, newest = encode_entries(entries[first : first + RUN_RECORDS], base_timestamp, first)
+        max_timestamp = max(max_timestamp, newest)
+        for piece in pieces(run):
+            area += piece
+            yield
+    header = BatchHeader(
+        base_offset=0,
+        batch_length=0,
+        partition_leader_epoch=-1,
+        magic=MAGIC,
+        crc=0,
+        attributes=codec,
+        last_offset_delta=len(entries) - 1,
+        base_timestamp=base_timestamp,
+        max_timestamp=max_timestamp,
+        producer_id=producer_id,
+        producer_epoch=producer_epoch,
+        base_sequence=base_sequence,
+        record_count=len(entries),
     )
+    return (yield from assemble_steps(header, compressed_pieces(codec, area)))
 
 
 def assemble(header: BatchHeader, area: Buffer) -> bytearray:
     """A batch of `header` and its (already compressed) records area; length and CRC are computed."""
-    out = bytearray(HEADER_SIZE + len(area))
+    return finish(assemble_steps(header, [area]))
+
+
+def assemble_steps(header: BatchHeader, area: Iterable[Buffer]) -> Steps[bytearray]:
+    """`assemble`, with a step for each piece of the area."""
+    out = bytearray(HEADER_SIZE)
+    for piece in area:
+        out += piece
+        yield
     _HEADER.pack_into(out, 0, *header._replace(batch_length=len(out) - LOG_OVERHEAD))
-    out[HEADER_SIZE:] = area
-    _CRC.pack_into(out, _OFFSET_OF_CRC, compute_crc(out, 0, len(out)))
+    _CRC.pack_into(out, _OFFSET_OF_CRC, (yield from crc_steps(out)))
     return out
 
 

@@ -19,13 +19,18 @@ value)*. All varints are zigzag; length -1 is null.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import Final, NamedTuple
+
+from odradek.proto.slices import Steps
 
 COMPILED: Final = not __file__.endswith(".py")
 
 _SMALL: Final = 8192
+
+RUN_RECORDS: Final = 256
+"""Records in one step of long work."""
 
 MIN_RECORD_SIZE: Final = 7
 """Bytes of the smallest record: one byte for its length and six for its fields."""
@@ -118,11 +123,41 @@ def read_records(
 ) -> list[Record]:
     """All `count` records of an uncompressed records area, which they must fill exactly. RecordError.
 
-    `fixed_timestamp`: of every record of the batch (LogAppendTime). Varints are read in line, as in `scan_records`, and
-    for the same reason; what is said there of fields that run past their record holds here.
+    `fixed_timestamp`: of every record of the batch (LogAppendTime).
     """
+    return next(read_runs(data, count, base_offset, base_timestamp, fixed_timestamp, max(count, 1)))
+
+
+def read_runs(
+    data: bytes,
+    count: int,
+    base_offset: int,
+    base_timestamp: int,
+    fixed_timestamp: int | None = None,
+    most: int = RUN_RECORDS,
+) -> Iterator[list[Record]]:
+    """`read_records`, lazily, in lists of up to `most`."""
+    pos = 0
+    for first in range(0, max(count, 1), most):
+        records, pos = _read_run(data, pos, min(most, count - first), base_offset, base_timestamp)
+        if first + most >= count:
+            _check_end(data, pos, count)
+        if fixed_timestamp is not None:
+            records = [record._replace(timestamp=fixed_timestamp) for record in records]
+        yield records
+
+
+def _check_end(data: bytes, pos: int, count: int) -> None:
+    if pos != len(data):
+        raise RecordError(f"{len(data) - pos} bytes after the last of {count} records")
+
+
+def _read_run(
+    data: bytes, pos: int, count: int, base_offset: int, base_timestamp: int
+) -> tuple[list[Record], int]:
+    """The records from `pos` on, and where they end. See `_scan_run` for how fields are read."""
     records: list[Record] = []
-    end, pos, new = len(data), 0, tuple.__new__
+    end, new = len(data), tuple.__new__
     key: bytes | None
     content: bytes | None
     try:
@@ -177,24 +212,19 @@ def read_records(
                 raise RecordError(f"record at {start} ends at {pos} instead of {stop}")
             records.append(new(Record, (offset, timestamp, key, content, headers)))
     except IndexError as error:
-        raise RecordError(f"records end before the last of {count}") from error
-    if pos != end:
-        raise RecordError(f"{end - pos} bytes after the last of {count} records")
-    if fixed_timestamp is not None:
-        return [record._replace(timestamp=fixed_timestamp) for record in records]
-    return records
+        raise RecordError("the records end before the last one") from error
+    return records, pos
 
 
-def skip_records(data: bytes, count: int, end: int, most: int) -> int:
+def skip_records(data: bytes, count: int, end: int, most: int, pos: int = 0) -> int:
     """Follow the lengths of up to `most` of `count` records in an area of `end` bytes beginning with `data`.
 
     The cheapest look at a records area: that the lengths chain, not what is inside the records. `data` may
     be the beginning of the area; the walk stops where it ends. Returns the position after the last record
     when all `count` were followed, else -1. RecordError when a length leads out of the area or the rest is
-    too short for the others.
+    too short for the others. The first record is at `pos`.
     """
     size = len(data)
-    pos = 0
     for index in range(min(count, most)):
         if pos >= size:
             if pos >= end:
@@ -233,20 +263,46 @@ class Scan(NamedTuple):
     has_null_key: bool
 
 
+_NO_RECORDS: Final = Scan(0, 0, True, False)
+
+
 def scan_records(data: bytes, count: int) -> Scan:
-    """Check every field of all `count` records, which must fill `data` exactly, keeping nothing. RecordError.
+    """Check every field of all `count` records, which must fill `data` exactly, keeping nothing. RecordError."""
+    scan, pos = _scan_run(data, 0, 0, count, _NO_RECORDS)
+    _check_end(data, pos, count)
+    return scan
+
+
+def scan_steps(data: bytes, count: int) -> Steps[Scan]:
+    """`scan_records` in steps."""
+    scan, pos = _NO_RECORDS, 0
+    for first in range(0, count, RUN_RECORDS):
+        scan, pos = _scan_run(data, pos, first, min(count, first + RUN_RECORDS), scan)
+        yield None
+    _check_end(data, pos, count)
+    return scan
+
+
+def skip_steps(data: bytes, count: int) -> Steps[None]:
+    """Follow the lengths of all `count` records, which must fill `data` exactly. RecordError."""
+    pos = 0
+    for first in range(0, count, RUN_RECORDS):
+        pos = skip_records(data, min(RUN_RECORDS, count - first), len(data), RUN_RECORDS, pos)
+        yield None
+    _check_end(data, pos, count)
+
+
+def _scan_run(data: bytes, pos: int, first: int, until: int, before: Scan) -> tuple[Scan, int]:
+    """Add the records from index `first`, which is at `pos`, to the scan of those `before`; and where they end.
 
     One or two byte varints, which are nearly all, are read in line: calls would double the cost. A field
     that runs past its record is not noticed where it happens but where the record ends: positions only
     grow, so reading on into the next record cannot end at this one's last byte.
     """
     end = len(data)
-    pos = 0
-    low = high = 0
-    sequential = True
-    null_key = False
+    low, high, sequential, null_key = before
     try:
-        for index in range(count):
+        for index in range(first, until):
             start = pos
             value = data[pos]
             pos += 1
@@ -298,10 +354,8 @@ def scan_records(data: bytes, count: int) -> Scan:
             if pos != stop:
                 raise RecordError(f"record at {start} ends at {pos} instead of {stop}")
     except IndexError as error:
-        raise RecordError(f"records end before the last of {count}") from error
-    if pos != end:
-        raise RecordError(f"{end - pos} bytes after the last of {count} records")
-    return Scan(low, high, sequential, null_key)
+        raise RecordError("the records end before the last one") from error
+    return Scan(low, high, sequential, null_key), pos
 
 
 def _read_raw(data: bytes, low: int, pos: int, end: int, most: int) -> tuple[int, int]:
@@ -344,13 +398,13 @@ def _small_varints() -> tuple[bytes, ...]:
     return tuple(map(_varint, range(_SMALL)))
 
 
-def encode_entries(entries: Iterable[Entry], base_timestamp: int) -> tuple[bytes, int]:
-    """The uncompressed records area of a new batch (offset deltas 0, 1, 2, ...), and the greatest timestamp."""
+def encode_entries(entries: Iterable[Entry], base_timestamp: int, first: int = 0) -> tuple[bytes, int]:
+    """The uncompressed records area of a new batch (offset deltas from `first` on), and the greatest timestamp."""
     small = _small_varints()
     parts: list[bytes] = []
     append, join = parts.append, b"".join
     max_timestamp = base_timestamp
-    for index, (timestamp, key, value, headers) in enumerate(entries):
+    for index, (timestamp, key, value, headers) in enumerate(entries, first):
         if timestamp > max_timestamp:
             max_timestamp = timestamp
         delta = timestamp - base_timestamp

@@ -20,6 +20,7 @@ from odradek.proto.kafka.compression import (
     decompress,
     decompress_prefix,
 )
+from odradek.proto.slices import finish
 
 CODECS = [NONE, GZIP, SNAPPY, LZ4, ZSTD]
 COMPRESSED = CODECS[1:]
@@ -45,7 +46,7 @@ def test_one_byte_more_than_the_limit_is_refused(codec):
 @pytest.mark.parametrize("codec", CODECS)
 @pytest.mark.parametrize("size", [1, 1000, len(TEXT), len(TEXT) + 1])
 def test_prefix_is_what_the_whole_begins_with(codec, size):
-    prefix = decompress_prefix(codec, compress(codec, TEXT), size, len(TEXT))
+    prefix = finish(decompress_prefix(codec, compress(codec, TEXT), size, len(TEXT)))
     assert TEXT.startswith(prefix)
     assert len(prefix) >= min(size, len(TEXT))
 

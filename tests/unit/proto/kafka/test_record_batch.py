@@ -17,6 +17,7 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.records import RecordError, read_records, scan_records, skip_records
+from odradek.proto.slices import finish
 
 NOW = 1_700_000_000_000
 RECORDS = [
@@ -87,8 +88,10 @@ def test_crc_of_a_large_batch_equals_that_of_one_piece():
 def test_log_append_time_is_the_time_of_every_record():
     batch = build_batch(RECORDS)
     header = parse_header(batch)
-    rb.rewrite_times(
-        batch, 0, len(batch), attributes=8, base_timestamp=header.base_timestamp, max_timestamp=NOW + 9
+    finish(
+        rb.rewrite_times(
+            batch, 0, len(batch), attributes=8, base_timestamp=header.base_timestamp, max_timestamp=NOW + 9
+        )
     )
     assert parse_header(batch).crc == rb.compute_crc(batch, 0, len(batch)) != header.crc
     assert [record.timestamp for record in iter_records(batch)] == [NOW + 9] * 3
