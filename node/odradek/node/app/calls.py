@@ -255,20 +255,19 @@ class Calls:
         loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
 
-        def watch() -> None:
+        def watch(again: Callable[..., None]) -> None:  # a closure that names itself is a reference cycle
             nonlocal timer
             if self.owner(request) in (target, None):
-                timer = loop.call_later(WATCH_S, watch)
+                timer = loop.call_later(WATCH_S, again, again)
             else:
                 limit.reschedule(loop.time())
 
         async with asyncio.timeout(None) as limit:
-            timer = loop.call_later(WATCH_S, watch)
+            timer = loop.call_later(WATCH_S, watch, watch)
             try:
                 return await sending
             finally:
                 timer.cancel()
-                del watch  # it refers to itself, and to the request
 
 
 def _is_forwarded(api: Api) -> bool:

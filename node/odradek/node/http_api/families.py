@@ -31,7 +31,7 @@ except metadata.PackageNotFoundError:
 
 def write_all(page: Page, sources: Sources) -> Iterator[None]:
     """Fill the page in short steps. The event loop may run between them."""
-    for write in (_process, _requests, _replication, _listeners, _log_dirs, _raft):
+    for write in (_process, _requests, _replication, _listeners, _memory, _log_dirs, _raft):
         write(page, sources)
         yield
     yield from _traffic(page, sources)
@@ -115,6 +115,17 @@ def _listeners(page: Page, sources: Sources) -> None:
         refused.add(listener.refused, series)
         received.add(listener.bytes_in, series)
         sent.add(listener.bytes_out, series)
+
+
+def _memory(page: Page, sources: Sources) -> None:
+    memory, prefix = sources.node.memory, "odradek_request_memory_"
+    page.gauge(prefix + "limit_bytes", "Limit for requests and responses on their way").add(
+        memory.limit_bytes
+    )
+    page.gauge(prefix + "used_bytes", "Memory of requests and responses on their way").add(memory.used_bytes)
+    page.gauge(prefix + "waiters", "Requests and responses that wait for memory").add(memory.waiters)
+    stalls = page.counter(prefix + "stalls", "Connections closed because they stalled while memory was short")
+    stalls.add(memory.stalls)
 
 
 def _log_dirs(page: Page, sources: Sources) -> None:
