@@ -8,7 +8,7 @@ SOURCES := proto storage raft node client jepsen-lite
 
 .DEFAULT_GOAL := help
 .PHONY: help start cluster test test-clients test-languages sim mutants generate fix clean
-.PHONY: bench bench-cluster bench-grpc bench-instructions bench-compare
+.PHONY: bench bench-cluster bench-grpc bench-growth bench-instructions bench-compare
 .PHONY: jepsen jepsen-mutants jepsen-canary jepsen-tools
 .PHONY: check check-format check-lint check-types check-imports check-house
 
@@ -62,6 +62,9 @@ bench-cluster: $(VENV)/.installed-test ## measure three nodes beside three of Ap
 
 bench-grpc: $(VENV)/.installed-test ## measure gRPC beside Apache Kafka's protocol and clients
 	$(PY) tests/bench/grpc_api.py $(ARGS)
+
+bench-growth: $(VENV)/.installed-test ## measure how long others wait beside very large requests, and start and stop at large sizes
+	$(PY) -m tests.bench.growth $(ARGS)
 
 bench-instructions: $(VENV)/.installed-test ## count the instructions of a Produce, a Fetch and a Heartbeat (needs valgrind)
 	$(PY) -m tests.bench.instructions $(ARGS)

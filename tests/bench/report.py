@@ -140,7 +140,8 @@ def markdown_table(lines: Sequence[Sequence[str]], header: Sequence[str] = HEADE
 def section(table: str, facts: Mapping[str, str], rounds: int, note: str = "") -> str:
     """A table for the page, under the machine and the rounds that it comes from."""
     machine = f"{facts['cores']} cores ({facts['processor']}), {facts['memory']}, {facts['system']}, {facts['python']}"
-    return f"Medians of {rounds} rounds. {machine}.{note}\n\n{table}"
+    source = "One round" if rounds == 1 else f"Medians of {rounds} rounds"
+    return f"{source}. {machine}.{note}\n\n{table}"
 
 
 def with_section(page: str, name: str, text: str) -> str:

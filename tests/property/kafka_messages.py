@@ -18,7 +18,7 @@ from typing import Any
 from odradek.proto.kafka.api import APIS, request_class, response_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.layout import Item, layout_of
-from odradek.proto.kafka.schema import Message, Struct
+from odradek.proto.kafka.schema import Message, Struct, resolve
 
 EXAMPLES = int(os.environ.get("ODRADEK_CODEC_EXAMPLES", "6"))
 FIRST_OWN_TAG = 10_000
@@ -118,3 +118,13 @@ _SCALARS: dict[str, Callable[[Random], Any]] = {
     "octets": _octets,
     "records": _octets,
 }
+
+
+def build(cls, value):
+    """Dictionaries become the structures that the message declares."""
+    if isinstance(value, list):
+        return [build(cls, element) for element in value]
+    if not isinstance(value, dict):
+        return value
+    nested = {field.name: resolve(cls, field) for field in cls.FIELDS if field.kind in ("array", "struct")}
+    return cls(**{name: build(nested.get(name), inner) for name, inner in value.items()})

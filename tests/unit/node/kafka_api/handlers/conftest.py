@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import pytest
+from tests.property.kafka_messages import build
 from tests.unit.node.kafka_api.kafka_errors import over_the_wire
 
 from odradek.node.app.api import settled
@@ -17,20 +18,9 @@ from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.record_batch import build_batch
 from odradek.proto.kafka.records import Record
-from odradek.proto.kafka.schema import resolve
 from odradek.testing import Broker
 
 CONTEXT = RequestContext("client", "User:ANONYMOUS", "PLAINTEXT", "dialled", 19092, "c1", "10.0.0.7")
-
-
-def build(cls, value):
-    """Dictionaries become the structures that the message declares."""
-    if isinstance(value, list):
-        return [build(cls, element) for element in value]
-    if not isinstance(value, dict):
-        return value
-    nested = {field.name: resolve(cls, field) for field in cls.FIELDS if field.kind in ("array", "struct")}
-    return cls(**{name: build(nested.get(name), inner) for name, inner in value.items()})
 
 
 class Kafka:

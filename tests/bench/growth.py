@@ -1,0 +1,102 @@
+"""`make bench-growth`: how long others wait beside very large work, and how long a large node stops and starts."""
+
+import argparse
+import os
+import shutil
+import statistics
+import sys
+from collections import defaultdict
+
+from tests.bench import machine, report
+from tests.bench.growth_scenarios import SCENARIOS, Run
+from tests.bench.run import say
+from tests.compat.clusters import Cluster, OdradekFromFile
+from tests.compat.places import CACHE
+from tests.compat.servers import ApacheKafka
+
+from odradek.storage.descriptors import raise_limit
+
+FOLDER = CACHE / "bench-growth"
+COLUMNS = {
+    "takes": "takes, s",
+    "wait": "others wait, ms",
+    "median": "Produce, median, ms",
+    "longest": "Produce, longest, ms",
+    "memory": "more memory, MB",
+}
+_PROMPT_RETENTION = {
+    "log.retention.check.interval.ms": "1000",
+    "log.initial.task.delay.ms": "0",
+    "log.segment.delete.delay.ms": "0",
+}
+
+
+def arguments():
+    parser = argparse.ArgumentParser(prog="make bench-growth", description=__doc__)
+    parser.add_argument(
+        "--only", default=",".join(SCENARIOS), metavar="NAME,...", help="some of: %(default)s"
+    )
+    parser.add_argument("--scale", type=float, default=1, help="a factor for the sizes")
+    parser.add_argument("--rounds", type=int, default=1, help="rounds of a scenario; the median is shown")
+    parser.add_argument("--kafka", action="store_true", help="alternate with Apache Kafka, shown in brackets")
+    parser.add_argument("--no-touch", action="store_true", help="do not touch the free memory first")
+    parser.add_argument("--write", action="store_true", help=f"put the table into {report.PAGE.name}")
+    options = parser.parse_args()
+    if unknown := set(options.only.split(",")) - set(SCENARIOS):
+        parser.error(f"unknown scenario: {', '.join(sorted(unknown))}")
+    return options
+
+
+def run_once(name, flavour, scale):
+    scenario, nodes, _ = SCENARIOS[name]
+    shutil.rmtree(FOLDER, ignore_errors=True)
+    os.sync()
+    try:
+        with Cluster(flavour, FOLDER, nodes, _PROMPT_RETENTION if name == "retention" else {}) as cluster:
+            scenario(run := Run(cluster, scale))
+            return run.rows
+    finally:
+        for log in FOLDER.glob("*/server.log"):
+            say("".join(line for line in log.read_text().splitlines(True) if "long_turns" in line))
+        shutil.rmtree(FOLDER, ignore_errors=True)
+
+
+def cell(samples, column):
+    ours, theirs = samples["odradek", column], samples["kafka", column]
+    text = report.figure(statistics.median(ours)) if ours else ""
+    return f"{text} ({report.figure(statistics.median(theirs))})" if theirs else text
+
+
+def main():
+    options, facts, failures = arguments(), machine.facts(), []
+    raise_limit()
+    if not options.no_touch:
+        machine.touch_memory()
+    rows = defaultdict(lambda: defaultdict(list))
+    for name in options.only.split(","):
+        _, nodes, has_rival = SCENARIOS[name]
+        flavours = [OdradekFromFile()]
+        if options.kafka and has_rival:
+            flavours.append(ApacheKafka("1g" if nodes == 1 else "512m", alone=nodes == 1))
+        for number in range(options.rounds):
+            for flavour in flavours[:: -1 if number % 2 else 1]:
+                say(f"{name}, round {number + 1}, {flavour.name}\n")
+                try:
+                    measured = run_once(name, flavour, options.scale)
+                except Exception as error:
+                    failures.append(f"FAILED: {name}, {flavour.name}: {error!r}\n")
+                    continue
+                for words, figures in measured.items():
+                    say(f"  {words}: {' '.join(map(report.figure, figures.values()))}\n")
+                    for column, value in figures.items():
+                        rows[words][flavour.name, column].append(value)
+    lines = [[words, *(cell(samples, column) for column in COLUMNS)] for words, samples in rows.items()]
+    table = report.section(report.markdown_table(lines, ["What", *COLUMNS.values()]), facts, options.rounds)
+    say(f"\n{table}{''.join(failures)}")
+    if options.write and not failures:
+        report.write("bench-growth", table)
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

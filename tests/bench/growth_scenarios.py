@@ -1,0 +1,277 @@
+"""The loads of `make bench-growth`. A scenario gets a `Run` with fresh nodes, and measures one row at a time.
+
+Requests are encoded before a row begins. Responses are checked after it ends.
+"""
+
+import contextlib
+import socket
+import statistics
+import time
+
+from tests.bench.bystander import TOPIC, Bystander
+from tests.compat import wire
+from tests.compat.clusters import until
+from tests.compat.servers import HOST
+from tests.property.kafka_messages import build
+
+from odradek.proto.kafka.api import ApiKey, request_class, response_class
+from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.error_responses import with_errors
+from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
+from odradek.proto.slices import finish
+
+PATIENCE_S = 900
+AFTERMATH_S = 0.5
+"""A row also watches what the node does after the response, such as freeing memory."""
+_VERSIONS = {
+    "PRODUCE": 9,
+    "FETCH": 12,
+    "LIST_OFFSETS": 7,
+    "METADATA": 12,
+    "OFFSET_COMMIT": 8,
+    "OFFSET_FETCH": 8,
+    "CREATE_TOPICS": 7,
+    "DELETE_TOPICS": 5,
+    "DESCRIBE_CONFIGS": 4,
+    "DESCRIBE_LOG_DIRS": 4,
+    "INCREMENTAL_ALTER_CONFIGS": 1,
+}
+_TOPIC_RESOURCE = 2
+
+
+class Request:
+    def __init__(self, api, **fields):
+        self._key, self._version = ApiKey[api], _VERSIONS[api]
+        header = RequestHeader(self._key, self._version, 0, "growth")
+        self.frame = b"".join(encode_request_frame(header, build(request_class(self._key), fields)))
+
+    def send(self, server):
+        with server.connect(PATIENCE_S) as connection:
+            connection.send(self.frame)
+            self._received = connection.receive()
+        return self
+
+    def _response(self):
+        _, position = decode_response_header(self._received, self._key, self._version)
+        return decode(response_class(self._key), self._version, self._received, position)
+
+    def errors(self):
+        return finish(with_errors(self._response(), {-1, *range(1, 200)}))
+
+    def checked(self):
+        errors = self.errors()
+        assert not errors, f"{self._key.name} has {len(errors)} errors: {errors[0]!r:.300}"
+        return self._response()
+
+
+class Run:
+    """Node 1 leads all partitions. `rows` has the figures by the words of their row and by column."""
+
+    def __init__(self, cluster, scale):
+        self.cluster, self.server, self._scale = cluster, cluster.nodes[1], scale
+        self.rows = {}
+        cluster.start()
+        self.create(TOPIC, 1)
+
+    def scaled(self, size):
+        return max(1, round(size * self._scale))
+
+    def create(self, name, partitions, configs=()):
+        places = [{"partition_index": at, "broker_ids": list(self.cluster.nodes)} for at in range(partitions)]
+        topic = {"name": name, "num_partitions": -1, "replication_factor": -1, "assignments": places}
+        topic["configs"] = [{"name": key, "value": str(value)} for key, value in dict(configs).items()]
+        self.ask(Request("CREATE_TOPICS", topics=[topic], timeout_ms=60_000))
+        self.insist(list_offsets({name: range(partitions)}))
+
+    def ask(self, request):
+        return request.send(self.server).checked()
+
+    def insist(self, request):
+        until(lambda: not request.send(self.server).errors(), PATIENCE_S, "a response without errors")
+
+    @contextlib.contextmanager
+    def row(self, words):
+        figures = self.rows[words] = {}
+        with Bystander(self.server) as others:
+            began = time.monotonic()
+            yield figures
+            figures.setdefault("takes", time.monotonic() - began)
+            time.sleep(AFTERMATH_S)
+        figures["wait"] = max(others.api_versions_ms)
+        figures["median"], figures["longest"] = statistics.median(others.produce_ms), max(others.produce_ms)
+        figures["memory"] = round(max(others.resident_mb) - others.resident_mb[0])
+
+    def measure(self, words, *requests):
+        with self.row(words):
+            for request in requests:
+                request.send(self.server)
+        return [request.checked() for request in requests][-1]
+
+    def restart(self, words, topic):
+        """The start lasts until the first partition of `topic` answers."""
+        began = time.monotonic()
+        self.server.stop(PATIENCE_S)
+        self.rows[f"Clean stop with {words}"] = {"takes": time.monotonic() - began}
+        for row in "Start after it", "Start after `kill -9`":
+            self.server.kill()
+            began = time.monotonic()
+            self.server.start(PATIENCE_S)
+            self.insist(list_offsets({topic: [0]}))
+            self.rows[f"{row}, with {words}"] = {"takes": time.monotonic() - began}
+
+
+def _topics(topics, **fields):
+    return [
+        {"name": name, "partitions": [{"partition_index": at, **fields} for at in partitions]}
+        for name, partitions in topics.items()
+    ]
+
+
+def list_offsets(topics, timestamp=-1):
+    return Request("LIST_OFFSETS", replica_id=-1, topics=_topics(topics, timestamp=timestamp))
+
+
+def produce(topic, partitions, size):
+    batch = wire.record_batch([bytes(size)])
+    data = [{"name": topic, "partition_data": [{"index": at, "records": batch} for at in partitions]}]
+    return Request("PRODUCE", acks=-1, timeout_ms=30_000, topic_data=data)
+
+
+def fetch(topics):
+    asked = [
+        {
+            "topic": name,
+            "partitions": [{"partition": at, "partition_max_bytes": 50 << 20} for at in partitions],
+        }
+        for name, partitions in topics.items()
+    ]
+    return Request("FETCH", min_bytes=1, max_bytes=50 << 20, session_epoch=0, topics=asked)
+
+
+def idle(run):
+    with run.row(f"No load, {'one node' if len(run.cluster.nodes) == 1 else 'three nodes'}"):
+        time.sleep(5)
+
+
+def slow_consumers(run):
+    run.create("t", 50)
+    run.ask(produce("t", range(50), 1_000_000))
+    count, request = run.scaled(30), fetch({"t": range(50)})
+    with contextlib.ExitStack() as held:
+        consumers = [held.enter_context(run.server.connect(PATIENCE_S)) for _ in range(count)]
+        with run.row(f"{count} consumers ask for 50 MB each and do not read"):
+            for consumer in consumers:
+                consumer.send(request.frame)
+            time.sleep(3)
+        assert all(len(consumer.receive()) > 50_000_000 for consumer in consumers)
+
+
+def connections(run):
+    count, frame = run.scaled(1000), wire.request(wire.API_VERSIONS, 0, 0, b"")
+    with contextlib.ExitStack() as held, run.row(f"{count:,} connections at once, until each has a response"):
+        clients = [held.enter_context(socket.socket()) for _ in range(count)]
+        for client in clients:
+            client.setblocking(False)
+            client.connect_ex((HOST, run.server.port))
+        for client in clients:
+            client.settimeout(PATIENCE_S)
+            client.sendall(frame)
+        assert all(client.recv(4096) for client in clients)
+
+
+def large_records(run):
+    total = run.scaled(10) * 50
+    for size in 1, 50:
+        run.create(f"t{size}", 1, {"max.message.bytes": 60_000_000})
+        request = produce(f"t{size}", [0], size * 1_000_000)
+        with run.row(f"Produce {total:,} MB in records of {size} MB"):
+            for _ in range(total // size):
+                run.ask(request)
+    response = run.measure("Fetch a record of 50 MB", fetch({"t50": [0]}))
+    assert len(response.responses[0].partitions[0].records) > 50_000_000
+
+
+def retention(run):
+    count = run.scaled(3000)
+    run.create("t", 1, {"segment.ms": 1})
+    with run.server.connect(PATIENCE_S) as connection:
+        for at in range(count):
+            wire.produce(
+                connection, {"t": [0]}, wire.record_batch([b"v"], int(time.time() * 1000) - 2 * (count - at))
+            )
+    assert len(list(run.server.folder.glob("data/t-0/*.log"))) == count
+    configs = [{"name": "retention.ms", "value": "1"}]
+    resource = {"resource_type": _TOPIC_RESOURCE, "resource_name": "t", "configs": configs}
+    with run.row(f"Retention of {count:,} segments"):
+        run.ask(Request("INCREMENTAL_ALTER_CONFIGS", resources=[resource]))
+        until(lambda: len(list((run.server.folder / "data/t-0").iterdir())) < 20, PATIENCE_S, "retention")
+
+
+def first_records(run):
+    count, is_alone = run.scaled(10), len(run.cluster.nodes) == 1
+    for number in range(count):
+        run.create(f"t{number}", 500)
+    words = f"First records to {count * 500:,} partitions, 500 a request, {'one node' if is_alone else 'three nodes'}"
+    run.measure(words, *(produce(f"t{number}", range(500), 100) for number in range(count)))
+    if is_alone:
+        run.restart(f"{count * 500:,} written partitions", "t0")
+
+
+def returning_node(run):
+    count = run.scaled(1000)
+    run.create("t", 5)
+    run.cluster.stop(3)
+    request = produce("t", range(5), 1_000_000)
+    for _ in range(count):
+        run.ask(request)
+    with run.row(f"A node returns after {count / 200:g} GB were written, until it is in sync"):
+        run.cluster.start([3])
+        run.cluster.await_in_sync({"t": 5}, 3, PATIENCE_S)
+
+
+def everything(run):
+    topics = {f"t{number}": range(5) for number in range(run.scaled(10_000))}
+    of_topics, of_partitions = f"of {len(topics):,} topics", f"of {5 * len(topics):,} partitions"
+    new = [{"name": name, "num_partitions": 5, "replication_factor": 1} for name in topics]
+    creations = (Request("CREATE_TOPICS", topics=new[at : at + 1000]) for at in range(0, len(new), 1000))
+    run.measure(f"CreateTopics {of_topics}, 1,000 a request", *creations)
+    assert len(run.measure(f"Metadata {of_topics}", Request("METADATA", topics=None)).topics) > len(topics)
+    run.measure(f"ListOffsets {of_partitions}", list_offsets(topics))
+    assert len(run.measure(f"First Fetch {of_partitions}", fetch(topics)).responses) == len(topics)
+    run.measure(f"DescribeLogDirs {of_partitions}", Request("DESCRIBE_LOG_DIRS", topics=None))
+    resources = [{"resource_type": _TOPIC_RESOURCE, "resource_name": name} for name in topics]
+    run.measure(f"DescribeConfigs {of_topics}", Request("DESCRIBE_CONFIGS", resources=resources))
+
+    groups, offsets = [f"g{number}" for number in range(20)], _topics(topics, committed_offset=7)
+    count = len(groups) * 5 * len(topics)
+    commits = [Request("OFFSET_COMMIT", group_id=group, topics=offsets) for group in groups]
+    run.measure(f"Commit {count:,} offsets of 20 groups three times, with snapshots", *commits * 3)
+    assert len(list(run.server.folder.glob("data/*/snapshots/*.snap"))) > 1 or count < 1_000_000
+    run.restart("these topics and offsets", "t0")
+    probe = [{"name": "t0", "partition_indexes": [0]}]
+    with run.row("Load the groups after that start"):
+        run.insist(Request("OFFSET_FETCH", groups=[{"group_id": one, "topics": probe} for one in groups]))
+    request = Request("OFFSET_FETCH", groups=[{"group_id": one, "topics": None} for one in groups])
+    found = run.measure(f"OffsetFetch of {count:,} offsets", request).groups
+    assert (
+        sum(at.committed_offset == 7 for one in found for topic in one.topics for at in topic.partitions)
+        == count
+    )
+    run.measure(
+        f"DeleteTopics {of_topics}", Request("DELETE_TOPICS", topic_names=list(topics), timeout_ms=60_000)
+    )
+
+
+SCENARIOS = {
+    "idle": (idle, 1, True),
+    "slow-consumers": (slow_consumers, 1, True),
+    "connections": (connections, 1, True),
+    "large-records": (large_records, 1, True),
+    "retention": (retention, 1, True),
+    "first-records": (first_records, 1, True),
+    "everything": (everything, 1, False),
+    "idle-3": (idle, 3, True),
+    "first-records-3": (first_records, 3, True),
+    "returning-node": (returning_node, 3, True),
+}
+"""Function, nodes, and whether Apache Kafka runs it too. Kafka keeps a file open for each partition."""
