@@ -159,5 +159,6 @@ def _advance(steps: Steps[T], future: asyncio.Future[T], clock: Callable[[], flo
             future.set_result(end.value)
     except Exception as error:
         if not future.cancelled():
-            future.set_exception(error)
+            # Without this frame, which would close a reference cycle with the future.
+            future.set_exception(error.with_traceback(error.__traceback__ and error.__traceback__.tb_next))
     return True
