@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from tests.unit.node.controller.image_world import encode_records
 
 from odradek.node.config import NodeConfig
 from odradek.node.controller import brokers, configs, producer_ids, topics
@@ -18,10 +19,11 @@ from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.elections import TopicRules
 from odradek.node.controller.image import BrokerImage, MetadataImage, ResourceType
-from odradek.node.controller.metadata_records import Record, encode_records
+from odradek.node.controller.metadata_records import Record
 from odradek.node.controller.persistent_map import PersistentMap
 from odradek.node.controller.state import MetadataState
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 NAMES = st.sampled_from(["a", "b", "a.b", "a_b", "c", "c.c", "bad name", ""])
 EFFECTIVE = EffectiveConfigs(NodeConfig())
@@ -52,21 +54,21 @@ class Metadata(RuleBasedStateMachine):
     def commit(self, records: Sequence[Record]) -> None:
         index = self.state.image.applied_index + self.random.randint(1, 3)
         self.entries.append((index, encode_records(records)))
-        self.state.apply(*self.entries[-1])
+        finish(self.state.apply(*self.entries[-1]))
 
     @initialize()
     def found(self) -> None:
         self.commit(brokers.found_cluster(self.state.image, "c", {"kraft.version": 1}).records)
         joining = brokers.Registration(BrokerImage(1, 0, bytes(16), {}), "c")
         rules = TopicRules()
-        joined = brokers.register_broker(self.state.image, joining, lambda _: rules, is_alone=True)
+        joined = finish(brokers.register_broker(self.state.image, joining, lambda _: rules, is_alone=True))
         self.commit(joined.records)
 
     @rule(names=st.lists(NAMES, max_size=4), count=st.integers(-1, 5), retention=st.integers(0, 9))
     def create(self, names: list[str], count: int, retention: int) -> None:
         settings = {"retention.ms": str(retention)} if retention % 2 else {}
         new = [topics.NewTopic(name, count, 1, configs=dict(settings)) for name in names]
-        result = topics.create_topics(self.state.image, new, DEFAULTS, lambda _: None, self.random)
+        result = finish(topics.create_topics(self.state.image, new, DEFAULTS, lambda _: None, self.random))
         self.commit(result.records)
         for outcome in result.response:
             assert outcome.name is not None
@@ -85,7 +87,7 @@ class Metadata(RuleBasedStateMachine):
     def delete(self, names: list[str], by_id: bool) -> None:
         image = self.state.image
         ids = [image.topics_by_name[name].topic_id for name in names if name in image.topics_by_name]
-        result = topics.delete_topics(image, [] if by_id else names, ids if by_id else [])
+        result = finish(topics.delete_topics(image, [] if by_id else names, ids if by_id else []))
         self.commit(result.records)
         for name in set(names):
             if names.count(name) == 1:
@@ -94,7 +96,9 @@ class Metadata(RuleBasedStateMachine):
 
     @rule(name=NAMES, count=st.integers(0, 9))
     def grow(self, name: str, count: int) -> None:
-        result = topics.create_partitions(self.state.image, [topics.MorePartitions(name, count)], self.random)
+        result = finish(
+            topics.create_partitions(self.state.image, [topics.MorePartitions(name, count)], self.random)
+        )
         self.commit(result.records)
         grows = name in self.partitions and count > self.partitions[name]
         assert (result.response[0].error is ErrorCode.NONE) == grows
@@ -107,7 +111,7 @@ class Metadata(RuleBasedStateMachine):
         changes = [ConfigChange("segment.ms", operation, value or "1")]
         entry = ConfigAlteration(ResourceType.TOPIC, name, [] if replace and value is None else changes)
         alter = configs.replace_configs if replace else configs.incremental_alter_configs
-        result = alter(self.state.image, [entry], EFFECTIVE)
+        result = finish(alter(self.state.image, [entry], EFFECTIVE))
         self.commit(result.records)
         assert (result.response[0].error is ErrorCode.NONE) == (name in self.partitions and value != "0")
         if result.response[0].error is ErrorCode.NONE:
@@ -147,7 +151,7 @@ class Metadata(RuleBasedStateMachine):
             if snapshot is not None:
                 list(again.restore(snapshot))
             for index, entry in self.entries[start:]:
-                again.apply(index, entry)
+                finish(again.apply(index, entry))
             assert again.image == self.state.image
             assert list(again.snapshot()) == list(self.state.snapshot())
 

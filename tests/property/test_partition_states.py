@@ -6,6 +6,7 @@ both, epochs tell every change; and that a leader is elected whenever one may be
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
@@ -13,21 +14,20 @@ import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
-from tests.unit.node.controller.image_world import ImageWorld, broker, directory, shown
+from tests.unit.node.controller.image_world import ImageWorld, broker, directory, encode_records, shown
 
 from odradek.node.controller.balance import balance_leaders
 from odradek.node.controller.brokers import settle_heard, unregister_broker
 from odradek.node.controller.directories import AssignReplicas, DirectoryAssignment, assign_replicas
 from odradek.node.controller.elections import LOST_DIRECTORY, Electorate, elect_leaders, has_directory
 from odradek.node.controller.features import update_features
-from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage, PartitionImage, TopicImage
+from odradek.node.controller.image import MetadataImage, PartitionImage
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal, alter_partitions
-from odradek.node.controller.metadata_records import encode_records
 from odradek.node.controller.reassignment import alter_reassignments
-from odradek.node.controller.replica_index import index_of, summary_of
 from odradek.node.controller.rule_changes import follow_rules
 from odradek.node.controller.state import MetadataState
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 BROKERS = st.integers(1, 4)
 NUMBERS = st.integers(0, 5)
@@ -53,7 +53,6 @@ class Partitions(RuleBasedStateMachine):
         self.world.create("t", *PLACES)
         self.incarnations = 0
         self.snapshots: list[tuple[int, bytes]] = []
-        index_of(self.world.image)
 
     def change(self, act: Callable[[], object], *, proposed: bool = False, unclean: bool = False) -> None:
         before = self.world.image
@@ -64,7 +63,7 @@ class Partitions(RuleBasedStateMachine):
             old = before.topics_by_name["t"].partitions[number]
             self.check_step(old, new, proposed=proposed, unclean=unclean or self.world.rules.unclean)
             self.check_state(new)
-        self.check_index(after)
+        self.check_layouts(after)
 
     def check_step(self, old: PartitionImage, new: PartitionImage, *, proposed: bool, unclean: bool) -> None:
         told = f"{shown(old)} -> {shown(new)}"
@@ -98,12 +97,8 @@ class Partitions(RuleBasedStateMachine):
         if not electorate.uses_elr:
             assert isr and not elr, told
 
-    def check_index(self, image: MetadataImage) -> None:
-        topics = [TopicImage(one.name, one.topic_id, one.partitions) for one in image.topics_by_id.values()]
-        fresh = EMPTY_IMAGE.topics_by_id.updated({topic.topic_id: topic for topic in topics})
-        assert index_of(MetadataImage(topics_by_id=fresh)) == index_of(image)
-        for topic in topics:
-            assert summary_of(topic) == summary_of(image.topics_by_id[topic.topic_id])
+    def check_layouts(self, image: MetadataImage) -> None:
+        assert image.layouts == Counter(one.layout for one in image.topics_by_name["t"].partitions)
 
     # -- brokers
 
@@ -217,7 +212,9 @@ class Partitions(RuleBasedStateMachine):
     @rule(min_isr=st.integers(1, 3), unclean=st.booleans())
     def configure(self, min_isr: int, unclean: bool) -> None:
         self.world.rules = self.world.rules._replace(min_insync_replicas=min_isr, unclean=unclean)
-        self.change(lambda: self.world.commit(follow_rules(self.world.image, None, self.world.rules_of)))
+        self.change(
+            lambda: self.world.commit(finish(follow_rules(self.world.image, None, self.world.rules_of)))
+        )
 
     @rule(level=st.integers(0, 1), kind=st.integers(1, 2))
     def feature(self, level: int, kind: int) -> None:
@@ -238,7 +235,7 @@ class Partitions(RuleBasedStateMachine):
             if snapshot is not None:
                 list(again.restore(snapshot))
             for records in self.world.entries[start:]:
-                again.apply(again.image.applied_index + 1, encode_records(records))
+                finish(again.apply(again.image.applied_index + 1, encode_records(records)))
             assert again.image == self.world.image
             assert list(again.snapshot()) == list(self.world.state.snapshot())
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
+from itertools import islice
 from typing import Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
@@ -34,13 +35,10 @@ class AutoTopics:
         return name in self._creating
 
     def create(self, names: Iterable[str]) -> None:
-        fresh = [
-            name
-            for name in dict.fromkeys(names)
-            if name not in self._creating and name not in INTERNAL_TOPICS
-        ]
-        fresh = fresh[: AT_ONCE_MAX - len(self._creating)]
-        if fresh and self._is_enabled():
+        if not self._is_enabled():
+            return
+        new = (name for name in names if name not in self._creating and name not in INTERNAL_TOPICS)
+        if fresh := list(dict.fromkeys(islice(new, AT_ONCE_MAX - len(self._creating)))):
             self._creating |= dict.fromkeys(fresh, asyncio.create_task(self._create(fresh)))
 
     async def _create(self, names: list[str]) -> None:

@@ -49,8 +49,8 @@ from odradek.node.controller.metadata_records import (
     Result,
     UnregisterBrokerRecord,
 )
-from odradek.node.controller.replica_index import LEADERLESS, index_of, topics_under
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 
 NOBODY: Final[frozenset[int]] = frozenset()
 
@@ -147,7 +147,7 @@ def register_broker(
     *,
     heard: Container[int] = NOBODY,
     is_alone: bool = False,
-) -> Result[RegistrationOutcome]:
+) -> Steps[Result[RegistrationOutcome]]:
     """Takes a broker in; its epoch becomes the index of the entry, which the response does not know yet.
 
     The same incarnation again keeps its epoch and its state. `is_alone`: the only node of its cluster serves at once,
@@ -173,12 +173,15 @@ def register_broker(
     records = [RegisterBrokerRecord.of(fresh)]
     if not is_alone:
         if known is not None and not known.fenced:
-            records += _leave_isrs(image, fresh, rules_of, heard, registration.shortened)
-        records += _yield_to_others(image, fresh, rules_of, registration.shortened)
+            records += yield from _leave_isrs(image, fresh, rules_of, heard, registration.shortened)
+        if registration.shortened:
+            records += yield from _yield_to_others(image, fresh, rules_of, registration.shortened)
     return Result(records, RegistrationOutcome())
 
 
-def unregister_broker(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Result[UnregisterOutcome]:
+def unregister_broker(
+    image: MetadataImage, broker_id: int, rules_of: RulesOf
+) -> Steps[Result[UnregisterOutcome]]:
     """Takes a broker out of the cluster; replicas that are placed on it stay there, offline."""
     broker = image.brokers.get(broker_id)
     if broker is None:
@@ -186,20 +189,20 @@ def unregister_broker(image: MetadataImage, broker_id: int, rules_of: RulesOf) -
         return Result([], UnregisterOutcome(ErrorCode.BROKER_ID_NOT_REGISTERED, message))
     records: list[Record] = []
     if not broker.fenced:
-        records += _leave_isrs(image, replace(broker, fenced=True), rules_of, image.brokers)
+        records += yield from _leave_isrs(image, replace(broker, fenced=True), rules_of, image.brokers)
     return Result([*records, UnregisterBrokerRecord(broker_id=broker_id)], UnregisterOutcome())
 
 
 def fence_broker(
     image: MetadataImage, broker_id: int, epoch: int, rules_of: RulesOf, heard: Container[int]
-) -> Result[bool]:
+) -> Steps[Result[bool]]:
     """The broker is gone: others lead. The response says whether anything had to be done."""
     broker = image.brokers.get(broker_id)
     if broker is None or broker.epoch != epoch or broker.fenced:
         return Result([], False)
     fenced = replace(broker, fenced=True)
     record = BrokerChangeRecord(broker_id=broker_id, broker_epoch=epoch, fenced=1)
-    return Result([record, *_leave_isrs(image, fenced, rules_of, heard)], True)
+    return Result([record, *(yield from _leave_isrs(image, fenced, rules_of, heard))], True)
 
 
 def on_heartbeat(
@@ -210,31 +213,38 @@ def on_heartbeat(
     heard: Container[int] = NOBODY,
     may_go: bool = True,
     is_alone: bool = False,
-) -> Result[HeartbeatOutcome]:
+) -> Steps[Result[HeartbeatOutcome]]:
     """What a sign of life comes to: mostly nothing. `may_go`: the others know that this broker leads nothing."""
+    outcome = plain_outcome(image, heartbeat, may_go=may_go, is_alone=is_alone)
+    if outcome is not None:
+        return Result([], outcome)
+    broker = image.brokers[heartbeat.broker_id]
+    is_caught_up = heartbeat.metadata_offset >= broker.epoch
+    after = _next_broker(broker, heartbeat, is_caught_up)
+    records = yield from _follow(image, broker, after, rules_of, heard)
+    if not records:
+        records = yield from leave_to_writers(image, after, rules_of, heard)
+    outcome = HeartbeatOutcome(
+        ErrorCode.NONE, is_caught_up, after.fenced, heartbeat.want_shut_down and after.fenced
+    )
+    return Result([_broker_change(broker, after), *records], outcome)
+
+
+def plain_outcome(
+    image: MetadataImage, heartbeat: BrokerHeartbeat, *, may_go: bool, is_alone: bool
+) -> HeartbeatOutcome | None:
+    """The answer to a heartbeat that changes nothing; None for another one. Visits no partition."""
     broker = image.brokers.get(heartbeat.broker_id)
     if broker is None or broker.epoch != heartbeat.broker_epoch:
-        return Result([], HeartbeatOutcome(ErrorCode.STALE_BROKER_EPOCH))
+        return HeartbeatOutcome(ErrorCode.STALE_BROKER_EPOCH)
     is_caught_up = heartbeat.metadata_offset >= broker.epoch
-    if is_alone:
-        outcome = HeartbeatOutcome(
-            is_caught_up=is_caught_up, is_fenced=broker.fenced, should_shut_down=heartbeat.want_shut_down
-        )
-        return Result([], outcome)
-    after = _next_broker(broker, heartbeat, is_caught_up)
-    records: list[Record] = []
-    if after is not broker:
-        records = _follow(image, broker, after, rules_of, heard)
-    if not records and after.unwritable and after.is_active and _has_heard_all(image, heard):
-        records = _leave_to_writers(image, after, rules_of)
-    if after is not broker:
-        records.insert(0, _broker_change(broker, after))
-    leaves = heartbeat.want_shut_down and (after.fenced or after.in_controlled_shutdown)
-    should_shut_down = leaves and (after.fenced or (not records and may_go))
-    return Result(records, HeartbeatOutcome(ErrorCode.NONE, is_caught_up, after.fenced, should_shut_down))
+    if not is_alone and _next_broker(broker, heartbeat, is_caught_up) is not broker:
+        return None
+    should_shut_down = heartbeat.want_shut_down and (is_alone or broker.fenced or may_go)
+    return HeartbeatOutcome(ErrorCode.NONE, is_caught_up, broker.fenced, should_shut_down)
 
 
-def settle_heard(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Result[None]:
+def settle_heard(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Steps[Result[None]]:
     """A broker was heard of for the first time: who was left in its ISRs, or in those without a leader, but is not
     there goes out now."""
     electorate = Electorate.of(image)
@@ -245,8 +255,8 @@ def settle_heard(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Res
         isr = tuple(member for member in before.isr if electorate.is_active(member))
         return next_state(before, electorate, rules, Target(isr=isr))
 
-    changes = change_partitions(topics_under(image, broker_id), rules_of, settle, member=broker_id)
-    return Result(changes.records(), None)
+    changes = yield from change_partitions(image.topics_by_id.values(), rules_of, settle, member=broker_id)
+    return Result(changes, None)
 
 
 def _next_broker(broker: BrokerImage, heartbeat: BrokerHeartbeat, is_caught_up: bool) -> BrokerImage:
@@ -287,14 +297,14 @@ def _broker_change(before: BrokerImage, after: BrokerImage) -> Record:
 
 def _follow(
     image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf, heard: Container[int]
-) -> list[Record]:
+) -> Steps[list[Record]]:
     """The changes of partitions that a broker's new state brings."""
     if before.is_active and not after.is_active:
-        return _leave_isrs(image, after, rules_of, heard)
+        return (yield from _leave_isrs(image, after, rules_of, heard))
     if after.is_active and not before.is_active:
-        return _serve(image, after, rules_of)
+        return (yield from _serve(image, after, rules_of))
     if after.is_active and after.directories != before.directories:
-        return _leave_directories(image, before, after, rules_of)
+        return (yield from _leave_directories(image, before, after, rules_of))
     return []
 
 
@@ -304,7 +314,7 @@ def _leave_isrs(
     rules_of: RulesOf,
     heard: Container[int],
     but: Container[bytes] = frozenset(),
-) -> list[Record]:
+) -> Steps[list[Record]]:
     """`gone` is not active any more: it leaves ISRs and leadership, except in the topics `but`."""
     electorate = Electorate.of(image, gone)
     broker_id = gone.broker_id
@@ -315,13 +325,13 @@ def _leave_isrs(
         target = Target() if others_unknown else Target(isr=rest)
         return next_state(before, electorate, rules, target, unclean_if_allowed(rules))
 
-    topics = (topic for topic in topics_under(image, broker_id) if topic.topic_id not in but)
-    return change_partitions(topics, rules_of, leave, member=broker_id).records()
+    topics = (topic for topic in image.topics_by_id.values() if topic.topic_id not in but)
+    return (yield from change_partitions(topics, rules_of, leave, member=broker_id))
 
 
 def _yield_to_others(
     image: MetadataImage, back: BrokerImage, rules_of: RulesOf, shortened: Container[bytes]
-) -> list[Record]:
+) -> Steps[list[Record]]:
     """`back` may lack committed records of these topics: others of their ISR and ELR lead, if there are any."""
     electorate = Electorate.of(image, back)
     broker_id = back.broker_id
@@ -335,17 +345,15 @@ def _yield_to_others(
         target = Target(isr=isr, ineligible=broker_id if has_others else None)
         return next_state(before, electorate, rules, target, unclean_if_allowed(rules))
 
-    topics = (topic for topic in topics_under(image, broker_id) if topic.topic_id in shortened)
-    return change_partitions(topics, rules_of, leave).records()
+    topics = (topic for topic in image.topics_by_id.values() if topic.topic_id in shortened)
+    return (yield from change_partitions(topics, rules_of, leave))
 
 
-def _serve(image: MetadataImage, back: BrokerImage, rules_of: RulesOf) -> list[Record]:
+def _serve(image: MetadataImage, back: BrokerImage, rules_of: RulesOf) -> Steps[list[Record]]:
     """`back` is active: it leads what nobody leads, if it may."""
+    if not any(leader == NO_LEADER and back.broker_id in replicas for replicas, leader, _ in image.layouts):
+        return []
     electorate = Electorate.of(image, back)
-    index = index_of(image)
-    hosted, leaderless = index.ids(back.broker_id), index.ids(LEADERLESS)
-    few, many = (hosted, leaderless) if len(hosted) < len(leaderless) else (leaderless, hosted)
-    topics = [image.topics_by_id[topic_id] for topic_id in few if topic_id in many]
 
     def serve(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         if before.leader != NO_LEADER or back.broker_id not in before.replicas:
@@ -355,12 +363,12 @@ def _serve(image: MetadataImage, back: BrokerImage, rules_of: RulesOf) -> list[R
         after = next_state(before, electorate, rules, target, unclean_if_allowed(rules))
         return before if after.leader == NO_LEADER else after
 
-    return change_partitions(topics, rules_of, serve).records()
+    return (yield from change_partitions(image.topics_by_id.values(), rules_of, serve))
 
 
 def _leave_directories(
     image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf
-) -> list[Record]:
+) -> Steps[list[Record]]:
     """Replicas in directories that `after` has lost leave their ISRs."""
     electorate = Electorate.of(image, after)
     lost = set(before.directories).difference(after.directories)
@@ -372,18 +380,19 @@ def _leave_directories(
         rest = tuple(member for member in partition.isr if member != broker_id)
         return next_state(partition, electorate, rules, Target(isr=rest), unclean_if_allowed(rules))
 
-    return change_partitions(topics_under(image, broker_id), rules_of, leave, member=broker_id).records()
+    return (yield from change_partitions(image.topics_by_id.values(), rules_of, leave, member=broker_id))
 
 
 def _has_heard_all(image: MetadataImage, heard: Container[int]) -> bool:
     return all(broker.broker_id in heard for broker in image.brokers.values() if broker.is_active)
 
 
-def _leave_to_writers(image: MetadataImage, full: BrokerImage, rules_of: RulesOf) -> list[Record]:
-    """Replicas of `full` in directories that take no writes leave ISRs of which another member can write.
-
-    Asked at each of its heartbeats: that another one can may be news.
-    """
+def leave_to_writers(
+    image: MetadataImage, full: BrokerImage, rules_of: RulesOf, heard: Container[int]
+) -> Steps[list[Record]]:
+    """Replicas of `full` in directories that take no writes leave ISRs of which another member can write."""
+    if not full.unwritable or not full.is_active or not _has_heard_all(image, heard):
+        return []
     electorate = Electorate.of(image, full)
 
     def leave(partition: PartitionImage, rules: TopicRules) -> PartitionImage:
@@ -392,8 +401,8 @@ def _leave_to_writers(image: MetadataImage, full: BrokerImage, rules_of: RulesOf
         writers = electorate.writers(partition, partition.isr)
         return next_state(partition, electorate, rules, Target(isr=writers or None))
 
-    topics = topics_under(image, full.broker_id)
-    return change_partitions(topics, rules_of, leave, member=full.broker_id).records()
+    topics = image.topics_by_id.values()
+    return (yield from change_partitions(topics, rules_of, leave, member=full.broker_id))
 
 
 def _is_in(partition: PartitionImage, broker_id: int, directories: Container[bytes]) -> bool:

@@ -19,6 +19,7 @@ from odradek.node.controller.image import ConfigResource, MetadataImage, Resourc
 from odradek.node.controller.metadata_records import ConfigRecord, Record, Result
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, split_list
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 
 
 class ConfigOperation(IntEnum):
@@ -63,14 +64,14 @@ class _Refused(Exception):
 
 def incremental_alter_configs(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
-) -> Result[list[ConfigOutcome]]:
+) -> Steps[Result[list[ConfigOutcome]]]:
     """Applies operations to what is there; one outcome per entry of the request."""
     return _alter(image, alterations, rules, replace=False)
 
 
 def replace_configs(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
-) -> Result[list[ConfigOutcome]]:
+) -> Steps[Result[list[ConfigOutcome]]]:
     """The old AlterConfigs: the SET changes of each entry become all there is."""
     return _alter(image, alterations, rules, replace=True)
 
@@ -98,15 +99,17 @@ def resource_error(image: MetadataImage, resource_type: int, name: str) -> tuple
 
 def _alter(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs, *, replace: bool
-) -> Result[list[ConfigOutcome]]:
+) -> Steps[Result[list[ConfigOutcome]]]:
     seen: set[ConfigResource] = set()
     repeated: set[ConfigResource] = set()
     for entry in alterations:
+        yield
         resource = (entry.resource_type, entry.resource_name)
         (repeated if resource in seen else seen).add(resource)
     records: list[Record] = []
     outcomes: list[ConfigOutcome] = []
     for entry in alterations:
+        yield
         resource = (entry.resource_type, entry.resource_name)
         try:
             if resource in repeated:

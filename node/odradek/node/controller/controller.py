@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import TypeVar
 
@@ -46,6 +46,8 @@ from odradek.node.controller.rule_changes import follow_rules, touched_topics
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
 from odradek.node.net.controller_requests import ControllerRequests
+from odradek.proto import slices
+from odradek.proto.slices import Steps
 from odradek.raft.group import RaftGroup
 
 __all__ = [
@@ -81,6 +83,7 @@ class Controller:
         self._policy = policy
         self._random = random
         self._settings = settings or ControllerSettings()
+        self._log: RaftGroup | None = None
         self._publisher = Publisher()
         self.machine = MetadataState(self._on_image, self.on_leadership)
         self._operations = Operations(self.machine)
@@ -118,12 +121,6 @@ class Controller:
         """The rules of elections by topic, as the configs of `image` have them."""
         return lambda topic: self._policy.topic_rules(image, topic)
 
-    def list_reassignments(
-        self, asked: Sequence[tuple[str, Sequence[int]]] | None
-    ) -> list[reassignment.Reassignment]:
-        """See `reassignment.list_reassignments`."""
-        return reassignment.list_reassignments(self.image, asked)
-
     def subscribe(self, listener: ImageListener) -> None:
         """`listener(delta, image)` for what is there, and then on every change; nothing before `open`."""
         self._publisher.subscribe(listener)
@@ -131,6 +128,7 @@ class Controller:
     # -- life
 
     def attach(self, log: RaftGroup) -> None:
+        self._log = log
         self._operations.attach(log)
 
     def open(self) -> None:
@@ -167,7 +165,7 @@ class Controller:
     async def create_topics(
         self, new: Sequence[topics.NewTopic], *, validate_only: bool = False, timeout_ms: int = TIMEOUT_MS
     ) -> list[topics.TopicOutcome]:
-        def create(image: MetadataImage) -> Result[list[topics.TopicOutcome]]:
+        def create(image: MetadataImage) -> Steps[Result[list[topics.TopicOutcome]]]:
             return topics.create_topics(
                 image,
                 new,
@@ -190,7 +188,7 @@ class Controller:
         validate_only: bool = False,
         timeout_ms: int = TIMEOUT_MS,
     ) -> list[topics.TopicOutcome]:
-        def grow(image: MetadataImage) -> Result[list[topics.TopicOutcome]]:
+        def grow(image: MetadataImage) -> Steps[Result[list[topics.TopicOutcome]]]:
             return topics.create_partitions(image, more, self._random)
 
         return await self._run_or_try(grow, validate_only, timeout_ms)
@@ -301,21 +299,27 @@ class Controller:
         """See `Operations.run`."""
         return await self._operations.run(operation, timeout_ms)
 
-    async def _run_or_try(self, operation: Operation[R], validate_only: bool, timeout_ms: int) -> R:
+    async def _run_or_try(
+        self, operation: Callable[[MetadataImage], Steps[Result[R]]], validate_only: bool, timeout_ms: int
+    ) -> R:
         if validate_only:
-            return operation(self.image).response
+            return (await slices.run(operation(self.image))).response
         return await self.run(operation, timeout_ms)
 
-    def _with_rules(self, image: MetadataImage, result: Result[R]) -> Result[R]:
+    def _with_rules(self, image: MetadataImage, change: Steps[Result[R]]) -> Steps[Result[R]]:
         """With what changed configs mean for partitions at once, in the same entry."""
-        names = touched_topics(result.records)
+        result = yield from change
+        names = yield from touched_topics(result.records)
         if names is not None and not names:
             return result
-        after = self.machine.preview(image, result.records)
-        return Result([*result.records, *follow_rules(after, names, self.rules_of(after))], result.response)
+        after = yield from self.machine.preview(image, result.records)
+        followed = yield from follow_rules(after, names, self.rules_of(after))
+        return Result([*result.records, *followed], result.response)
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._publisher.publish(delta, image)
+        if self.machine.is_snapshot_due and self._log is not None:
+            asyncio.get_running_loop().call_soon(self._log.take_snapshot)
         if delta.changed_topics:
             self._watch_balance()
 

@@ -12,14 +12,17 @@ Source: KIP-500 and Kafka's MetadataDelta, for the idea.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from odradek.node.controller.image import (
+    PARTITIONS_PER_STEP,
     BrokerImage,
     ConfigResource,
     Configs,
+    Layout,
     MetadataImage,
     PartitionImage,
     ResourceType,
@@ -44,11 +47,20 @@ from odradek.node.controller.metadata_records import (
     UnregisterBrokerRecord,
 )
 from odradek.node.controller.partition_changes import apply_change, decode_indexes, decoded
-from odradek.node.controller.replica_index import PartitionMove, ReplicaIndex, carry_summary
+from odradek.proto.slices import Steps
 
 INTERNED_PARTITIONS_MAX: Final = 4096
 
 Interned = dict[PartitionImage, PartitionImage]
+
+
+@dataclass(slots=True)
+class _Move:
+    """`count` equal partitions change in the same way."""
+
+    before: PartitionImage
+    after: PartitionImage
+    count: int = 0
 
 
 class MetadataDelta:
@@ -65,64 +77,54 @@ class MetadataDelta:
         self.changed_features: dict[str, int] = {}
         self.cluster_id = before.cluster_id
         self.next_producer_id = before.next_producer_id
+        self.snapshot_index = -1
+        """The last entry in the snapshot, if the records are those of one."""
         self._interned: Interned = {} if interned is None else interned
+        self._layouts = defaultdict(int, before.layouts)
+        self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
+        """By the id of a run, which is unique as long as the run is kept here."""
 
     def is_new(self, topic: TopicImage) -> bool:
         """Whether a changed topic was created by this delta."""
         return topic.topic_id not in self.before.topics_by_id
 
-    def replay(self, records: Sequence[Record], index: int) -> None:
-        """Takes over `records` of the entry `index`."""
-        for record in records:
-            _REPLAY[type(record)](self, record, index)
+    def replay(self, record: Record, index: int) -> Steps[None]:
+        """Takes over a record of the entry `index`."""
+        yield from _REPLAY[type(record)](self, record, index) or ()
 
-    def build(self, index: int) -> MetadataImage:
+    def build(self, index: int) -> Steps[MetadataImage]:
         """The image after the changes; `index` is the last entry in it."""
         before = self.before
-        by_name, by_id, partition_count = self._build_topics()
+        by_name: dict[str, TopicImage | None] = {}
+        by_id: dict[bytes, TopicImage | None] = {}
+        for topic_id, topic in self.deleted_topics.items():
+            by_name[topic.name] = by_id[topic_id] = None
+            yield
+        for topic_id, topic in self.changed_topics.items():
+            by_name[topic.name] = by_id[topic_id] = topic
+            yield
+        collisions = yield from self._build_collisions(by_name)
         return MetadataImage(
             applied_index=index,
             cluster_id=self.cluster_id,
             brokers=_merged(before.brokers, self.changed_brokers),
-            topics_by_name=before.topics_by_name.updated(by_name),
-            topics_by_id=before.topics_by_id.updated(by_id),
-            configs=before.configs.updated(self.changed_configs),
-            collisions=before.collisions.updated(self._build_collisions(by_name)),
+            topics_by_name=(yield from before.topics_by_name.updated_in_steps(by_name)),
+            topics_by_id=(yield from before.topics_by_id.updated_in_steps(by_id)),
+            configs=(yield from before.configs.updated_in_steps(self.changed_configs)),
+            collisions=(yield from before.collisions.updated_in_steps(collisions)),
             next_producer_id=self.next_producer_id,
             features=_merged(before.features, {n: v or None for n, v in self.changed_features.items()}),
-            partition_count=partition_count,
-            replica_index=self._build_index(),
+            partition_count=sum(self._layouts.values()),
+            layouts={layout: count for layout, count in self._layouts.items() if count},
         )
 
-    def _build_index(self) -> ReplicaIndex | None:
-        index = self.before.replica_index
-        if index is None or not (self.changed_topics or self.deleted_topics):
-            return index
-        changes: list[tuple[TopicImage | None, TopicImage | None]] = [
-            (topic, None) for topic in self.deleted_topics.values()
-        ]
-        changes += [
-            (self.before.topics_by_id.get(topic_id), topic) for topic_id, topic in self.changed_topics.items()
-        ]
-        return index.updated(changes)
-
-    def _build_topics(self) -> tuple[dict[str, TopicImage | None], dict[bytes, TopicImage | None], int]:
-        by_name: dict[str, TopicImage | None] = {}
-        by_id: dict[bytes, TopicImage | None] = {}
-        partition_count = self.before.partition_count
-        for topic_id, topic in self.deleted_topics.items():
-            by_name[topic.name] = by_id[topic_id] = None
-            partition_count -= len(topic.partitions)
-        for topic_id, topic in self.changed_topics.items():
-            earlier = self.before.topics_by_id.get(topic_id)
-            by_name[topic.name] = by_id[topic_id] = topic
-            partition_count += len(topic.partitions) - (0 if earlier is None else len(earlier.partitions))
-        return by_name, by_id, partition_count
-
-    def _build_collisions(self, by_name: dict[str, TopicImage | None]) -> dict[str, tuple[str, ...] | None]:
+    def _build_collisions(
+        self, by_name: dict[str, TopicImage | None]
+    ) -> Steps[dict[str, tuple[str, ...] | None]]:
         changes: dict[str, tuple[str, ...] | None] = {}
         for name, topic in by_name.items():
-            if not may_collide(name):
+            yield
+            if not may_collide(name) or (topic is not None and not self.is_new(topic)):
                 continue
             key = collision_key(name)
             names = changes[key] if key in changes else self.before.collisions.get(key)
@@ -137,10 +139,20 @@ class MetadataDelta:
         assert topic is not None, f"a metadata record names topic {topic_id.hex()}, which does not exist"
         return topic
 
-    def _partitions(self, runs: Sequence[PartitionRun]) -> tuple[PartitionImage, ...]:
+    def _partitions(self, runs: Sequence[PartitionRun]) -> Steps[tuple[PartitionImage, ...]]:
         partitions: list[PartitionImage] = []
-        for run in runs:
-            partitions += [self._shared(run.image())] * run.count
+        for count, run in enumerate(runs, 1):
+            known = self._of_runs.get(id(run))
+            if known is None:
+                partition = self._shared(run.image())
+                known = run, partition, partition.layout
+                if len(self._of_runs) < INTERNED_PARTITIONS_MAX:
+                    self._of_runs[id(run)] = known
+                yield
+            elif count % PARTITIONS_PER_STEP == 0:
+                yield
+            partitions += [known[1]] * run.count
+            self._layouts[known[2]] += run.count
         return tuple(partitions)
 
     def _shared(self, image: PartitionImage) -> PartitionImage:
@@ -152,7 +164,7 @@ class MetadataDelta:
         return shared
 
     def _replay_snapshot(self, record: SnapshotRecord, index: int) -> None:
-        """Says where the snapshot stands; changes nothing."""
+        self.snapshot_index = record.applied_index
 
     def _replay_cluster(self, record: ClusterRecord, index: int) -> None:
         self.cluster_id = record.cluster_id
@@ -183,50 +195,58 @@ class MetadataDelta:
             broker = replace(broker, unwritable=tuple(record.unwritable))
         self.changed_brokers[record.broker_id] = broker
 
-    def _replay_topic(self, record: TopicRecord, index: int) -> None:
+    def _replay_topic(self, record: TopicRecord, index: int) -> Steps[None]:
         self.changed_topics[record.topic_id] = TopicImage(
-            record.name, record.topic_id, self._partitions(record.partitions)
+            record.name, record.topic_id, (yield from self._partitions(record.partitions))
         )
 
-    def _replay_partitions(self, record: PartitionsRecord, index: int) -> None:
+    def _replay_partitions(self, record: PartitionsRecord, index: int) -> Steps[None]:
         topic = self._find_topic(record.topic_id)
         assert record.first_partition == len(topic.partitions), (
             f"partitions from {record.first_partition} on, where {topic.name} has {len(topic.partitions)}"
         )
         self.changed_topics[record.topic_id] = TopicImage(
-            topic.name, topic.topic_id, topic.partitions + self._partitions(record.partitions)
+            topic.name, topic.topic_id, topic.partitions + (yield from self._partitions(record.partitions))
         )
 
-    def _replay_partition_changes(self, record: PartitionChangesRecord, index: int) -> None:
+    def _replay_partition_changes(self, record: PartitionChangesRecord, index: int) -> Steps[None]:
         """Visits what changes, and copies the partitions of each changed topic once."""
-        topics: dict[bytes, TopicImage] = {}
-        changed: dict[bytes, list[PartitionImage]] = {}
-        moves: dict[bytes, list[PartitionMove]] = {}
+        changed: dict[bytes, tuple[TopicImage, list[PartitionImage]]] = {}
+        count = 0
         for coded in record.changes:
             change = decoded(coded)
-            made: dict[int, tuple[PartitionImage, PartitionImage]] = {}  # by the id of what was there before
+            made: dict[int, _Move] = {}  # by the id of what was there before
             for part in coded.topics:
-                topic_id = part.topic_id
-                if topic_id not in topics:
-                    topics[topic_id] = self._find_topic(topic_id)
-                    changed[topic_id], moves[topic_id] = list(topics[topic_id].partitions), []
-                originals, partitions = topics[topic_id].partitions, changed[topic_id]
-                counts: dict[int, int] = {}
+                if part.topic_id not in changed:
+                    topic = self._find_topic(part.topic_id)
+                    changed[part.topic_id] = topic, list(topic.partitions)
+                    yield
+                topic, partitions = changed[part.topic_id]
                 for number in decode_indexes(part.partitions):
-                    before = originals[number]
-                    key = id(before)
-                    if key not in made:
-                        made[key] = before, self._shared(apply_change(before, change))
-                    partitions[number] = made[key][1]
-                    counts[key] = counts.get(key, 0) + 1
-                moves[topic_id] += [(*made[key], count) for key, count in counts.items()]
-        for topic_id, partitions in changed.items():
-            topic = TopicImage(topics[topic_id].name, topic_id, tuple(partitions))
-            carry_summary(topics[topic_id], topic, moves[topic_id])
-            self.changed_topics[topic_id] = topic
+                    before = topic.partitions[number]
+                    move = made.get(id(before))
+                    if move is None:
+                        move = made[id(before)] = _Move(before, self._shared(apply_change(before, change)))
+                        yield
+                    partitions[number] = move.after
+                    move.count += 1
+                    count += 1
+                    if count % PARTITIONS_PER_STEP == 0:
+                        yield
+            for move in made.values():
+                self._layouts[move.before.layout] -= move.count
+                self._layouts[move.after.layout] += move.count
+                yield
+        for topic_id in list(changed):
+            topic, partitions = changed.pop(topic_id)
+            self.changed_topics[topic_id] = TopicImage(topic.name, topic_id, tuple(partitions))
+            yield
 
-    def _replay_remove_topic(self, record: RemoveTopicRecord, index: int) -> None:
+    def _replay_remove_topic(self, record: RemoveTopicRecord, index: int) -> Steps[None]:
         topic = self._find_topic(record.topic_id)
+        for partition in topic.partitions:
+            self._layouts[partition.layout] -= 1
+            yield
         self.changed_topics.pop(record.topic_id, None)
         earlier = self.before.topics_by_id.get(record.topic_id)
         if earlier is not None:
@@ -256,7 +276,7 @@ class MetadataDelta:
         self.next_producer_id = record.next_producer_id
 
 
-_REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], None]]] = {
+_REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None] | None]]] = {
     SnapshotRecord: MetadataDelta._replay_snapshot,
     ClusterRecord: MetadataDelta._replay_cluster,
     FeatureLevelRecord: MetadataDelta._replay_feature,
@@ -272,26 +292,31 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], None]]] = 
 }
 
 
-def delta_between(before: MetadataImage, after: MetadataImage) -> MetadataDelta:
+def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[MetadataDelta]:
     """The delta from one image to another: after a snapshot was loaded, or for a listener that joins late.
 
     Visits both images once.
     """
     delta = MetadataDelta(before)
+    delta._layouts = defaultdict(int, after.layouts)
     delta.cluster_id = after.cluster_id
     delta.next_producer_id = after.next_producer_id
-    for topic_id, topic in after.topics_by_id.items():
-        if before.topics_by_id.get(topic_id) != topic:
-            delta.changed_topics[topic_id] = topic
+    for topic in after.topics_by_id.values():
+        yield
+        if before.topics_by_id.get(topic.topic_id) != topic:
+            delta.changed_topics[topic.topic_id] = topic
     for topic_id, topic in before.topics_by_id.items():
+        yield
         if topic_id not in after.topics_by_id:
             delta.deleted_topics[topic_id] = topic
     for resource, configs in after.configs.items():
+        yield
         if before.configs.get(resource) != configs:
             delta.changed_configs[resource] = configs
-    delta.changed_configs.update(
-        {resource: None for resource in before.configs if resource not in after.configs}
-    )
+    for resource in before.configs:
+        yield
+        if resource not in after.configs:
+            delta.changed_configs[resource] = None
     for broker_id, broker in after.brokers.items():
         if before.brokers.get(broker_id) != broker:
             delta.changed_brokers[broker_id] = broker

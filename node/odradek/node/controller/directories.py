@@ -15,7 +15,9 @@ Source: KIP-858.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import groupby
+from operator import attrgetter
 
 from odradek.node.controller.elections import (
     LOST_DIRECTORY,
@@ -31,6 +33,7 @@ from odradek.node.controller.isr import broker_epoch_error
 from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.partition_changes import PartitionChanges
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, in_order
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,12 +67,12 @@ class AssignReplicasOutcome:
     """`error` is for the request as a whole; then there are no `outcomes`."""
 
     error: ErrorCode = ErrorCode.NONE
-    outcomes: Sequence[DirectoryOutcome] = ()
+    outcomes: list[DirectoryOutcome] = field(default_factory=list)
 
 
 def assign_replicas(
     image: MetadataImage, request: AssignReplicas, rules_of: RulesOf
-) -> Result[AssignReplicasOutcome]:
+) -> Steps[Result[AssignReplicasOutcome]]:
     """One outcome per assignment, by topic id and partition; the last of several for one replica counts."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
         return Result([], AssignReplicasOutcome(ErrorCode.STALE_BROKER_EPOCH))
@@ -77,8 +80,11 @@ def assign_replicas(
     broker_id = request.broker_id
     changes = PartitionChanges()
     outcomes: list[DirectoryOutcome] = []
-    wanted = {(one.topic_id, one.partition): one.directory for one in request.assignments}
-    for (topic_id, number), directory in sorted(wanted.items()):
+    place = attrgetter("topic_id", "partition")
+    for (topic_id, number), same in groupby((yield from in_order(request.assignments, place)), place):
+        for one in same:
+            directory = one.directory
+            yield
         topic = image.topics_by_id.get(topic_id)
         if topic is None:
             outcomes.append(DirectoryOutcome(directory, topic_id, number, ErrorCode.UNKNOWN_TOPIC_ID))
@@ -108,7 +114,7 @@ def assign_replicas(
             after = start._replace(partition_epoch=before.partition_epoch + 1)
         changes.add(topic_id, number, before, after)
         outcomes.append(DirectoryOutcome(directory, topic_id, number))
-    return Result(changes.records(), AssignReplicasOutcome(outcomes=outcomes))
+    return Result(changes.records, AssignReplicasOutcome(outcomes=outcomes))
 
 
 def _isr_with(

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from odradek.node.config import ConfigError, NodeConfig, check_dynamic
 from odradek.node.config.definitions import broker_definition
@@ -34,32 +35,47 @@ from odradek.storage.log_config import LogConfig, topic_definitions
 _log = logging.getLogger(__name__)
 
 
+class _Settings(NamedTuple):
+    """What follows from the dynamic configs of this broker and of all brokers."""
+
+    own: Configs | None
+    everyone: Configs | None
+    node: NodeConfig
+    log_configs: dict[tuple[tuple[str, str], ...], LogConfig]
+
+
 class EffectiveConfigs:
     """What this node's settings and the image come to together. `static` is the node as it was started."""
 
     def __init__(self, static: NodeConfig) -> None:
         self._static = static
-        self._node = static
-        self._for_brokers: tuple[Configs | None, Configs | None] = (None, None)
-        self._log_configs: dict[tuple[tuple[str, str], ...], LogConfig] = {}
+        self._current = self._previous = _Settings(None, None, static, {})
+        """Long work keeps its image while requests use another one, so two images are asked about in turns."""
+        self._last_configs: object = None
 
     def node(self, image: MetadataImage) -> NodeConfig:
         """The node's settings with what was changed while running."""
+        if image.configs is self._last_configs:
+            return self._current.node
+        self._last_configs = image.configs
         own = image.configs.get((ResourceType.BROKER, str(self._static.node_id)))
         everyone = image.configs.get((ResourceType.BROKER, ""))
-        if own is not self._for_brokers[0] or everyone is not self._for_brokers[1]:
-            self._for_brokers = (own, everyone)
-            self._log_configs.clear()
-            try:
-                self._node = self._static.with_dynamic(everyone or {}, own or {})
-            except ConfigError as error:
-                # Checked when it was changed, but by another release or against another node's file.
-                _log.error(
-                    "the broker settings changed at runtime are invalid for this node, which ignores them: %s",
-                    error,
-                )
-                self._node = self._static
-        return self._node
+        if own is not self._current.own or everyone is not self._current.everyone:
+            self._current, self._previous = self._previous, self._current
+            if own is not self._current.own or everyone is not self._current.everyone:
+                self._current = _Settings(own, everyone, self._with_dynamic(everyone or {}, own or {}), {})
+        return self._current.node
+
+    def _with_dynamic(self, everyone: Configs, own: Configs) -> NodeConfig:
+        try:
+            return self._static.with_dynamic(everyone, own)
+        except ConfigError as error:
+            # Checked when it was changed, but by another release or against another node's file.
+            _log.error(
+                "the broker settings changed at runtime are invalid for this node, which ignores them: %s",
+                error,
+            )
+            return self._static
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         """What the logs of a topic work with."""
@@ -68,7 +84,7 @@ class EffectiveConfigs:
         if overrides is None:
             return node.topic_defaults
         key = tuple(sorted(overrides.items()))
-        config = self._log_configs.get(key)
+        config = self._current.log_configs.get(key)
         if config is None:
             try:
                 config = node.topic_log_config(overrides)
@@ -79,7 +95,7 @@ class EffectiveConfigs:
                     error,
                 )
                 config = node.topic_defaults
-            self._log_configs[key] = config
+            self._current.log_configs[key] = config
         return config
 
     # -- what the controller asks

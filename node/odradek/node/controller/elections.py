@@ -30,15 +30,16 @@ from typing import Final, NamedTuple
 
 from odradek.node.controller.image import (
     NO_LEADER,
+    PARTITIONS_PER_STEP,
     BrokerImage,
     MetadataImage,
     PartitionImage,
     TopicImage,
 )
-from odradek.node.controller.metadata_records import Result
+from odradek.node.controller.metadata_records import Record, Result
 from odradek.node.controller.partition_changes import PartitionChanges
-from odradek.node.controller.replica_index import LEADERLESS, UNBALANCED, topics_under
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, in_order
 
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
 
@@ -215,7 +216,7 @@ def change_partitions(
     change: Callable[[PartitionImage, TopicRules], PartitionImage],
     *,
     member: int | None = None,
-) -> PartitionChanges:
+) -> Steps[list[Record]]:
     """Applies `change` to all partitions of `topics`, or to those that have `member` in the ISR.
 
     It must depend on its arguments alone: equal partitions, which mostly are one object, are asked about once.
@@ -226,14 +227,32 @@ def change_partitions(
         rules = rules_of(topic.name)
         known = answers.setdefault(rules, {})
         for number, before in enumerate(topic.partitions):
+            if number % PARTITIONS_PER_STEP == 0:
+                yield
             if member is not None and member not in before.isr:
                 continue
             after = known.get(id(before))
             if after is None:
                 after = known[id(before)] = change(before, rules)
+                yield
             if after is not before:
                 collected.add(topic.topic_id, number, before, after)
-    return collected
+    return collected.records
+
+
+def find_partitions(
+    image: MetadataImage, is_wanted: Callable[[Ids, int, bool], bool]
+) -> Steps[list[tuple[str, list[int]]]]:
+    """(topic, numbers) of the partitions with a wanted `Layout`, in the order of the names."""
+    wanted = {layout for layout in image.layouts if is_wanted(*layout)}
+    found: dict[str, list[int]] = {}
+    for topic in image.topics_by_id.values() if wanted else ():
+        for number, partition in enumerate(topic.partitions):
+            if number % PARTITIONS_PER_STEP == 0:
+                yield
+            if partition.layout in wanted:
+                found.setdefault(topic.name, []).append(number)
+    return (yield from in_order(found.items()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,7 +271,7 @@ def elect_leaders(
     rules_of: RulesOf,
     *,
     unclean: bool = False,
-) -> Result[list[ElectionOutcome]]:
+) -> Steps[Result[list[ElectionOutcome]]]:
     """Elects the preferred leaders; if `unclean`, leaders at any price for partitions without one.
 
     `partitions`: (topic, number), each judged once; None for all, of which those that need no election are not in the
@@ -262,11 +281,17 @@ def elect_leaders(
     electorate = Electorate.of(image)
     changes = PartitionChanges()
     outcomes: list[ElectionOutcome] = []
-    asked = _all_that_need(image, election) if partitions is None else _by_topic(partitions)
+    if partitions is not None:
+        asked = yield from _by_topic(partitions)
+    elif unclean:
+        asked = yield from find_partitions(image, lambda replicas, leader, _: leader == NO_LEADER)
+    else:
+        asked = yield from find_partitions(image, lambda replicas, leader, _: leader != replicas[0])
     for name, numbers in asked:
         topic = image.topic(name)
         rules = rules_of(name)
         for number in numbers:
+            yield
             if topic is None or not 0 <= number < len(topic.partitions):
                 message = "there is no such topic" if topic is None else "there is no such partition"
                 outcomes.append(ElectionOutcome(name, number, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message))
@@ -275,7 +300,7 @@ def elect_leaders(
             error, after = _elect_one(before, election, electorate, rules)
             changes.add(topic.topic_id, number, before, after)
             outcomes.append(ElectionOutcome(name, number, error, _SENTENCES.get(error)))
-    return Result(changes.records(), outcomes)
+    return Result(changes.records, outcomes)
 
 
 _SENTENCES: Final = {
@@ -303,29 +328,17 @@ def _elect_one(
     return ErrorCode.NONE, after
 
 
-def _all_that_need(image: MetadataImage, election: Election) -> list[tuple[str, list[int]]]:
-    found: list[tuple[str, list[int]]] = []
-    key = UNBALANCED if election is Election.PREFERRED else LEADERLESS
-    for topic in sorted(topics_under(image, key), key=lambda topic: topic.name):
-        numbers = [
-            number
-            for number, partition in enumerate(topic.partitions)
-            if (
-                partition.leader != partition.replicas[0]
-                if election is Election.PREFERRED
-                else partition.leader == NO_LEADER
-            )
-        ]
-        found.append((topic.name, numbers))
-    return found
-
-
-def _by_topic(partitions: Sequence[tuple[str, int]]) -> list[tuple[str, list[int]]]:
+def _by_topic(partitions: Sequence[tuple[str, int]]) -> Steps[list[tuple[str, list[int]]]]:
     """Every partition once, those of a topic in ascending order."""
     merged: dict[str, set[int]] = {}
     for name, number in partitions:
+        yield
         merged.setdefault(name, set()).add(number)
-    return [(name, sorted(numbers)) for name, numbers in merged.items()]
+    ordered = []
+    for name in list(merged):
+        ordered.append((name, (yield from in_order(merged.pop(name)))))
+        yield
+    return ordered
 
 
 def _elect(current: int, among: Candidates, electorate: Electorate, election: Election) -> int:

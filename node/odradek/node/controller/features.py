@@ -28,8 +28,8 @@ from odradek.node.controller.elections import (
 )
 from odradek.node.controller.image import MetadataImage, PartitionImage
 from odradek.node.controller.metadata_records import FeatureLevelRecord, Record, Result
-from odradek.node.controller.replica_index import LEADERLESS, WITH_ELR, index_of
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 from odradek.raft.ports import LaterReleaseError
 
 METADATA_VERSION: Final = "metadata.version"
@@ -92,7 +92,7 @@ class FeaturesOutcome:
 
 def update_features(
     image: MetadataImage, updates: Sequence[FeatureUpdate], rules_of: RulesOf
-) -> Result[FeaturesOutcome]:
+) -> Steps[Result[FeaturesOutcome]]:
     """Changes the levels of features. Without eligible leader replicas, those that there are go."""
     records: list[Record] = []
     after = dict(image.features)
@@ -105,7 +105,7 @@ def update_features(
             after[update.name] = update.level
             records.append(FeatureLevelRecord(name=update.name, feature_level=update.level))
     if image.features.get(ELR_FEATURE, 0) and not after.get(ELR_FEATURE, 0):
-        records += _without_elr(image, after, rules_of)
+        records += yield from _without_elr(image, after, rules_of)
     return Result(records, FeaturesOutcome())
 
 
@@ -130,7 +130,7 @@ def _wrong(update: FeatureUpdate, current: int) -> str | None:
     return None
 
 
-def _without_elr(image: MetadataImage, features: Mapping[str, int], rules_of: RulesOf) -> list[Record]:
+def _without_elr(image: MetadataImage, features: Mapping[str, int], rules_of: RulesOf) -> Steps[list[Record]]:
     electorate = Electorate(image.brokers, features)
 
     def clear(before: PartitionImage, rules: TopicRules) -> PartitionImage:
@@ -138,6 +138,4 @@ def _without_elr(image: MetadataImage, features: Mapping[str, int], rules_of: Ru
             return before
         return next_state(before, electorate, rules)
 
-    index = index_of(image)
-    touched = {**index.ids(WITH_ELR), **index.ids(LEADERLESS)}
-    return change_partitions(map(image.topics_by_id.__getitem__, touched), rules_of, clear).records()
+    return (yield from change_partitions(image.topics_by_id.values(), rules_of, clear))

@@ -16,14 +16,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from odradek.node.controller.persistent_map import PersistentMap
 
-if TYPE_CHECKING:
-    from odradek.node.controller.replica_index import ReplicaIndex
-
 NO_LEADER: Final = -1
+PARTITIONS_PER_STEP: Final = 512
+"""For loops that spend less than a microsecond on most partitions."""
 
 
 class ResourceType(IntEnum):
@@ -76,6 +75,10 @@ class BrokerImage:
         return not self.fenced and not self.in_controlled_shutdown
 
 
+Layout = tuple[tuple[int, ...], int, bool]
+"""(replicas, leader, is being reassigned). A cluster has few brokers, so its partitions have few layouts."""
+
+
 class PartitionImage(NamedTuple):
     """One partition's place: who has it, who is in sync, who leads. `directories` run beside `replicas`.
 
@@ -93,33 +96,24 @@ class PartitionImage(NamedTuple):
     eligible_leader_replicas: tuple[int, ...] = ()
     last_known_elr: tuple[int, ...] = ()
 
+    @property
+    def is_reassigning(self) -> bool:
+        return bool(self.adding_replicas or self.removing_replicas)
 
-class TopicSummary(NamedTuple):
-    """What an index keeps of a topic; see `replica_index`. Numbers are numbers of partitions.
-
-    `replicas` counts by broker, `preferred` by preferred leader. `unbalanced` are led by another
-    replica than the preferred one, or by none.
-    """
-
-    replicas: Mapping[int, int]
-    preferred: Mapping[int, int]
-    leaderless: int
-    unbalanced: int
-    with_elr: int
-    reassigning: int
+    @property
+    def layout(self) -> Layout:
+        return self.replicas, self.leader, self.is_reassigning
 
 
 class TopicImage:
-    """One topic. Hashed by its id, so that a large one is a cheap key; never changed. `summary` is what
-    `replica_index.summary_of` has computed, None until then."""
+    """One topic. Hashed by its id, so that a large one is a cheap key; never changed."""
 
-    __slots__ = ("name", "partitions", "summary", "topic_id")
+    __slots__ = ("name", "partitions", "topic_id")
 
     def __init__(self, name: str, topic_id: bytes, partitions: tuple[PartitionImage, ...]) -> None:
         self.name = name
         self.topic_id = topic_id
         self.partitions = partitions
-        self.summary: TopicSummary | None = None
 
     def __eq__(self, other: object) -> bool:
         return self is other or (
@@ -141,7 +135,7 @@ class MetadataImage:
     """Everything the cluster has agreed on, as of the entry `applied_index` of the metadata log.
 
     `next_producer_id` is the first id no broker has been given. `partition_count` is the number of partitions of all
-    topics. `replica_index` is derived from the topics when somebody first asks (`replica_index.index_of`).
+    topics. `layouts` counts them by layout, so that the controller knows the load of each broker without a scan.
     """
 
     applied_index: int = 0
@@ -154,7 +148,7 @@ class MetadataImage:
     next_producer_id: int = 0
     features: Mapping[str, int] = field(default_factory=dict)
     partition_count: int = 0
-    replica_index: ReplicaIndex | None = field(default=None, compare=False, repr=False)
+    layouts: Mapping[Layout, int] = field(default_factory=dict)
 
     def topic(self, name: str) -> TopicImage | None:
         return self.topics_by_name.get(name)

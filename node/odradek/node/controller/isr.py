@@ -13,7 +13,7 @@ Source: protocol notes 4.3; Kafka 4.3 ReplicationControlManager.alterPartition, 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.node.controller.elections import (
@@ -27,6 +27,7 @@ from odradek.node.controller.image import MetadataImage, PartitionImage
 from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.partition_changes import PartitionChanges
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, in_order
 
 RECOVERED: Final = 0
 RECOVERING: Final = 1
@@ -76,21 +77,22 @@ class AlterPartitionsOutcome:
     """`error` is for the request as a whole; then there are no `outcomes`."""
 
     error: ErrorCode = ErrorCode.NONE
-    outcomes: Sequence[IsrOutcome] = ()
+    outcomes: list[IsrOutcome] = field(default_factory=list)
 
 
 def alter_partitions(
     image: MetadataImage, request: AlterPartitions, rules_of: RulesOf
-) -> Result[AlterPartitionsOutcome]:
+) -> Steps[Result[AlterPartitionsOutcome]]:
     """Judges every proposal alone; one outcome per proposal, by topic id and partition. A second proposal for one
     partition is refused."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
         return Result([], AlterPartitionsOutcome(ErrorCode.STALE_BROKER_EPOCH))
     electorate = Electorate.of(image)
     changes = PartitionChanges()
-    judged: set[tuple[bytes, int]] = set()
+    previous = None
     outcomes: list[IsrOutcome] = []
-    for proposal in sorted(request.proposals, key=lambda one: (one.topic_id, one.partition)):
+    for proposal in (yield from in_order(request.proposals, lambda one: (one.topic_id, one.partition))):
+        yield
         place = (proposal.topic_id, proposal.partition)
         topic = image.topics_by_id.get(proposal.topic_id)
         if topic is None:
@@ -101,9 +103,9 @@ def alter_partitions(
             continue
         before = topic.partitions[proposal.partition]
         error = ErrorCode.INVALID_REQUEST
-        if place not in judged:
+        if place != previous:
             error = _error(image, electorate, before, request.broker_id, proposal)
-        judged.add(place)
+        previous = place
         if error is not ErrorCode.NONE:
             outcomes.append(IsrOutcome(*place, error))
             continue
@@ -116,7 +118,7 @@ def alter_partitions(
             outcomes.append(IsrOutcome(*place, ErrorCode.NEW_LEADER_ELECTED))
         else:
             outcomes.append(IsrOutcome(*place, state=after))
-    return Result(changes.records(), AlterPartitionsOutcome(outcomes=outcomes))
+    return Result(changes.records, AlterPartitionsOutcome(outcomes=outcomes))
 
 
 def broker_epoch_error(image: MetadataImage, broker_id: int, epoch: int) -> str | None:

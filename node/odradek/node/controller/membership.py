@@ -1,7 +1,8 @@
 """The shell around `sessions` and `brokers`: who is heard, who is fenced and when, on the active controller.
 
 Owns the soft state, its alarm, and the tasks that probe and fence. A heartbeat that changes nothing is answered from
-the image at once; everything else is an operation in the order of all others.
+the image at once; everything else is an urgent operation. Changes of ISRs that a heartbeat only prompts are made in
+tasks, because the lease of the broker depends on the answer.
 
 Three ways lead to a fence: a session lapses; a connection breaks and the broker's listener refuses a new one (a probe);
 the broker was let go after a controlled shutdown and its connection ends. A controller that has just become active
@@ -13,6 +14,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from odradek.node.controller import brokers
@@ -27,12 +30,13 @@ from odradek.node.controller.elections import RulesOf
 from odradek.node.controller.image import BrokerImage, MetadataImage
 from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.operations import ControllerError, Operations, not_controller
-from odradek.node.controller.sessions import Sessions
+from odradek.node.controller.sessions import Session, Sessions
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.runtime.alarm import Alarm
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, finish
 
 log = logging.getLogger(__name__)
 
@@ -113,7 +117,7 @@ class Membership:
         if not self._settings.is_alone and not await self._claim(wanted.broker_id, wanted.incarnation_id):
             return _duplicate(wanted.broker_id)
 
-        def register(image: MetadataImage) -> Result[RegistrationOutcome]:
+        def register(image: MetadataImage) -> Steps[Result[RegistrationOutcome]]:
             self._note_unheard(image)
             return brokers.register_broker(
                 image,
@@ -123,7 +127,7 @@ class Membership:
                 is_alone=self._settings.is_alone,
             )
 
-        outcome = await self._operations.run(register)
+        outcome = await self._operations.run(register, is_urgent=True)
         if outcome.error is not ErrorCode.NONE:
             return outcome
         broker = self._state.image.brokers.get(wanted.broker_id)
@@ -144,7 +148,7 @@ class Membership:
         broker_id = heartbeat.broker_id
         broker = image.brokers.get(broker_id)
         if broker is None or broker.epoch != heartbeat.broker_epoch or self._settings.is_alone:
-            return self._judge(image, heartbeat).response
+            return finish(self._judge(image, heartbeat)).response
         known = self._sessions.get(broker_id)
         is_first = known is None or not known.heard
         session = self._sessions.touch(
@@ -158,15 +162,27 @@ class Membership:
         if session.trial is not None:
             self._end_trials(broker_id)
         if is_first and self._owes_settling:
-            await self._settle(broker_id)
-        result = self._judge(image, heartbeat)
-        if not result.records and not session.is_being_fenced:
-            outcome = result.response
-        else:
-            outcome = await self._operations.run(lambda image: self._judge(image, heartbeat))
+            self._start(self._settle(broker_id))
+        self._note_state(broker_id, session)
+        knows_of_fence = session.fenced_at is not None and heartbeat.metadata_offset >= session.fenced_at
+
+        def asked(image: MetadataImage) -> BrokerHeartbeat:
+            """A broker stays fenced until it has applied its fence. Before, it believes that it still leads."""
+            is_early = image.brokers.get(broker_id, broker).fenced and not knows_of_fence
+            return replace(heartbeat, want_fence=True) if is_early else heartbeat
+
+        outcome = brokers.plain_outcome(
+            image, asked(image), may_go=self._may_go(image, heartbeat), is_alone=False
+        )
+        if outcome is None or session.is_being_fenced:
+            outcome = await self._operations.run(
+                lambda image: self._judge(image, asked(image)), is_urgent=True
+            )
+            self._note_state(broker_id, session)
+        elif broker.unwritable and session.writers_sought_at != (image.applied_index, self._sessions.heard()):
+            session.writers_sought_at = (image.applied_index, self._sessions.heard())
+            self._start(self._seek_writers(broker_id, session))
         after = self._state.image.brokers.get(broker_id)
-        if after is not None and after.in_controlled_shutdown and session.leaving_at is None:
-            session.leaving_at = self._state.image.applied_index
         if broker.fenced and after is not None and not after.fenced:
             log.info("broker %d is not fenced any longer: it may lead partitions", broker_id)
             self._warn_of_shared_addresses(after)
@@ -214,17 +230,30 @@ class Membership:
 
     # -- parts
 
-    def _judge(self, image: MetadataImage, heartbeat: BrokerHeartbeat) -> Result[HeartbeatOutcome]:
-        may_go = True
-        if heartbeat.want_shut_down:
-            active = (broker.broker_id for broker in image.brokers.values() if broker.is_active)
-            may_go = self._sessions.may_go(heartbeat.broker_id, active)
+    def _note_state(self, broker_id: int, session: Session) -> None:
+        """Notes the entries that brokers must have applied before this one may go, or serve again."""
+        image = self._state.image
+        broker = image.brokers.get(broker_id)
+        if broker is None:
+            return
+        if broker.in_controlled_shutdown and session.leaving_at is None:
+            session.leaving_at = image.applied_index
+        if not broker.fenced:
+            session.fenced_at = None
+        elif session.fenced_at is None:
+            session.fenced_at = image.applied_index
+
+    def _may_go(self, image: MetadataImage, heartbeat: BrokerHeartbeat) -> bool:
+        active = (broker.broker_id for broker in image.brokers.values() if broker.is_active)
+        return heartbeat.want_shut_down and self._sessions.may_go(heartbeat.broker_id, active)
+
+    def _judge(self, image: MetadataImage, heartbeat: BrokerHeartbeat) -> Steps[Result[HeartbeatOutcome]]:
         return brokers.on_heartbeat(
             image,
             heartbeat,
             self._rules_of(image),
             heard=self._sessions.heard(),
-            may_go=may_go,
+            may_go=self._may_go(image, heartbeat),
             is_alone=self._settings.is_alone,
         )
 
@@ -265,9 +294,26 @@ class Membership:
         image = self._state.image
         if all(broker.broker_id in heard for broker in image.brokers.values() if broker.is_active):
             self._owes_settling = False
-        await self._operations.run(
-            lambda image: brokers.settle_heard(image, broker_id, self._rules_of(image))
-        )
+        with suppress(ControllerError):  # the leaders then shrink their ISRs themselves
+            await self._operations.run(
+                lambda image: brokers.settle_heard(image, broker_id, self._rules_of(image)), is_urgent=True
+            )
+
+    async def _seek_writers(self, broker_id: int, session: Session) -> None:
+        """Another member of an ISR may have become able to write."""
+
+        def leave(image: MetadataImage) -> Steps[Result[None]]:
+            full, heard = image.brokers.get(broker_id), self._sessions.heard()
+            if full is None:
+                return Result([], None)
+            return Result(
+                (yield from brokers.leave_to_writers(image, full, self._rules_of(image), heard)), None
+            )
+
+        try:
+            await self._operations.run(leave)
+        except ControllerError:
+            session.writers_sought_at = None
 
     def _on_due(self, now_ms: int) -> int | None:
         self._end_trials(None, now_ms)
@@ -302,17 +348,19 @@ class Membership:
     async def _fence(self, broker_id: int, epoch: int, certainly: str | None) -> None:
         """`certainly`: why the broker is gone; None if its session has lapsed, unless it is heard of meanwhile."""
 
-        def fence(image: MetadataImage) -> Result[bool]:
+        def fence(image: MetadataImage) -> Steps[Result[bool]]:
             if certainly is None and not self._sessions.is_lapsed(broker_id, self._alarm.monotonic_ms()):
                 return Result([], False)
             self._note_unheard(image)
-            return brokers.fence_broker(
-                image, broker_id, epoch, self._rules_of(image), self._sessions.heard() - {broker_id}
+            return (
+                yield from brokers.fence_broker(
+                    image, broker_id, epoch, self._rules_of(image), self._sessions.heard() - {broker_id}
+                )
             )
 
         is_fenced = is_settled = False
         try:
-            is_fenced = await self._operations.run(fence)
+            is_fenced = await self._operations.run(fence, is_urgent=True)
             is_settled = is_fenced or certainly is not None
         except ControllerError as error:
             log.debug("broker %d was not fenced: %s", broker_id, error)

@@ -15,14 +15,15 @@ while they are equal.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
+from itertools import groupby
 from typing import Final, Generic, Self, TypeVar
 
-from odradek.node.controller.image import BrokerImage, Endpoint, PartitionImage
-from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
+from odradek.node.controller.image import PARTITIONS_PER_STEP, BrokerImage, Endpoint, PartitionImage
+from odradek.proto.kafka.codec import decode_exactly, decode_from, decode_steps, encode_steps
 from odradek.proto.kafka.schema import (
-    Buffer,
     Message,
     Struct,
     array,
@@ -35,6 +36,7 @@ from odradek.proto.kafka.schema import (
     string,
     uuid,
 )
+from odradek.proto.slices import Steps, collect
 from odradek.raft.ports import LaterReleaseError
 
 R = TypeVar("R")
@@ -42,6 +44,9 @@ R = TypeVar("R")
 FRAME_FORMAT: Final = 0
 EMPTY_FRAME: Final = bytes((FRAME_FORMAT,))
 RECORD_VERSION: Final = 0
+SHARED_RUNS_MAX: Final = 4096
+_LONG_RECORD_BYTES: Final = 4096
+_NO_ELEMENTS: Final = b"\x01"
 
 
 class ClusterRecord(Message, versions="0", flexible="0+"):
@@ -184,6 +189,14 @@ class PartitionRun(Message, versions="0", flexible="0+"):
         )
 
 
+_shared_run = lru_cache(SHARED_RUNS_MAX)(PartitionRun.of)
+
+
+def runs_of(partitions: Iterable[PartitionImage]) -> Steps[list[PartitionRun]]:
+    """Equal neighbours as one run. Equal runs are one object, which the caller must not change."""
+    return collect(_shared_run(len(list(same)), one) for one, same in groupby(partitions))
+
+
 class TopicRecord(Message, versions="0", flexible="0+"):
     """A new topic with its first partitions."""
 
@@ -205,7 +218,7 @@ class PartitionChangesRecord(Message, versions="0", flexible="0+"):
 
     What is null stays as it is. Each changed partition's partition epoch grows by one, and its leader epoch too where
     `leader` is not -2; so partitions with different epochs can share a change, and the failover of a broker is a few
-    changes however many partitions it led. `partitions` is in the code of `partition_changes.encode_indexes`.
+    changes however many partitions it led. `partitions` is in the code of `partition_changes.decode_indexes`.
     """
 
     class Change(Struct):
@@ -312,47 +325,83 @@ class FrameError(ValueError):
     """A damaged frame."""
 
 
-def encode_records(records: Iterable[Record]) -> bytes:
-    """One frame."""
-    frame = bytearray(EMPTY_FRAME)
-    append_records(frame, records)
-    return bytes(frame)
-
-
-def append_records(frame: bytearray, records: Iterable[Record]) -> None:
+def append_records(frame: bytearray, records: Iterable[Record]) -> Steps[None]:
     """Adds records to a frame, which starts as `EMPTY_FRAME`."""
     for record in records:
-        body = encode_to_bytes(record, RECORD_VERSION)
+        body = b"".join((yield from encode_steps(record, RECORD_VERSION)))
         _write_varint(frame, _TYPES[type(record)])
         _write_varint(frame, RECORD_VERSION)
         _write_varint(frame, len(body))
         frame += body
+        yield
 
 
-def decode_records(frame: Buffer) -> list[Record]:
-    """The records of a frame. Raises `LaterReleaseError`, `FrameError`, or `DecodeError` for a damaged body."""
-    return list(each_record(frame))
-
-
-def each_record(frame: Buffer) -> Iterator[Record]:
-    """See `decode_records`; each is decoded when it is asked for."""
+def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[None]:
+    """Gives each record to `take`. Raises `LaterReleaseError`, `FrameError`, or `DecodeError` for a damaged body."""
     if not frame:
         raise FrameError("metadata frame without a byte")
     if frame[0] != FRAME_FORMAT:
         raise LaterReleaseError(f"format {frame[0]} of the metadata")
     position, end = 1, len(frame)
-    view = memoryview(frame)
+    runs = _RunReader()
     while position < end:
-        number, position = _read_varint(view, position)
-        version, position = _read_varint(view, position)
-        length, position = _read_varint(view, position)
+        number, position = _read_varint(frame, position)
+        version, position = _read_varint(frame, position)
+        length, position = _read_varint(frame, position)
         cls = _CLASSES.get(number)
         if cls is None or version != RECORD_VERSION:
             raise LaterReleaseError(f"metadata records of type {number}, version {version}")
         if length > end - position:
             raise FrameError(f"metadata record of {length} bytes where {end - position} are left")
-        yield decode_exactly(cls, version, view[position : position + length])
+        body = frame[position : position + length]
         position += length
+        record: Record
+        if cls is TopicRecord or cls is PartitionsRecord:
+            record = yield from runs.record(cls, body)
+        elif length > _LONG_RECORD_BYTES:
+            record = yield from decode_steps(cls, version, body)
+        else:
+            record = decode_exactly(cls, version, body)
+        yield from take(record)
+        yield
+
+
+class _RunReader:
+    """Decodes equal runs once. With several brokers each partition is a run, and they take most of a start's time."""
+
+    def __init__(self) -> None:
+        self._known: dict[bytes, PartitionRun] = {}
+        self._lengths: set[int] = set()
+
+    def record(self, cls: type[TopicRecord | PartitionsRecord], body: bytes) -> Steps[Record]:
+        start = 16 + 4  # topic_id, first_partition
+        if cls is TopicRecord:
+            length, start = _read_varint(body, 0)
+            start += length - 1 + 16  # name, topic_id
+        count, position = _read_varint(body, start)
+        runs = []
+        for _ in range(count - 1):
+            # No encoded run is the beginning of another, so a match of any length is the run.
+            for length in self._lengths:
+                if (run := self._known.get(body[position : position + length])) is not None:
+                    position += length
+                    break
+            else:
+                run, position = self._decode(body, position)
+                yield
+            runs.append(run)
+            if len(runs) % PARTITIONS_PER_STEP == 0:
+                yield
+        record = decode_exactly(cls, RECORD_VERSION, body[:start] + _NO_ELEMENTS + body[position:])
+        record.partitions = runs
+        return record
+
+    def _decode(self, body: bytes, position: int) -> tuple[PartitionRun, int]:
+        run, end = decode_from(PartitionRun, RECORD_VERSION, body, position)
+        if len(self._known) < SHARED_RUNS_MAX:
+            self._known[body[position:end]] = run
+            self._lengths.add(end - position)
+        return run, end
 
 
 def _write_varint(out: bytearray, value: int) -> None:
@@ -362,7 +411,7 @@ def _write_varint(out: bytearray, value: int) -> None:
     out.append(value)
 
 
-def _read_varint(data: memoryview, position: int) -> tuple[int, int]:
+def _read_varint(data: bytes, position: int) -> tuple[int, int]:
     value = shift = 0
     while True:
         if position >= len(data) or shift > 63:

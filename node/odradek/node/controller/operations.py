@@ -5,6 +5,10 @@ the image that the ones before it will leave behind, and their records travel as
 and no two of them can create the same topic. Every answer is given after the entry was committed and applied here, so
 whoever got an answer finds the change in the image.
 
+A long operation is judged in steps. The image stays the same meanwhile, because no entry is in flight. Urgent
+operations (a broker comes or goes) are judged first, and share their entry with no ordinary one. They interrupt an
+ordinary operation, which is pure and starts again on the next image.
+
 Decides the order and the size of entries, not what an operation comes to.
 """
 
@@ -13,13 +17,16 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeVar
 
 from odradek.node.controller.image import MetadataImage
 from odradek.node.controller.metadata_records import EMPTY_FRAME, Record, Result, append_records
 from odradek.node.controller.state import MetadataState
+from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 from odradek.raft.group import RaftGroup
 from odradek.raft.ports import ProposalQueueFullError, ProposalTooLargeError, RaftError
 
@@ -29,11 +36,21 @@ ENTRY_BYTES_ENOUGH: Final = 1024 * 1024
 """An entry that has so many bytes takes no further operation; one operation is never split."""
 ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 """An entry of several operations has at most so many bytes."""
+_FREED_AT_ONCE_BYTES: Final = 32 * 1024
+"""The records of a larger entry are freed in steps."""
 WAITING_OPERATIONS_MAX: Final = 10_000
 TIMEOUT_MS: Final = 60_000
 
 _Answers = list[tuple[asyncio.Future[Any], Any]]
-Operation = Callable[[MetadataImage], Result[R]]
+Operation = Callable[[MetadataImage], Result[R] | Steps[Result[R]]]
+
+
+@dataclass(slots=True)
+class _Waiting:
+    operation: Operation[Any]
+    future: asyncio.Future[Any]
+    is_begun: bool = False
+    """From then on the change is made, even if its caller gives up."""
 
 
 class ControllerError(Exception):
@@ -55,7 +72,11 @@ class Operations:
     def __init__(self, machine: MetadataState) -> None:
         self._machine = machine
         self._log: RaftGroup | None = None
-        self._waiting: deque[tuple[Operation[Any], asyncio.Future[Any]]] = deque()
+        self._urgent: deque[_Waiting] = deque()
+        self._ordinary: deque[_Waiting] = deque()
+        self._judging: asyncio.Future[None] | None = None
+        self._judged: _Answers = []
+        """For the entry that is being made."""
         self._in_flight = False
 
     def attach(self, log: RaftGroup) -> None:
@@ -80,23 +101,26 @@ class Operations:
         self.require_active()
         assert self._log is not None
         try:
-            await self._log.read_index()
+            await self._log.read_index(applied=False)
         except RaftError:
             raise not_controller() from None
         self.require_active()
 
-    async def run(self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS) -> R:
+    async def run(
+        self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS, *, is_urgent: bool = False
+    ) -> R:
         """The operation's response once its records are agreed on and applied. Raises `ControllerError`.
 
         After a time-out the change may still be made.
         """
         self.require_active()
-        if len(self._waiting) >= WAITING_OPERATIONS_MAX:
+        queue = self._urgent if is_urgent else self._ordinary
+        if len(queue) >= WAITING_OPERATIONS_MAX:
             raise ControllerError(
                 ErrorCode.REQUEST_TIMED_OUT, "too many metadata changes are waiting: try again later"
             )
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
-        self._waiting.append((operation, future))
+        queue.append(_Waiting(operation, future))
         self._drain()
         if future.done():
             return future.result()
@@ -109,14 +133,27 @@ class Operations:
             ) from None
 
     def fail_waiting(self) -> None:
-        """Leadership is lost: what was not begun never will be."""
-        waiting, self._waiting = self._waiting, deque()
-        _fail([(future, None) for _, future in waiting], not_controller())
+        """Leadership is lost: what was not proposed never will be."""
+        if self._judging is not None:
+            self._judging.cancel()
+        failed, self._judged = self._judged, []
+        for queue in (self._urgent, self._ordinary):
+            failed += [(one.future, None) for one in queue]
+            queue.clear()
+        _fail(failed, not_controller())
 
     def _drain(self) -> None:
-        """Starts the next entry unless one is in flight."""
-        while self._waiting and not self._in_flight:
-            frame, answers = self._judge_waiting()
+        """Starts the next entry unless one is being made or in flight."""
+        if not self._in_flight and (self._judging is None or self._judging.done()):
+            self._judging = slices.spawn(self._propose_next())
+
+    def _propose_next(self) -> Steps[None]:
+        while (self._urgent or self._ordinary) and not self._in_flight:
+            frame = yield from self._judge_waiting()
+            if not self.is_active:
+                self.fail_waiting()
+                return
+            answers, self._judged = self._judged, []
             if len(frame) == len(EMPTY_FRAME):
                 _answer(answers)
                 continue
@@ -124,31 +161,53 @@ class Operations:
             self._in_flight = True
             self._log.propose(bytes(frame)).add_done_callback(partial(self._on_settled, answers))
 
-    def _judge_waiting(self) -> tuple[bytearray, _Answers]:
+    def _judge_waiting(self) -> Steps[bytearray]:
         """Runs waiting operations, each on the image that the ones before it will leave behind."""
         image = self._machine.image
         frame = bytearray(EMPTY_FRAME)
-        answers: _Answers = []
         unseen: Sequence[Record] = ()
-        while self._waiting and len(frame) < ENTRY_BYTES_ENOUGH:
-            operation, future = self._waiting[0]
-            if unseen:
-                image, unseen = self._machine.preview(image, unseen), ()
-            if not future.done():  # its caller has not given up
+        queue = self._urgent or self._ordinary
+        # Later arrivals wait for the next entry, so that a stream of them cannot hold this one back.
+        for _ in range(len(queue)):
+            waiting = queue[0]
+            if waiting.is_begun or not waiting.future.done():  # its caller has not given up
+                waiting.is_begun = True
+                steps = self._judge(waiting.operation, image, unseen)
                 try:
-                    result = operation(image)
+                    while self.is_active and (queue is self._urgent or not self._urgent):
+                        yield next(steps)
+                    break
+                except StopIteration as end:
+                    image, result, encoded = end.value
                 except Exception as error:  # the boundary of one caller's work: others go on
-                    future.set_exception(error)
-                else:
-                    before = len(frame)
-                    append_records(frame, result.records)
-                    if before > len(EMPTY_FRAME) and len(frame) > ENTRY_BYTES_MAX:
-                        del frame[before:]  # large: alone in the next entry, where it can only fail alone
-                        break
-                    unseen = result.records
-                    answers.append((future, result.response))
-            self._waiting.popleft()
-        return frame, answers
+                    _fail([(queue.popleft().future, None)], error)
+                    continue
+                if len(frame) > len(EMPTY_FRAME) and len(frame) + len(encoded) > ENTRY_BYTES_MAX:
+                    break  # large: alone in the next entry, where it can only fail alone
+                frame += encoded
+                unseen = result.records
+                self._judged.append((waiting.future, result.response))
+            queue.popleft()
+            if len(frame) >= ENTRY_BYTES_ENOUGH:
+                break
+            if queue:
+                yield
+        if len(frame) > _FREED_AT_ONCE_BYTES:
+            slices.later(slices.release(list(unseen)))
+        return frame
+
+    def _judge(
+        self, operation: Operation[R], image: MetadataImage, unseen: Sequence[Record]
+    ) -> Steps[tuple[MetadataImage, Result[R], bytearray]]:
+        """The image with the `unseen` records, the operation's result on that image, and its encoded records."""
+        if unseen:
+            image = yield from self._machine.preview(image, unseen)
+        result = operation(image)
+        if not isinstance(result, Result):
+            result = yield from result
+        encoded = bytearray()
+        yield from append_records(encoded, result.records)
+        return image, result, encoded
 
     def _on_settled(self, answers: _Answers, proposal: asyncio.Future[int]) -> None:
         self._in_flight = False
@@ -182,7 +241,7 @@ def _answer(answers: _Answers) -> None:
             future.set_result(response)
 
 
-def _fail(answers: _Answers, error: ControllerError) -> None:
+def _fail(answers: _Answers, error: Exception) -> None:
     for future, _ in answers:
         if not future.done():
             future.set_exception(error)

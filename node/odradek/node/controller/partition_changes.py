@@ -5,7 +5,7 @@ should change (`elections`, `isr`, `reassignment`).
 
 Partitions that change in the same way share one group, whatever their epochs are: epochs are not written, they grow by
 one. A set of partition numbers is written as its gaps, one byte each while they are small: 3,000 neighbours are 3,000
-bytes, and coding and decoding them is one call each.
+bytes.
 
 Invariants: `apply_change(before, change_between(before, after)) == after` for every change that the operations make;
 the leader epoch grows exactly when the leader changes or a replica is let go.
@@ -13,15 +13,16 @@ the leader epoch grows exactly when the leader changes or a replica is let go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterator
 from itertools import accumulate
-from operator import sub
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from odradek.node.controller.image import PartitionImage
 from odradek.node.controller.metadata_records import PartitionChangesRecord, Record
 
 SAME_LEADER: Final = -2
+_TOPICS_PER_RECORD: Final = 250
+"""A record is freed in one step."""
 _WIDE: Final = 0xFF
 """Before a gap that needs four bytes."""
 
@@ -70,33 +71,61 @@ def apply_change(before: PartitionImage, change: PartitionChange) -> PartitionIm
     )
 
 
+class _Group:
+    """One change of a record. `code` and `last` are the numbers of its latest topic, and the highest of them."""
+
+    __slots__ = ("code", "coded", "last", "topic_id")
+
+    def __init__(self, coded: PartitionChangesRecord.Change) -> None:
+        self.coded = coded
+        self.topic_id, self.code, self.last = b"", bytearray(), -1
+
+
 class PartitionChanges:
-    """Collects changes of partitions and gives them as records. Numbers of one topic must come in ascending order."""
+    """Collects changes of partitions as `records`. The partitions of a topic must come together, in ascending order."""
 
     def __init__(self) -> None:
-        self._groups: dict[PartitionChange, dict[bytes, list[int]]] = {}
-        self._known: dict[tuple[int, int], tuple[PartitionImage, PartitionImage, dict[bytes, list[int]]]] = {}
+        self.records: list[Record] = []
         self.count = 0
+        self._topic_id, self._topics = b"", 0
+        self._changes: list[PartitionChangesRecord.Change] = []
+        self._groups: dict[PartitionChange, _Group] = {}
+        self._known: dict[int, tuple[PartitionImage, PartitionImage, _Group]] = {}
 
     def add(self, topic_id: bytes, number: int, before: PartitionImage, after: PartitionImage) -> None:
         """Nothing, if `after` is `before`."""
         if after is before:
             return
-        key = (id(before), id(after))
-        known = self._known.get(key)
-        if known is None:
-            group = self._groups.setdefault(change_between(before, after), {})
-            # The images are kept with their ids, which are theirs alone as long as they live.
-            known = self._known[key] = (before, after, group)
-        known[2].setdefault(topic_id, []).append(number)
+        if topic_id != self._topic_id:
+            if self._topics % _TOPICS_PER_RECORD == 0:
+                self._changes, self._groups, self._known = [], {}, {}
+                self.records.append(PartitionChangesRecord(changes=self._changes))
+            self._topic_id, self._topics = topic_id, self._topics + 1
+        known = self._known.get(id(before))
+        if known is None or (known[1] is not after and known[1] != after):
+            # `before` is kept, because its id is unique only as long as it lives.
+            known = self._known[id(before)] = (before, after, self._group(change_between(before, after)))
+        group = known[2]
+        if topic_id != group.topic_id:
+            group.topic_id, group.code, group.last = topic_id, bytearray(), -1
+            part = PartitionChangesRecord.Partitions(topic_id=topic_id, partitions=cast(bytes, group.code))
+            group.coded.topics.append(part)
+        gap = number - group.last
+        assert gap > 0, f"partition numbers must ascend: {number} after {group.last}"
+        group.last = number
+        if gap < _WIDE:
+            group.code.append(gap)
+        else:
+            group.code.append(_WIDE)
+            group.code += gap.to_bytes(4, "big")
         self.count += 1
 
-    def records(self) -> list[Record]:
-        """One record with everything; none if there is nothing."""
-        if not self._groups:
-            return []
-        changes = [_encoded(change, group) for change, group in self._groups.items()]
-        return [PartitionChangesRecord(changes=changes)]
+    def _group(self, change: PartitionChange) -> _Group:
+        group = self._groups.get(change)
+        if group is None:
+            group = self._groups[change] = _Group(_encoded(change))
+            self._changes.append(group.coded)
+        return group
 
 
 def decoded(change: PartitionChangesRecord.Change) -> PartitionChange:
@@ -113,30 +142,16 @@ def decoded(change: PartitionChangesRecord.Change) -> PartitionChange:
     )
 
 
-def encode_indexes(numbers: Sequence[int]) -> bytes:
-    """Ascending numbers, at least one, as the gaps between them (the first from -1)."""
-    gaps = list(map(sub, numbers, [-1, *numbers[:-1]]))
-    assert min(gaps) > 0, f"partition numbers must ascend: {numbers}"
-    if max(gaps) < _WIDE:
-        return bytes(gaps)
-    code = bytearray()
-    for gap in gaps:
-        if gap < _WIDE:
-            code.append(gap)
-        else:
-            code.append(_WIDE)
-            code += gap.to_bytes(4, "big")
-    return bytes(code)
+def decode_indexes(code: bytes) -> Iterator[int]:
+    """Ascending numbers from the gaps between them (the first from -1)."""
+    if _WIDE in code:
+        return _decode_wide(code)
+    numbers = accumulate(code, initial=-1)
+    next(numbers)
+    return numbers
 
 
-def decode_indexes(code: bytes) -> Iterable[int]:
-    if _WIDE not in code:
-        return (number - 1 for number in accumulate(code))
-    return _decode_wide(code)
-
-
-def _decode_wide(code: bytes) -> list[int]:
-    numbers: list[int] = []
+def _decode_wide(code: bytes) -> Iterator[int]:
     number, position = -1, 0
     while position < len(code):
         gap = code[position]
@@ -145,11 +160,10 @@ def _decode_wide(code: bytes) -> list[int]:
             gap = int.from_bytes(code[position : position + 4], "big")
             position += 4
         number += gap
-        numbers.append(number)
-    return numbers
+        yield number
 
 
-def _encoded(change: PartitionChange, group: Mapping[bytes, Sequence[int]]) -> PartitionChangesRecord.Change:
+def _encoded(change: PartitionChange) -> PartitionChangesRecord.Change:
     return PartitionChangesRecord.Change(
         leader=change.leader,
         isr=_list(change.isr),
@@ -159,10 +173,6 @@ def _encoded(change: PartitionChange, group: Mapping[bytes, Sequence[int]]) -> P
         adding_replicas=_list(change.adding_replicas),
         removing_replicas=_list(change.removing_replicas),
         directories=None if change.directories is None else list(change.directories),
-        topics=[
-            PartitionChangesRecord.Partitions(topic_id=topic_id, partitions=encode_indexes(numbers))
-            for topic_id, numbers in group.items()
-        ],
     )
 
 

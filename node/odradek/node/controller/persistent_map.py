@@ -11,16 +11,21 @@ collision degrades to one dict, which is still a dict.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from collections.abc import Iterable, Iterator, Mapping, ValuesView
+from itertools import chain
+from typing import Any, Final, Generic, TypeAlias, TypeVar, overload
 from zlib import crc32
+
+from odradek.proto.slices import Steps, finish
 
 K = TypeVar("K")  # str, bytes, int or tuple[int, str]
 V = TypeVar("V")
+D = TypeVar("D")
 
 _BITS: Final = 4
 _FAN_OUT: Final = 1 << _BITS
 _MASK: Final = _FAN_OUT - 1
+_SUBTREES: Final = _FAN_OUT * _FAN_OUT
 _LEAF_ENTRIES_MAX: Final = 32
 _DEPTH_MAX: Final = 32 // _BITS
 
@@ -54,36 +59,69 @@ class PersistentMap(Mapping[K, V], Generic[K, V]):
             self._root, self._size = filled._root, filled._size
 
     def __getitem__(self, key: K) -> V:
+        value = self.get(key)
+        if value is None:
+            raise KeyError(key)
+        return value
+
+    @overload
+    def get(self, key: K, /) -> V | None: ...
+    @overload
+    def get(self, key: K, default: V | D, /) -> V | D: ...
+    def get(self, key: K, default: Any = None) -> Any:
         node = self._root
         if type(node) is tuple:
             bits = _stable_hash(key)
             while type(node) is tuple:
                 node = node[bits & _MASK]
                 bits >>= _BITS
-        value: V = node[key]
-        return value
+        return node.get(key, default)
+
+    def __contains__(self, key: Any) -> bool:
+        return self.get(key) is not None
 
     def __len__(self) -> int:
         return self._size
 
     def __iter__(self) -> Iterator[K]:
-        return _leaf_keys(self._root)
+        return chain.from_iterable(_leaves(self._root))
+
+    def values(self) -> ValuesView[V]:
+        return _Values(self)
 
     def __repr__(self) -> str:
         return f"PersistentMap({dict(self.items())!r})"
 
     def updated(self, changes: Mapping[K, V | None]) -> PersistentMap[K, V]:
-        """A map with `changes` applied; a value of None removes its key. Values are therefore never None.
+        """A map with `changes` applied; a value of None removes its key. Values are therefore never None."""
+        return finish(self.updated_in_steps(changes))
 
-        Every touched leaf and branch is copied once however many changes fall into it.
-        """
+    def updated_in_steps(self, changes: Mapping[K, V | None]) -> Steps[PersistentMap[K, V]]:
+        """A step edits one subtree, so a leaf of a large map is copied once however many changes fall into it."""
         if not changes:
             return self
+        subtrees: dict[int, list[tuple[int, K, V | None]]] = {}
+        for count, (key, value) in enumerate(changes.items(), 1):
+            bits = _stable_hash(key)
+            subtrees.setdefault(bits % _SUBTREES, []).append((bits, key, value))
+            if count % _SUBTREES == 0:
+                yield
         edited: PersistentMap[K, V] = PersistentMap.__new__(PersistentMap)
-        pending = [(_stable_hash(key), key, value) for key, value in changes.items()]
-        edited._root, grown = _edit(self._root, pending, 0)
-        edited._size = self._size + grown
+        edited._root, edited._size = self._root, self._size
+        while subtrees:
+            edited._root, grown = _edit(edited._root, subtrees.popitem()[1], 0)
+            edited._size += grown
+            yield
         return edited
+
+
+class _Values(ValuesView[V]):
+    """The inherited iterator would look up each key."""
+
+    _mapping: PersistentMap[Any, V]
+
+    def __iter__(self) -> Iterator[V]:
+        return chain.from_iterable(map(dict.values, _leaves(self._mapping._root)))
 
 
 def _edit(node: Node, changes: list[tuple[int, K, V | None]], depth: int) -> tuple[Node, int]:
@@ -122,9 +160,9 @@ def _split(leaf: dict[K, V], depth: int) -> Node:
     return tuple(_split(child, depth + 1) for child in children)
 
 
-def _leaf_keys(node: Node) -> Iterator[K]:
+def _leaves(node: Node) -> Iterator[dict[Any, Any]]:
     if type(node) is tuple:
         for child in node:
-            yield from _leaf_keys(child)
+            yield from _leaves(child)
     else:
-        yield from node
+        yield node

@@ -18,6 +18,7 @@ from random import Random
 from typing import Final
 
 from odradek.node.controller.image import BrokerImage
+from odradek.proto.slices import Steps
 
 
 class PlacementError(Exception):
@@ -38,11 +39,10 @@ class Load:
         self.replicas = Counter(replicas)
         self.preferred = Counter(preferred)
 
-    def add(self, placements: Iterable[tuple[int, ...]]) -> None:
-        for placement, count in Counter(placements).items():
-            self.preferred[placement[0]] += count
-            for broker_id in placement:
-                self.replicas[broker_id] += count
+    def add(self, placement: tuple[int, ...], count: int = 1) -> None:
+        self.preferred[placement[0]] += count
+        for broker_id in placement:
+            self.replicas[broker_id] += count
 
 
 def place_replicas(
@@ -52,7 +52,7 @@ def place_replicas(
     random: Random,
     topic: Load | None = None,
     cluster: Load | None = None,
-) -> list[tuple[int, ...]]:
+) -> Steps[list[tuple[int, ...]]]:
     """Replicas of `count` more partitions, the preferred leader first. Raises `PlacementError`.
 
     `topic`: what brokers have of a topic that grows; `cluster`: what they have of everything.
@@ -69,6 +69,7 @@ def place_replicas(
     dealer = _Dealer(known, topic or Load(), cluster or Load(), random)
     placements: list[tuple[int, ...]] = []
     while len(placements) < count:
+        yield
         placements.append(dealer.next(replication_factor))
         is_long = topic is None and len(placements) >= _STEPS_MIN
         if is_long and (dealer.is_even or len(placements) >= _STEPS_MAX):
@@ -122,7 +123,7 @@ class _Dealer:
         followers.sort(key=lambda one: (not one.is_active, self._successors[first, one.broker_id]))
         ids = (first, *(broker.broker_id for broker in followers))
         self._successors[ids[:2]] += 1
-        self._topic.add((ids,))
+        self._topic.add(ids)
         return self._made.setdefault(ids, ids)
 
     def _order(self, broker: BrokerImage, chosen: list[BrokerImage]) -> tuple[float, ...]:

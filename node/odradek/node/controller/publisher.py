@@ -15,6 +15,7 @@ from collections.abc import Callable
 
 from odradek.node.controller.delta import MetadataDelta, delta_between
 from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
+from odradek.proto.slices import finish
 
 ImageListener = Callable[[MetadataDelta, MetadataImage], None]
 """`on_image(delta, image)`: `image` is the image after `delta`."""
@@ -30,7 +31,7 @@ class Publisher:
     def subscribe(self, listener: ImageListener) -> None:
         self._listeners.append(listener)
         if self._handed_out is not EMPTY_IMAGE:
-            listener(delta_between(EMPTY_IMAGE, self._handed_out), self._handed_out)
+            listener(finish(delta_between(EMPTY_IMAGE, self._handed_out)), self._handed_out)
 
     def open(self) -> None:
         """The log has been read: from now on every change is handed out as it comes."""
@@ -38,7 +39,7 @@ class Publisher:
             return
         self._is_open = True
         if self._current is not EMPTY_IMAGE:
-            self._hand_out(delta_between(self._handed_out, self._current), self._current)
+            self._hand_out(finish(delta_between(self._handed_out, self._current)), self._current)
 
     def publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._current = image

@@ -14,6 +14,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import groupby
+from operator import attrgetter
 from typing import NamedTuple
 
 from odradek.node.controller.elections import (
@@ -21,14 +23,15 @@ from odradek.node.controller.elections import (
     RulesOf,
     Target,
     TopicRules,
+    find_partitions,
     next_state,
     unclean_if_allowed,
 )
 from odradek.node.controller.image import MetadataImage, PartitionImage
 from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.partition_changes import PartitionChanges
-from odradek.node.controller.replica_index import REASSIGNING, is_reassigning, topics_under
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, collect, in_order
 
 Ids = tuple[int, ...]
 
@@ -80,7 +83,7 @@ def alter_reassignments(
     rules_of: RulesOf,
     *,
     allow_replication_factor_change: bool = True,
-) -> Result[list[ReassignmentOutcome]]:
+) -> Steps[Result[list[ReassignmentOutcome]]]:
     """Judges every partition alone; one outcome per distinct partition, ordered by topic as asked and number.
 
     A partition that is named twice is refused.
@@ -88,13 +91,16 @@ def alter_reassignments(
     electorate = Electorate.of(image)
     changes = PartitionChanges()
     outcomes: list[ReassignmentOutcome] = []
-    grouped: dict[str, dict[int, list[Move]]] = {}
+    grouped: dict[str, list[Move]] = {}
     for move in moves:
-        grouped.setdefault(move.topic, {}).setdefault(move.partition, []).append(move)
-    for name, by_number in grouped.items():
+        yield
+        grouped.setdefault(move.topic, []).append(move)
+    number_of = attrgetter("partition")
+    for name, of_topic in grouped.items():
         topic = image.topic(name)
         rules = rules_of(name)
-        for number, asked in sorted(by_number.items()):
+        for number, same in groupby((yield from in_order(of_topic, number_of)), number_of):
+            asked = yield from collect(same)
             try:
                 if topic is None or not 0 <= number < len(topic.partitions):
                     message = f"there is no partition {number} of topic '{name}'"
@@ -115,23 +121,21 @@ def alter_reassignments(
                 continue
             changes.add(topic.topic_id, number, before, after)
             outcomes.append(ReassignmentOutcome(name, number))
-    return Result(changes.records(), outcomes)
+    return Result(changes.records, outcomes)
 
 
 def list_reassignments(
     image: MetadataImage, topics: Sequence[tuple[str, Sequence[int]]] | None
-) -> list[Reassignment]:
+) -> Steps[list[Reassignment]]:
     """What is under way: of the (topic, partition numbers) asked for, or, for None, everywhere."""
     found: list[Reassignment] = []
     if topics is None:
-        everywhere = sorted(topics_under(image, REASSIGNING), key=lambda topic: topic.name)
-        asked = [(topic.name, range(len(topic.partitions))) for topic in everywhere]
-    else:
-        asked = [(name, numbers) for name, numbers in topics]  # type: ignore[misc]
-    for name, numbers in asked:
+        topics = yield from find_partitions(image, lambda replicas, leader, is_reassigning: is_reassigning)
+    for name, numbers in topics:
         for number in numbers:
+            yield
             partition = image.partition(name, number)
-            if partition is not None and is_reassigning(partition):
+            if partition is not None and partition.is_reassigning:
                 found.append(
                     Reassignment(
                         name,
@@ -189,7 +193,7 @@ def _begin(before: PartitionImage, wanted: Ids, electorate: Electorate, rules: T
 
 
 def _cancel(before: PartitionImage, electorate: Electorate, rules: TopicRules) -> PartitionImage:
-    if not is_reassigning(before):
+    if not before.is_reassigning:
         raise _Refused(
             ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "no reassignment of this partition is under way"
         )

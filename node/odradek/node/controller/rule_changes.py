@@ -9,7 +9,7 @@ Source: KIP-966.
 
 from __future__ import annotations
 
-from collections.abc import Container, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from odradek.node.controller.elections import (
@@ -22,35 +22,31 @@ from odradek.node.controller.elections import (
 )
 from odradek.node.controller.image import MetadataImage, PartitionImage, ResourceType
 from odradek.node.controller.metadata_records import ConfigRecord, Record
-from odradek.node.controller.replica_index import LEADERLESS, WITH_ELR, index_of
+from odradek.proto.slices import Steps
 
 RULES: Final = frozenset(("min.insync.replicas", "unclean.leader.election.enable"))
 
 
-def touched_topics(records: Sequence[Record]) -> frozenset[str] | None:
+def touched_topics(records: Sequence[Record]) -> Steps[list[str] | None]:
     """The topics whose rules the records may change; None for all topics."""
-    names: set[str] = set()
+    names: list[str] = []
     for record in records:
+        yield
         if isinstance(record, ConfigRecord) and any(change.name in RULES for change in record.changes):
             if record.resource_type != ResourceType.TOPIC:
                 return None
-            names.add(record.resource_name)
-    return frozenset(names)
+            names.append(record.resource_name)
+    return names
 
 
-def follow_rules(image: MetadataImage, names: Container[str] | None, rules_of: RulesOf) -> list[Record]:
+def follow_rules(image: MetadataImage, names: Iterable[str] | None, rules_of: RulesOf) -> Steps[list[Record]]:
     """The changes of partitions in `names`, None for all; `image` and `rules_of` are those after the change."""
     electorate = Electorate.of(image)
-    index = index_of(image)
-    topics = [
-        topic
-        for topic_id in {**index.ids(WITH_ELR), **index.ids(LEADERLESS)}
-        if (topic := image.topics_by_id[topic_id]) and (names is None or topic.name in names)
-    ]
+    topics = image.topics_by_id.values() if names is None else (image.topics_by_name[name] for name in names)
 
     def follow(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         if before.leader >= 0 and not before.eligible_leader_replicas:
             return before
         return next_state(before, electorate, rules, election=unclean_if_allowed(rules))
 
-    return change_partitions(topics, rules_of, follow).records()
+    return (yield from change_partitions(topics, rules_of, follow))

@@ -44,6 +44,10 @@ class Session:
     metadata_offset: int = -1
     is_connection_gone: bool = False
     leaving_at: int | None = None
+    fenced_at: int | None = None
+    """While it is fenced: an entry at or after the one that fenced it."""
+    writers_sought_at: tuple[int, frozenset[int]] | None = None
+    """(entry, brokers heard of) when the controller last looked for replicas to relieve its unwritable directories."""
     is_let_go: bool = False
     is_being_fenced: bool = False
     trial: tuple[bytes, int] | None = None

@@ -15,13 +15,12 @@ from typing import Final
 
 from odradek.node.controller.delta import Interned, MetadataDelta, delta_between
 from odradek.node.controller.features import check_levels
-from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage, PartitionImage, TopicImage
+from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
 from odradek.node.controller.metadata_records import (
     EMPTY_FRAME,
     ClusterRecord,
     ConfigRecord,
     FeatureLevelRecord,
-    PartitionRun,
     PartitionsRecord,
     ProducerIdsRecord,
     Record,
@@ -29,12 +28,20 @@ from odradek.node.controller.metadata_records import (
     SnapshotRecord,
     TopicRecord,
     append_records,
-    decode_records,
-    each_record,
+    read_records,
+    runs_of,
 )
+from odradek.proto.slices import Steps, collect, in_order
 
-_SLICE_RUNS: Final = 250
-"""Records and runs of partitions that are encoded or replayed between two turns of the event loop: about 3 ms."""
+_PARTITIONS_PER_RECORD: Final = 2_000
+"""In a snapshot. A node of an earlier release replays a record in one turn."""
+
+# The cost of replaying the log at a start is counted in bytes of entries. Such a byte takes about 0.4 µs.
+_COST_OF_ENTRY: Final = 100
+_COPIED_PARTITIONS_PER_BYTE: Final = 32
+_REPLAY_COST_MAX: Final = 256 * 1024
+_REPLAY_COST_PER_PARTITION: Final = 5
+"""A larger cluster tolerates a longer log, because its snapshots cost more."""
 
 Publish = Callable[[MetadataDelta, MetadataImage], None]
 OnLeadership = Callable[[bool, int], None]
@@ -48,43 +55,48 @@ class MetadataState:
         self._publish = publish
         self._on_leadership = on_leadership
         self._interned: Interned = {}
+        self._replay_cost = 0
 
-    def preview(self, image: MetadataImage, records: Sequence[Record]) -> MetadataImage:
+    @property
+    def is_snapshot_due(self) -> bool:
+        """A start would spend too long on the entries behind the last snapshot. Raft counts only their bytes."""
+        return self._replay_cost > max(
+            _REPLAY_COST_MAX, _REPLAY_COST_PER_PARTITION * self.image.partition_count
+        )
+
+    def preview(self, image: MetadataImage, records: Sequence[Record]) -> Steps[MetadataImage]:
         """`image` as it will be once `records` are agreed on; changes nothing."""
         delta = MetadataDelta(image, self._interned)
-        delta.replay(records, image.applied_index)
-        return delta.build(image.applied_index)
+        for record in records:
+            yield from delta.replay(record, image.applied_index)
+            yield
+        return (yield from delta.build(image.applied_index))
 
-    def apply(self, index: int, data: bytes) -> None:
+    def apply(self, index: int, data: bytes) -> Steps[None]:
+        """The image changes in the last step."""
         assert index > self.image.applied_index, f"entry {index} applied after {self.image.applied_index}"
         delta = MetadataDelta(self.image, self._interned)
-        delta.replay(decode_records(data), index)
+        yield from read_records(data, lambda record: delta.replay(record, index))
         check_levels(delta.changed_features)
-        self.image = delta.build(index)
+        copied = yield from collect(len(topic.partitions) for topic in delta.changed_topics.values())
+        self._replay_cost += _COST_OF_ENTRY + len(data) + sum(copied) // _COPIED_PARTITIONS_PER_BYTE
+        self.image = yield from delta.build(index)
         self._publish(delta, self.image)
 
     def snapshot(self) -> Iterator[bytes]:
         """The records of the present image as one frame, in pieces."""
+        self._replay_cost = 0
         return _encoded(self.image)
 
-    def restore(self, data: bytes) -> Iterator[None]:
+    def restore(self, data: bytes) -> Steps[None]:
         """The image of a snapshot takes the place of this one after the last step."""
-        records = each_record(data)
-        head = next(records, None)
-        assert isinstance(head, SnapshotRecord), f"a metadata snapshot begins with {head!r}"
-        loaded, runs = MetadataDelta(EMPTY_IMAGE, self._interned), 0
-        for record in records:
-            loaded.replay((record,), head.applied_index)
-            runs += _runs_in(record)
-            if runs >= _SLICE_RUNS:
-                runs = 0
-                yield
+        loaded = MetadataDelta(EMPTY_IMAGE, self._interned)
+        yield from read_records(data, lambda record: loaded.replay(record, loaded.snapshot_index))
+        assert loaded.snapshot_index >= 0, "a metadata snapshot lacks its SnapshotRecord"
         check_levels(loaded.changed_features)
-        image = loaded.build(head.applied_index)
-        yield
-        delta = delta_between(self.image, image)
-        yield
-        self.image = image
+        image = yield from loaded.build(loaded.snapshot_index)
+        delta = loaded if self.image is EMPTY_IMAGE else (yield from delta_between(self.image, image))
+        self.image, self._replay_cost = image, 0
         self._publish(delta, image)
 
     def on_leadership(self, is_leader: bool, term: int) -> None:
@@ -92,57 +104,38 @@ class MetadataState:
             self._on_leadership(is_leader, term)
 
 
-def image_records(image: MetadataImage) -> Iterator[Record]:
-    """The records that build `image` from nothing, in an order that depends on the image alone."""
-    yield SnapshotRecord(applied_index=image.applied_index)
-    if image.cluster_id:
-        yield ClusterRecord(cluster_id=image.cluster_id)
-    for name, level in sorted(image.features.items()):
-        yield FeatureLevelRecord(name=name, feature_level=level)
-    for _, broker in sorted(image.brokers.items()):
-        yield RegisterBrokerRecord.of(broker)
-    for topic in sorted(image.topics_by_id.values(), key=lambda topic: topic.name):
-        yield from _topic_records(topic)
-    for (resource_type, name), configs in sorted(image.configs.items(), key=lambda item: item[0]):
-        yield ConfigRecord.of(resource_type, name, dict(sorted(configs.items())))
-    if image.next_producer_id:
-        yield ProducerIdsRecord(broker_id=-1, next_producer_id=image.next_producer_id)
-
-
 def _encoded(image: MetadataImage) -> Iterator[bytes]:
-    frame, runs = bytearray(EMPTY_FRAME), 0
-    for record in image_records(image):
-        append_records(frame, (record,))
-        runs += _runs_in(record)
-        if runs >= _SLICE_RUNS:
-            yield bytes(frame)
-            frame, runs = bytearray(), 0
+    """What each step has written, which may be nothing."""
+    frame = bytearray(EMPTY_FRAME)
+    for _ in _append_image(frame, image):
+        yield bytes(frame)
+        frame.clear()
     yield bytes(frame)
 
 
-def _runs_in(record: Record) -> int:
-    """How long it takes to encode or replay a record, see `_SLICE_RUNS`."""
-    return len(record.partitions) if isinstance(record, TopicRecord | PartitionsRecord) else 1
-
-
-def _topic_records(topic: TopicImage) -> Iterator[Record]:
-    """More than one where the partitions are many and differ, so that each is encoded in one slice."""
-    first = 0
-    runs: list[PartitionRun] = []
-    previous: PartitionImage | None = None
-    for number, partition in enumerate(topic.partitions):
-        if partition is previous or partition == previous:
-            runs[-1].count += 1
-            continue
-        if len(runs) == _SLICE_RUNS:
-            yield _partitions_record(topic, first, runs)
-            first, runs = number, []
-        previous = partition
-        runs.append(PartitionRun.of(1, partition))
-    yield _partitions_record(topic, first, runs)
-
-
-def _partitions_record(topic: TopicImage, first: int, runs: list[PartitionRun]) -> Record:
-    if first:
-        return PartitionsRecord(topic_id=topic.topic_id, first_partition=first, partitions=runs)
-    return TopicRecord(name=topic.name, topic_id=topic.topic_id, partitions=runs)
+def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
+    """The records that build `image` from nothing, in an order that depends on the image alone."""
+    head: list[Record] = [SnapshotRecord(applied_index=image.applied_index)]
+    if image.cluster_id:
+        head.append(ClusterRecord(cluster_id=image.cluster_id))
+    head += [
+        FeatureLevelRecord(name=name, feature_level=level) for name, level in sorted(image.features.items())
+    ]
+    head += [RegisterBrokerRecord.of(broker) for _, broker in sorted(image.brokers.items())]
+    yield from append_records(frame, head)
+    for topic in (yield from in_order(image.topics_by_id.values(), lambda topic: topic.name)):
+        runs = yield from runs_of(topic.partitions[:_PARTITIONS_PER_RECORD])
+        yield from append_records(
+            frame, [TopicRecord(name=topic.name, topic_id=topic.topic_id, partitions=runs)]
+        )
+        for first in range(_PARTITIONS_PER_RECORD, len(topic.partitions), _PARTITIONS_PER_RECORD):
+            runs = yield from runs_of(topic.partitions[first : first + _PARTITIONS_PER_RECORD])
+            more = PartitionsRecord(topic_id=topic.topic_id, first_partition=first, partitions=runs)
+            yield from append_records(frame, [more])
+    for resource in (yield from in_order(image.configs)):
+        configs = dict(sorted(image.configs[resource].items()))
+        yield from append_records(frame, [ConfigRecord.of(*resource, configs)])
+    if image.next_producer_id:
+        yield from append_records(
+            frame, [ProducerIdsRecord(broker_id=-1, next_producer_id=image.next_producer_id)]
+        )

@@ -12,6 +12,7 @@ Source: Kafka 4.3 ControllerApis and ReplicationControlManager, observed from ou
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
@@ -33,10 +34,11 @@ from odradek.node.controller.metadata_records import (
     RemoveTopicRecord,
     Result,
     TopicRecord,
+    runs_of,
 )
 from odradek.node.controller.placement import Load, PlacementError, place_replicas
-from odradek.node.controller.replica_index import index_of, summary_of
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, collect
 
 TOPIC_NAME_LENGTH_MAX: Final = 249
 PARTITIONS_PER_REQUEST_MAX: Final = 10_000
@@ -121,16 +123,17 @@ def create_topics(
     defaults: TopicDefaults,
     check_configs: CheckConfigs,
     random: Random,
-) -> Result[list[TopicOutcome]]:
+) -> Steps[Result[list[TopicOutcome]]]:
     """Creates what can be created; one outcome per distinct name, in the order of the request."""
-    repeated = _repeated(topic.name for topic in topics)
+    repeated = yield from _repeated(topic.name for topic in topics)
     records: list[Record] = []
     outcomes: list[TopicOutcome] = []
     new_names: dict[str, str] = {}
-    too_many = _partitions_asked(topics, defaults) > PARTITIONS_PER_REQUEST_MAX
+    too_many = (yield from _partitions_asked(topics, defaults)) > PARTITIONS_PER_REQUEST_MAX
     judged: set[str] = set()
     load = _load_of(image)
     for topic in topics:
+        yield
         if topic.name in judged:
             continue
         judged.add(topic.name)
@@ -142,7 +145,7 @@ def create_topics(
             _check_new_name(image, topic.name, new_names)
             if too_many:
                 raise _too_many_partitions()
-            created, outcome = _create(image, topic, defaults, check_configs, random, load)
+            created, outcome = yield from _create(image, topic, defaults, check_configs, random, load)
         except _Refused as refused:
             outcomes.append(TopicOutcome(topic.name, refused.error, refused.message))
             continue
@@ -155,24 +158,27 @@ def create_topics(
 
 def delete_topics(
     image: MetadataImage, names: Sequence[str], topic_ids: Sequence[bytes]
-) -> Result[list[TopicOutcome]]:
+) -> Steps[Result[list[TopicOutcome]]]:
     """Deletes by name and by id; one outcome per distinct name and id, in the order names, ids.
 
     A topic that is named twice, by whatever means, is not deleted.
     """
     found: list[tuple[str | None, bytes, TopicImage | None]] = []
     for name in dict.fromkeys(names):
+        yield
         topic = image.topics_by_name.get(name)
         found.append((name, bytes(16) if topic is None else topic.topic_id, topic))
+    by_name = len(found)
     for topic_id in dict.fromkeys(topic_ids):
+        yield
         topic = image.topics_by_id.get(topic_id)
         found.append((None if topic is None else topic.name, topic_id, topic))
-    repeated = _repeated(names) | _repeated(topic_ids)
-    repeated |= _repeated(topic.topic_id for _, _, topic in found if topic is not None)
-    by_name = len(set(names))
+    repeated = (yield from _repeated(names)) | (yield from _repeated(topic_ids))
+    repeated |= yield from _repeated(topic.topic_id for _, _, topic in found if topic is not None)
     outcomes: list[TopicOutcome] = []
     records: list[Record] = []
     for position, (given, topic_id, topic) in enumerate(found):
+        yield
         if given in repeated or topic_id in repeated:
             message = "this topic is in the request more than once"
             outcomes.append(TopicOutcome(given, ErrorCode.INVALID_REQUEST, message, topic_id))
@@ -190,19 +196,21 @@ def delete_topics(
 
 def create_partitions(
     image: MetadataImage, topics: Sequence[MorePartitions], random: Random
-) -> Result[list[TopicOutcome]]:
+) -> Steps[Result[list[TopicOutcome]]]:
     """Grows topics; one outcome per distinct name, in the order of the request."""
-    repeated = _repeated(topic.name for topic in topics)
+    repeated = yield from _repeated(topic.name for topic in topics)
     records: list[Record] = []
     outcomes: list[TopicOutcome] = []
+    load = _load_of(image)
     budget = PARTITIONS_PER_REQUEST_MAX
     for topic in {topic.name: topic for topic in topics}.values():
+        yield
         try:
             if topic.name in repeated:
                 raise _Refused(
                     ErrorCode.INVALID_REQUEST, f"topic '{topic.name}' is in the request more than once"
                 )
-            record, added = _grow(image, topic, budget, random)
+            record, added = yield from _grow(image, topic, budget, random, load)
         except _Refused as refused:
             outcomes.append(TopicOutcome(topic.name, refused.error, refused.message))
             continue
@@ -222,12 +230,13 @@ def new_topic_id(random: Random) -> bytes:
             return bytes(raw)
 
 
-def _partitions_asked(topics: Sequence[NewTopic], defaults: TopicDefaults) -> int:
-    return sum(
+def _partitions_asked(topics: Sequence[NewTopic], defaults: TopicDefaults) -> Steps[int]:
+    counts = yield from collect(
         len(topic.assignments)
         or (defaults.num_partitions if topic.num_partitions == -1 else max(topic.num_partitions, 0))
         for topic in topics
     )
+    return sum(counts)
 
 
 def _too_many_partitions() -> _Refused:
@@ -262,16 +271,17 @@ def _create(
     check_configs: CheckConfigs,
     random: Random,
     load: Load,
-) -> tuple[list[Record], TopicOutcome]:
+) -> Steps[tuple[list[Record], TopicOutcome]]:
     """`load` is what brokers have, those topics of the request included that come before."""
     configs = _configs(topic, check_configs)
-    placements = _placements(image, topic, defaults, random, load)
-    load.add(placements)
+    placements = yield from _placements(image, topic, defaults, random, load)
+    for placement, count in Counter(placements).items():
+        load.add(placement, count)
     topic_id = new_topic_id(random)
     while topic_id in image.topics_by_id:
         topic_id = new_topic_id(random)
     records: list[Record] = [
-        TopicRecord(name=topic.name, topic_id=topic_id, partitions=_runs(image, placements))
+        TopicRecord(name=topic.name, topic_id=topic_id, partitions=(yield from _runs(image, placements)))
     ]
     if configs:
         records.append(ConfigRecord.of(ResourceType.TOPIC, topic.name, configs))
@@ -300,14 +310,14 @@ def _configs(topic: NewTopic, check_configs: CheckConfigs) -> dict[str, str]:
 
 def _placements(
     image: MetadataImage, topic: NewTopic, defaults: TopicDefaults, random: Random, load: Load
-) -> list[tuple[int, ...]]:
+) -> Steps[list[tuple[int, ...]]]:
     if topic.assignments:
         if topic.num_partitions != -1 or topic.replication_factor != -1:
             raise _Refused(
                 ErrorCode.INVALID_REQUEST,
                 "with a manual assignment the number of partitions and the replication factor must be -1",
             )
-        return _manual(image, topic.assignments)
+        return (yield from _manual(image, topic.assignments))
     if topic.num_partitions == 0 or topic.num_partitions < -1:
         raise _Refused(
             ErrorCode.INVALID_PARTITIONS,
@@ -321,14 +331,15 @@ def _placements(
     count = defaults.num_partitions if topic.num_partitions == -1 else topic.num_partitions
     factor = defaults.replication_factor if topic.replication_factor == -1 else topic.replication_factor
     try:
-        return place_replicas(image.brokers.values(), count, factor, random, cluster=load)
+        return (yield from place_replicas(image.brokers.values(), count, factor, random, cluster=load))
     except PlacementError as error:
         raise _Refused(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
 
 
-def _manual(image: MetadataImage, assignments: Assignments) -> list[tuple[int, ...]]:
+def _manual(image: MetadataImage, assignments: Assignments) -> Steps[list[tuple[int, ...]]]:
     by_index: dict[int, tuple[int, ...]] = {}
     for index, brokers in assignments:
+        yield
         if index in by_index:
             raise _Refused(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"partition {index} is assigned more than once"
@@ -341,6 +352,7 @@ def _manual(image: MetadataImage, assignments: Assignments) -> list[tuple[int, .
         )
     placements = [by_index[index] for index in range(len(by_index))]
     for index, replicas in enumerate(placements):
+        yield
         _check_replicas(image, index, replicas, len(placements[0]))
     return placements
 
@@ -363,8 +375,8 @@ def _check_replicas(image: MetadataImage, index: int, replicas: Sequence[int], e
 
 
 def _grow(
-    image: MetadataImage, topic: MorePartitions, budget: int, random: Random
-) -> tuple[PartitionsRecord, int]:
+    image: MetadataImage, topic: MorePartitions, budget: int, random: Random, load: Load
+) -> Steps[tuple[PartitionsRecord, int]]:
     existing = image.topics_by_name.get(topic.name)
     if existing is None:
         raise _Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{topic.name}'")
@@ -379,10 +391,12 @@ def _grow(
         raise _too_many_partitions()
     factor = len(existing.partitions[0].replicas)
     if topic.assignments is None:
-        summary = summary_of(existing)
-        own = Load(summary.replicas, summary.preferred)
+        own = Load()
+        for partition in existing.partitions:
+            own.add(partition.replicas)
+            yield
         try:
-            placements = place_replicas(image.brokers.values(), added, factor, random, own, _load_of(image))
+            placements = yield from place_replicas(image.brokers.values(), added, factor, random, own, load)
         except PlacementError as error:
             raise _Refused(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
     else:
@@ -393,33 +407,28 @@ def _grow(
             )
         placements = [tuple(replicas) for replicas in topic.assignments]
         for index, replicas in enumerate(placements, start=before):
+            yield
             _check_replicas(image, index, replicas, factor)
     record = PartitionsRecord(
-        topic_id=existing.topic_id, first_partition=before, partitions=_runs(image, placements)
+        topic_id=existing.topic_id, first_partition=before, partitions=(yield from _runs(image, placements))
     )
     return record, added
 
 
 def _load_of(image: MetadataImage) -> Load:
-    index = index_of(image)
-    return Load(index.replicas, index.preferred)
+    load = Load()
+    for (replicas, _, _), count in image.layouts.items():
+        load.add(replicas, count)
+    return load
 
 
-def _runs(image: MetadataImage, placements: Sequence[tuple[int, ...]]) -> list[PartitionRun]:
-    """Equal neighbours as one run: ten thousand partitions of a single node are one."""
-    runs: list[PartitionRun] = []
-    previous: tuple[int, ...] | None = None
-    for replicas in placements:
-        if replicas == previous:
-            runs[-1].count += 1
-            continue
-        previous = replicas
+def _runs(image: MetadataImage, placements: Sequence[tuple[int, ...]]) -> Steps[list[PartitionRun]]:
+    partitions = {}
+    for replicas in dict.fromkeys(placements):
         in_sync = tuple(broker for broker in replicas if image.brokers[broker].is_active)
         directories = tuple(_directory(image, broker) for broker in replicas)
-        runs.append(
-            PartitionRun.of(1, PartitionImage(replicas, in_sync, in_sync[0], directories=directories))
-        )
-    return runs
+        partitions[replicas] = PartitionImage(replicas, in_sync, in_sync[0], directories=directories)
+    return (yield from runs_of(map(partitions.__getitem__, placements)))
 
 
 def _directory(image: MetadataImage, broker_id: int) -> bytes:
@@ -428,6 +437,10 @@ def _directory(image: MetadataImage, broker_id: int) -> bytes:
     return directories[0] if len(directories) == 1 else bytes(16)
 
 
-def _repeated(keys: Iterable[str | bytes]) -> set[str | bytes]:
+def _repeated(keys: Iterable[str | bytes]) -> Steps[set[str | bytes]]:
     seen: set[str | bytes] = set()
-    return {key for key in keys if key in seen or seen.add(key)}  # type: ignore[func-returns-value]
+    repeated: set[str | bytes] = set()
+    for key in keys:
+        (repeated if key in seen else seen).add(key)
+        yield
+    return repeated

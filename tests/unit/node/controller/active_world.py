@@ -16,6 +16,7 @@ from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.topics import NewTopic
+from odradek.proto.slices import finish
 
 
 class Listeners:
@@ -39,7 +40,7 @@ class MemoryLog:
         self.leader_id = 1
         self.index = 0
 
-    def read_index(self):
+    def read_index(self, applied=True):
         future = asyncio.get_running_loop().create_future()
         future.set_result(0)
         return future
@@ -51,7 +52,7 @@ class MemoryLog:
 
     def _commit(self, data, future):
         self.index += 1
-        self.machine.apply(self.index, data)
+        finish(self.machine.apply(self.index, data))
         future.set_result(self.index)
 
 
@@ -95,15 +96,15 @@ class ActiveWorld:
             Registration(broker(broker_id, incarnation=incarnation), "c")
         )
 
-    async def beat(self, *broker_ids, want_shut_down=False):
+    async def beat(self, *broker_ids, behind=0, **wants):
         """Heartbeats of brokers that have applied everything; the last one's outcome."""
         for broker_id in broker_ids:
             outcome = await self.controller.heartbeat(
                 BrokerHeartbeat(
                     broker_id,
                     self.image.brokers[broker_id].epoch,
-                    self.image.applied_index,
-                    want_shut_down=want_shut_down,
+                    self.image.applied_index - behind,
+                    **wants,
                 )
             )
         return outcome

@@ -1,6 +1,7 @@
 """A controller without Raft: entries are applied one turn of the loop after they were proposed."""
 
 import asyncio
+import itertools
 import sys
 from pathlib import Path
 from random import Random
@@ -14,6 +15,8 @@ from odradek.node.controller.image import EMPTY_IMAGE, BrokerImage, Endpoint
 from odradek.node.controller.metadata_records import ClusterRecord, RegisterBrokerRecord
 from odradek.node.controller.state import MetadataState
 from odradek.node.runtime.alarm import Alarm
+from odradek.proto import slices
+from odradek.proto.slices import finish
 
 _ROOT = str(Path(__file__).resolve().parents[4])
 if _ROOT not in sys.path:
@@ -30,8 +33,12 @@ class SteppedLog:
         self.leader_id = 1
         self.entries = []
         self.waiting = []
+        self.snapshots = []
 
-    def read_index(self):
+    def take_snapshot(self):
+        self.snapshots.append(self.machine.snapshot())
+
+    def read_index(self, applied=True):
         future = asyncio.get_running_loop().create_future()
         future.set_result(0)
         return future
@@ -46,7 +53,7 @@ class SteppedLog:
     def commit(self):
         data, future = self.waiting.pop(0)
         self.entries.append(data)
-        self.machine.apply(len(self.entries), data)
+        finish(self.machine.apply(len(self.entries), data))
         future.set_result(len(self.entries))
 
     def fail(self, error):
@@ -74,7 +81,7 @@ def image_of(*brokers, records=()):
     state = MetadataState(lambda delta, image: None)
     founding = [ClusterRecord(cluster_id="a-cluster")]
     founding += [RegisterBrokerRecord.of(one) for one in brokers]
-    return state.preview(EMPTY_IMAGE, [*founding, *records])
+    return finish(state.preview(EMPTY_IMAGE, [*founding, *records]))
 
 
 @pytest.fixture
@@ -95,7 +102,8 @@ def image():
 
 @pytest.fixture
 def after():
-    return MetadataState(lambda delta, image: None).preview
+    state = MetadataState(lambda delta, image: None)
+    return lambda image, records: finish(state.preview(image, records))
 
 
 @pytest.fixture
@@ -125,3 +133,9 @@ async def controller(effective):
     controller.attach(SteppedLog(controller.machine))
     await controller.start("a-cluster", broker(1))
     return controller
+
+
+@pytest.fixture(autouse=True)
+def counted_slices(monkeypatch):
+    """A step counts as a microsecond, so a busy machine does not change the number of turns."""
+    monkeypatch.setattr(slices, "perf_counter", itertools.count(0, 1e-6).__next__)

@@ -7,11 +7,31 @@ from odradek.node.controller import brokers, isr
 from odradek.node.controller.brokers import BrokerHeartbeat, Registration
 from odradek.node.controller.elections import ELR_FEATURE, TopicRules
 from odradek.node.controller.image import BrokerImage, Endpoint, PartitionImage
-from odradek.node.controller.metadata_records import PartitionRun, TopicRecord, encode_records
+from odradek.node.controller.metadata_records import (
+    EMPTY_FRAME,
+    PartitionRun,
+    Result,
+    TopicRecord,
+    append_records,
+    read_records,
+)
 from odradek.node.controller.partition_changes import PartitionChanges
 from odradek.node.controller.state import MetadataState
+from odradek.proto.slices import finish
 
 R = TypeVar("R")
+
+
+def encode_records(records):
+    frame = bytearray(EMPTY_FRAME)
+    finish(append_records(frame, records))
+    return bytes(frame)
+
+
+def decode_records(frame):
+    records = []
+    finish(read_records(frame, lambda record: records.append(record) or ()))
+    return records
 
 
 def directory(broker_id, number=1):
@@ -56,10 +76,12 @@ class ImageWorld:
     def commit(self, records):
         if records:
             self.entries.append(list(records))
-            self.state.apply(self.image.applied_index + 1, encode_records(records))
+            finish(self.state.apply(self.image.applied_index + 1, encode_records(records)))
 
     def run(self, operation):
         result = operation(self.image)
+        if not isinstance(result, Result):
+            result = finish(result)
         self.commit(result.records)
         return result.response
 
@@ -76,6 +98,9 @@ class ImageWorld:
         """A heartbeat of a broker that has applied everything."""
         beat = BrokerHeartbeat(broker_id, self.image.brokers[broker_id].epoch, self.image.applied_index)
         beat = replace(beat, **wants)
+        if brokers.plain_outcome(self.image, beat, may_go=may_go, is_alone=False):
+            known = self.image.brokers[broker_id]
+            self.commit(finish(brokers.leave_to_writers(self.image, known, self.rules_of, self.heard)))
         return self.run(
             lambda image: brokers.on_heartbeat(image, beat, self.rules_of, heard=self.heard, may_go=may_go)
         )
@@ -125,7 +150,7 @@ class ImageWorld:
             after = after._replace(directories=tuple(directory(one) for one in after.replicas))
         changes = PartitionChanges()
         changes.add(self.image.topics_by_name[name].topic_id, number, before, after)
-        self.commit(changes.records())
+        self.commit(changes.records)
 
     def show(self, name, number=0):
         return shown(self.at(name, number))

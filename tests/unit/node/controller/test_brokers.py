@@ -1,7 +1,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld, broker, directory
+from tests.unit.node.controller.image_world import ImageWorld, broker, directory, encode_records
 
 from odradek.node.controller.brokers import (
     BrokerHeartbeat,
@@ -18,9 +18,9 @@ from odradek.node.controller.elections import ELR_FEATURE, TopicRules, elect_lea
 from odradek.node.controller.metadata_records import (
     PartitionChangesRecord,
     RegisterBrokerRecord,
-    encode_records,
 )
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 
 def test_a_log_with_a_cluster_keeps_it(image):
@@ -35,12 +35,12 @@ def rules(topic):
 
 def test_who_is_not_of_this_cluster_or_too_old_is_refused(image):
     asked = Registration(broker(4), "another")
-    assert register_broker(image, asked, rules).response.error is ErrorCode.INCONSISTENT_CLUSTER_ID
+    assert finish(register_broker(image, asked, rules)).response.error is ErrorCode.INCONSISTENT_CLUSTER_ID
     world = ImageWorld()
     old = Registration(broker(4), "c", {ELR_FEATURE: (0, 0)})
-    assert register_broker(world.image, old, rules).response.error is ErrorCode.UNSUPPORTED_VERSION
+    assert finish(register_broker(world.image, old, rules)).response.error is ErrorCode.UNSUPPORTED_VERSION
     fit = Registration(broker(4), "c", {ELR_FEATURE: (0, 1)})
-    assert register_broker(world.image, fit, rules).response.error is ErrorCode.NONE
+    assert finish(register_broker(world.image, fit, rules)).response.error is ErrorCode.NONE
 
 
 def test_the_same_incarnation_again_keeps_its_epoch_and_state():
@@ -86,7 +86,7 @@ def test_a_heartbeat_that_changes_nothing_writes_nothing():
     assert len(world.entries) == entries
     stale = world.heartbeat(1, broker_epoch=1)
     assert stale.error is ErrorCode.STALE_BROKER_EPOCH
-    stranger = on_heartbeat(world.image, BrokerHeartbeat(9, 1, 1), rules)
+    stranger = finish(on_heartbeat(world.image, BrokerHeartbeat(9, 1, 1), rules))
     assert stranger.response.error is ErrorCode.STALE_BROKER_EPOCH
 
 
@@ -142,7 +142,7 @@ def test_the_length_of_a_lease_is_agreed_on_once():
 
 def test_a_fence_of_an_earlier_registration_does_nothing():
     world = ImageWorld()
-    result = fence_broker(world.image, 1, world.image.brokers[1].epoch - 1, rules, world.heard)
+    result = finish(fence_broker(world.image, 1, world.image.brokers[1].epoch - 1, rules, world.heard))
     assert not result.records
 
 

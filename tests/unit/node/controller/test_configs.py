@@ -5,6 +5,7 @@ from odradek.node.controller.configs import ConfigAlteration, ConfigChange, Conf
 from odradek.node.controller.image import ResourceType
 from odradek.node.controller.metadata_records import ConfigRecord, PartitionRun, TopicRecord
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 TOPIC, BROKER, GROUP, METRICS = (
     ResourceType.TOPIC,
@@ -30,7 +31,7 @@ class World:
 
     def alter(self, *alterations, replace=False):
         operation = configs.replace_configs if replace else configs.incremental_alter_configs
-        result = operation(self.image, alterations, self.rules)
+        result = finish(operation(self.image, alterations, self.rules))
         self.image = self.after(self.image, list(result.records))
         return result.response
 
@@ -125,7 +126,7 @@ def test_some_bad_configs_are_bad_requests_as_in_kafka(world, kind, name, config
 
 def test_a_change_that_changes_nothing_writes_nothing(world):
     entry = ConfigAlteration(TOPIC, "t", [ConfigChange("retention.ms", SET, "5")])
-    first = configs.incremental_alter_configs(world.image, [entry], world.rules)
+    first = finish(configs.incremental_alter_configs(world.image, [entry], world.rules))
     assert first.records == [ConfigRecord.of(TOPIC, "t", {"retention.ms": "5"})]
     world.alter(entry)
-    assert not configs.incremental_alter_configs(world.image, [entry], world.rules).records
+    assert not finish(configs.incremental_alter_configs(world.image, [entry], world.rules)).records

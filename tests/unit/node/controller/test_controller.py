@@ -8,7 +8,8 @@ from tests.unit.node.controller.active_world import ActiveWorld
 from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.image import ResourceType
-from odradek.node.controller.topics import NewTopic
+from odradek.node.controller.topics import MorePartitions, NewTopic
+from odradek.proto.slices import finish
 
 
 def log_of(controller):
@@ -24,7 +25,7 @@ async def test_listeners_hear_nothing_of_the_past(effective, stepped, make_broke
     again.subscribe(lambda delta, image: heard.append(len(delta.deleted_topics)))
     again.attach(stepped(again.machine))
     for index, entry in enumerate(log_of(controller).entries, start=1):
-        again.machine.apply(index, entry)
+        finish(again.machine.apply(index, entry))
         log_of(again).entries.append(entry)
     assert not heard
     restarted = replace(make_broker(1), incarnation_id=b"again" + bytes(11))
@@ -97,3 +98,11 @@ async def test_where_the_active_controller_is():
     assert (world.controller.is_active, world.controller.active_controller_id) == (True, 1)
     world.log.is_leader, world.log.leader_id = False, 3
     assert (world.controller.is_active, world.controller.active_controller_id) == (False, 3)
+
+
+async def test_small_entries_that_are_slow_to_replay_lead_to_one_snapshot(controller, monkeypatch):
+    monkeypatch.setattr("odradek.node.controller.state._REPLAY_COST_MAX", 0)
+    await controller.create_topics([NewTopic("wide", 10_000)])
+    for count in range(10_001, 10_150):
+        await controller.create_partitions([MorePartitions("wide", count, [[1]])])
+    assert len(controller._log.snapshots) == 1

@@ -15,7 +15,7 @@ from odradek.node.controller.metadata_records import (
     TopicRecord,
     UnregisterBrokerRecord,
 )
-from odradek.node.controller.partition_changes import encode_indexes
+from odradek.proto.slices import finish
 
 ID = b"i" * 16
 
@@ -26,8 +26,9 @@ def run(count=1, leader=1):
 
 def changed(image, *records, index=1):
     delta = MetadataDelta(image)
-    delta.replay(records, index)
-    return delta, delta.build(index)
+    for record in records:
+        finish(delta.replay(record, index))
+    return delta, finish(delta.build(index))
 
 
 def test_equal_partitions_are_one_object_within_and_across_topics():
@@ -110,7 +111,7 @@ def test_partition_changes_share_what_is_equal():
     change = PartitionChangesRecord.Change(
         leader=3,
         isr=[3],
-        topics=[PartitionChangesRecord.Partitions(topic_id=ID, partitions=encode_indexes([1, 4]))],
+        topics=[PartitionChangesRecord.Partitions(topic_id=ID, partitions=bytes([2, 3]))],
     )
     delta, after = changed(before, PartitionChangesRecord(changes=[change]), index=2)
     partitions = after.topics_by_name["a"].partitions
@@ -161,6 +162,6 @@ def test_the_delta_between_two_images_leads_from_one_to_the_other():
         index=2,
     )
     for before, after in ((one, two), (two, one), (EMPTY_IMAGE, two), (one, one)):
-        delta = delta_between(before, after)
-        assert delta.build(after.applied_index) == after
-    assert list(delta_between(one, two).deleted_topics) == [ID]
+        delta = finish(delta_between(before, after))
+        assert finish(delta.build(after.applied_index)) == after
+    assert list(finish(delta_between(one, two)).deleted_topics) == [ID]

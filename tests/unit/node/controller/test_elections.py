@@ -12,6 +12,7 @@ from odradek.node.controller.elections import (
 )
 from odradek.node.controller.image import PartitionImage
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 
 def electorate(*fenced, elr=True):
@@ -91,10 +92,10 @@ def test_partitions_are_changed_by_object():
         asked.append(before)
         return next_state(before, electorate(), rules, Target(isr=before.isr[:1]))
 
-    changes = change_partitions([topic], world.rules_of, change)
+    changes = finish(change_partitions([topic], world.rules_of, change))
     assert len(asked) == 2
-    assert changes.count == 51
-    world.commit(changes.records())
+    assert sum(len(part.partitions) for change in changes[0].changes for part in change.topics) == 51
+    world.commit(changes)
     assert world.show("t", 7) == "1 leads 1 2 3, isr 1, elr 2 3 (epoch 0)"
     assert world.show("t", 50) == "2 leads 2 1, isr 2, elr 1 (epoch 0)"
 

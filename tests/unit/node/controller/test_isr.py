@@ -12,6 +12,7 @@ from odradek.node.controller.isr import (
     broker_epoch_error,
 )
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 
 def proposal(world, **fields):
@@ -108,8 +109,8 @@ def test_every_proposal_is_judged_alone(world):
 
 def test_a_request_of_an_earlier_registration_is_refused_as_a_whole(world):
     request = AlterPartitions(1, world.image.brokers[1].epoch - 1, [proposal(world)])
-    result = alter_partitions(world.image, request, world.rules_of)
-    assert (result.response.error, result.response.outcomes) == (ErrorCode.STALE_BROKER_EPOCH, ())
+    result = finish(alter_partitions(world.image, request, world.rules_of))
+    assert (result.response.error, result.response.outcomes) == (ErrorCode.STALE_BROKER_EPOCH, [])
     assert "registered with epoch" in str(broker_epoch_error(world.image, 1, 0))
     assert "not registered" in str(broker_epoch_error(world.image, 9, 0))
     assert broker_epoch_error(world.image, 1, world.image.brokers[1].epoch) is None

@@ -3,10 +3,11 @@ from dataclasses import replace
 
 import pytest
 from tests.unit.node.controller.active_world import ActiveWorld
-from tests.unit.node.controller.image_world import broker
+from tests.unit.node.controller.image_world import broker, directory
 
 from odradek.node.controller.brokers import Registration
 from odradek.node.controller.controller import ControllerError
+from odradek.node.controller.metadata_records import Result
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import NotLeaderError
 
@@ -26,10 +27,10 @@ async def test_a_fence_that_fails_is_tried_again(world, monkeypatch, error, is_r
     run = world.controller._operations.run
     failures = [error]
 
-    async def failing_once(*arguments):
+    async def failing_once(*arguments, **options):
         if failures:
             raise failures.pop()
-        return await run(*arguments)
+        return await run(*arguments, **options)
 
     monkeypatch.setattr(world.controller._operations, "run", failing_once)
     if is_refusing:
@@ -129,6 +130,7 @@ async def test_an_isr_is_made_right_when_the_first_of_it_is_heard_of(world):
     await world.settle()
     assert world.show(2) == "1 leads 3 1 2, isr 3 1 2 (epoch 1)"
     await world.beat(1)
+    await world.settle()
     assert world.show(2) == "1 leads 3 1 2, isr 1 2 (epoch 1)"
     await world.beat(2)
     entries = world.log.index
@@ -197,7 +199,7 @@ async def test_a_registration_for_another_cluster_is_refused_without_a_trial(wor
 async def test_a_controller_that_was_replaced_renews_no_lease(world):
     """It was paused, and has not heard that another one is active: only a quorum tells."""
 
-    def replaced():
+    def replaced(applied):
         future = asyncio.get_running_loop().create_future()
         future.set_exception(NotLeaderError(2))
         return future
@@ -206,3 +208,41 @@ async def test_a_controller_that_was_replaced_renews_no_lease(world):
     with pytest.raises(ControllerError) as refusal:
         await world.beat(3)
     assert refusal.value.error is ErrorCode.NOT_CONTROLLER
+
+
+async def test_heartbeats_and_fences_do_not_wait_for_a_long_operation(world):
+    is_over = False
+
+    def long(image):
+        while not is_over:
+            yield
+        return Result([], image.brokers[3].fenced)
+
+    running = asyncio.ensure_future(world.controller.run(long))
+    await world.settle()
+    world.listeners.refusing = {3}
+    world.controller.on_broker_lost(3)
+    assert not (await world.beat(1)).is_fenced
+    await world.settle()
+    assert world.fenced() == [3]
+    is_over = True
+    assert await running, "the operation starts again on the image with the fence"
+
+
+async def test_a_broker_stays_fenced_until_it_has_applied_its_fence(world):
+    await world.run_ms(2_500, 1, 2)
+    assert (await world.beat(3, behind=1)).is_fenced
+    assert not (await world.beat(3)).is_fenced
+
+
+async def test_a_full_broker_hands_over_once_a_writer_is_heard_of(world):
+    await world.take_over()
+    for full in (1, 2):
+        await world.beat(full, unwritable_directories=[directory(full)])
+    await world.beat(1, unwritable_directories=[directory(1)])
+    await world.settle()
+    assert world.show(0) == "1 leads 1 2 3, isr 1 2 3 (epoch 0)"
+    await world.beat(3)
+    await world.beat(1, unwritable_directories=[directory(1)])
+    await world.settle()
+    assert world.show(0) == "3 leads 1 2 3, isr 3, elr 1 2 (epoch 1)"

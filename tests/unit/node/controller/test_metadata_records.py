@@ -1,4 +1,5 @@
 import pytest
+from tests.unit.node.controller.image_world import decode_records, encode_records
 
 from odradek.node.controller.image import PartitionImage
 from odradek.node.controller.metadata_records import (
@@ -16,8 +17,6 @@ from odradek.node.controller.metadata_records import (
     SnapshotRecord,
     TopicRecord,
     UnregisterBrokerRecord,
-    decode_records,
-    encode_records,
 )
 from odradek.proto.kafka.primitives import DecodeError
 from odradek.raft.ports import LaterReleaseError

@@ -152,3 +152,23 @@ async def test_what_waits_when_leadership_is_lost_is_never_begun(controller):
         assert caught.value.error is ErrorCode.NOT_CONTROLLER
         assert caught.value.is_undecided is (task is first)
     assert not log.waiting
+
+
+async def test_an_operation_that_was_judged_in_an_earlier_term_is_not_proposed(controller):
+    def long(image):
+        yield from [None] * 15_000
+        return Result([ConfigRecord.of(ResourceType.GROUP, "g", {"x": "1"})], None)
+
+    log = await hold(controller)
+    running = asyncio.ensure_future(controller.run(long))
+    await turn()
+    controller.on_leadership(False, 2)
+    controller.on_leadership(True, 3)
+    following = asyncio.ensure_future(controller.create_topics([NewTopic("a")]))
+    with pytest.raises(ControllerError) as caught:
+        await running
+    assert not caught.value.is_undecided
+    await turn()
+    log.commit()
+    await following
+    assert not controller.image.configs

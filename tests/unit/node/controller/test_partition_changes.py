@@ -7,10 +7,16 @@ from odradek.node.controller.metadata_records import PartitionChangesRecord
 from odradek.node.controller.partition_changes import (
     PartitionChanges,
     decode_indexes,
-    encode_indexes,
 )
 
 BEFORE = PartitionImage((1, 2, 3), (1, 2, 3), 1, 4, 9, directories=(b"a" * 16, b"b" * 16, b"c" * 16))
+
+
+def encode_indexes(numbers):
+    changes = PartitionChanges()
+    for number in numbers:
+        changes.add(b"t" * 16, number, BEFORE, BEFORE._replace(isr=(1,)))
+    return changes.records[0].changes[0].topics[0].partitions
 
 
 @given(st.sets(st.integers(0, 100_000), min_size=1, max_size=50).map(sorted))
@@ -34,7 +40,7 @@ def test_equal_changes_share_a_group_whatever_their_epochs():
         changes.add(b"t" * 16 if number < 6 else b"u" * 16, number, before, after)
     changes.add(b"u" * 16, 99, BEFORE, BEFORE)
     assert changes.count == 10
-    (record,) = changes.records()
+    (record,) = changes.records
     assert isinstance(record, PartitionChangesRecord)
     (change,) = record.changes
     assert [(one.topic_id, list(decode_indexes(one.partitions))) for one in change.topics] == [

@@ -4,16 +4,17 @@ from random import Random
 import pytest
 
 from odradek.node.controller.placement import Load, PlacementError, place_replicas
+from odradek.proto.slices import finish
 
 
 def test_without_a_live_broker_nobody_can_lead(make_broker, random):
     with pytest.raises(PlacementError, match="fenced"):
-        place_replicas([make_broker(1, fenced=True)], 1, 1, random)
+        finish(place_replicas([make_broker(1, fenced=True)], 1, 1, random))
 
 
 def test_leaders_and_followers_spread_evenly(make_broker, random):
     brokers = [make_broker(number) for number in range(1, 6)]
-    placements = place_replicas(brokers, 100, 3, random)
+    placements = finish(place_replicas(brokers, 100, 3, random))
     assert all(len(set(placement)) == 3 for placement in placements)
     assert set(Counter(placement[0] for placement in placements).values()) == {20}
     assert set(Counter(each for placement in placements for each in placement).values()) == {60}
@@ -24,14 +25,14 @@ def test_leaders_and_followers_spread_evenly(make_broker, random):
 def test_replicas_are_in_different_racks_where_there_are_enough(make_broker, random):
     racks = {1: "a", 2: "a", 3: "b", 4: "b", 5: "c", 6: "c"}
     brokers = [make_broker(number, rack) for number, rack in racks.items()]
-    for placement in place_replicas(brokers, 60, 3, random):
+    for placement in finish(place_replicas(brokers, 60, 3, random)):
         assert {racks[each] for each in placement} == {"a", "b", "c"}
 
 
 def test_a_fenced_broker_follows_only_when_it_must_and_never_leads(make_broker, random):
     brokers = [make_broker(1), make_broker(2), make_broker(3, fenced=True)]
-    assert all(3 not in placement for placement in place_replicas(brokers, 20, 2, random))
-    assert all(placement[2] == 3 for placement in place_replicas(brokers, 20, 3, random))
+    assert all(3 not in placement for placement in finish(place_replicas(brokers, 20, 2, random)))
+    assert all(placement[2] == 3 for placement in finish(place_replicas(brokers, 20, 3, random)))
 
 
 def spread(counts, brokers):
@@ -59,7 +60,10 @@ def test_brokers_get_the_same_of_a_topic(make_broker, racks, factors, count):
 def check_topic(brokers, factor, count):
     random, topic = Random(count), Load()
     for more in (count, 7):  # and when it grows
-        topic.add(place_replicas(brokers, more, factor, random, topic if topic.replicas else None))
+        for placement in finish(
+            place_replicas(brokers, more, factor, random, topic if topic.replicas else None)
+        ):
+            topic.add(placement)
         assert spread(topic.replicas, brokers) <= 1
         assert spread(topic.preferred, brokers) <= 1
 
@@ -67,7 +71,8 @@ def check_topic(brokers, factor, count):
 def test_a_broker_alone_in_its_rack_has_every_partition_and_leads_no_more_than_others(make_broker):
     brokers = [make_broker(number, rack) for number, rack in enumerate("abbcc", start=1)]
     topic = Load()
-    topic.add(place_replicas(brokers, 20, 3, Random(1)))
+    for placement in finish(place_replicas(brokers, 20, 3, Random(1))):
+        topic.add(placement)
     assert [topic.replicas[number] for number in range(1, 6)] == [20, 10, 10, 10, 10]
     assert spread(topic.preferred, brokers) == 0
 
@@ -75,4 +80,4 @@ def test_a_broker_alone_in_its_rack_has_every_partition_and_leads_no_more_than_o
 def test_a_broker_that_is_new_gets_its_share_of_new_partitions(make_broker, random):
     brokers = [make_broker(number) for number in (1, 2, 3)]
     topic = Load({1: 6, 2: 6}, {1: 6, 2: 6})
-    assert place_replicas(brokers, 6, 1, random, topic) == [(3,)] * 6
+    assert finish(place_replicas(brokers, 6, 1, random, topic)) == [(3,)] * 6

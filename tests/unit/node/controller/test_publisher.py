@@ -1,11 +1,13 @@
+from tests.unit.node.controller.image_world import encode_records
+
 from odradek.node.controller.metadata_records import (
     PartitionRun,
     RemoveTopicRecord,
     TopicRecord,
-    encode_records,
 )
 from odradek.node.controller.publisher import Publisher
 from odradek.node.controller.state import MetadataState
+from odradek.proto.slices import finish
 
 
 class Heard:
@@ -28,7 +30,7 @@ def topic(name, number):
 
 def apply_all(state, *records):
     for record in records:
-        state.apply(state.image.applied_index + 1, encode_records([record]))
+        finish(state.apply(state.image.applied_index + 1, encode_records([record])))
 
 
 def test_the_past_is_not_relived_at_a_start():

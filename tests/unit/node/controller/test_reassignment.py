@@ -8,6 +8,7 @@ from tests.unit.node.controller.image_world import ImageWorld
 
 from odradek.node.controller.reassignment import Reassignment, alter_reassignments, list_reassignments
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 
 class Wanted(NamedTuple):
@@ -124,5 +125,5 @@ def test_what_is_under_way_is_listed(world):
     world.run(lambda image: alter_reassignments(image, [Wanted("u", 1, (2,))], world.rules_of))
     of_t = Reassignment("t", 0, (4, 1, 2, 3), (4,), (2, 3))
     of_u = Reassignment("u", 1, (2, 1), (2,), (1,))
-    assert list_reassignments(world.image, None) == [of_t, of_u]
-    assert list_reassignments(world.image, [("u", [0, 1, 9]), ("v", [0])]) == [of_u]
+    assert finish(list_reassignments(world.image, None)) == [of_t, of_u]
+    assert finish(list_reassignments(world.image, [("u", [0, 1, 9]), ("v", [0])])) == [of_u]

@@ -2,15 +2,16 @@ from tests.unit.node.controller.image_world import ImageWorld
 
 from odradek.node.controller.metadata_records import ConfigRecord, RemoveTopicRecord
 from odradek.node.controller.rule_changes import follow_rules, touched_topics
+from odradek.proto.slices import finish
 
 
 def test_which_topics_a_change_touches():
-    assert touched_topics([RemoveTopicRecord(topic_id=bytes(16))]) == frozenset()
-    assert touched_topics([ConfigRecord.of(2, "t", {"retention.ms": "1"})]) == frozenset()
+    assert finish(touched_topics([RemoveTopicRecord(topic_id=bytes(16))])) == []
+    assert finish(touched_topics([ConfigRecord.of(2, "t", {"retention.ms": "1"})])) == []
     small = ConfigRecord.of(2, "t", {"min.insync.replicas": "1"})
     unclean = ConfigRecord.of(2, "u", {"unclean.leader.election.enable": None})
-    assert touched_topics([small, unclean]) == frozenset(("t", "u"))
-    assert touched_topics([small, ConfigRecord.of(4, "", {"min.insync.replicas": None})]) is None
+    assert finish(touched_topics([small, unclean])) == ["t", "u"]
+    assert finish(touched_topics([small, ConfigRecord.of(4, "", {"min.insync.replicas": None})])) is None
 
 
 def test_a_smaller_minimum_ends_eligibility_at_once():
@@ -20,9 +21,9 @@ def test_a_smaller_minimum_ends_eligibility_at_once():
     world.propose("t", (1,))
     world.propose("u", (1,))
     world.rules = world.rules._replace(min_insync_replicas=1)
-    world.commit(follow_rules(world.image, {"t"}, world.rules_of))
+    world.commit(finish(follow_rules(world.image, {"t"}, world.rules_of)))
     assert not world.at("t").eligible_leader_replicas
     assert world.at("u").eligible_leader_replicas == (2,)
-    world.commit(follow_rules(world.image, None, world.rules_of))
+    world.commit(finish(follow_rules(world.image, None, world.rules_of)))
     assert not world.at("u").eligible_leader_replicas
-    assert not follow_rules(world.image, None, world.rules_of)
+    assert not finish(follow_rules(world.image, None, world.rules_of))

@@ -1,4 +1,5 @@
 import pytest
+from tests.unit.node.controller.image_world import encode_records
 
 from odradek.node.controller.metadata_records import (
     ClusterRecord,
@@ -10,9 +11,9 @@ from odradek.node.controller.metadata_records import (
     RemoveTopicRecord,
     SnapshotRecord,
     TopicRecord,
-    encode_records,
 )
 from odradek.node.controller.state import MetadataState
+from odradek.proto.slices import finish
 from odradek.raft.ports import LaterReleaseError
 
 ENTRIES = [
@@ -44,33 +45,35 @@ class World:
 def filled():
     world = World()
     for index, records in enumerate(ENTRIES, start=1):
-        world.state.apply(index * 10, encode_records(records))
+        finish(world.state.apply(index * 10, encode_records(records)))
     return world
 
 
 def test_an_entry_is_applied_once_and_in_order():
     with pytest.raises(AssertionError, match="applied after"):
-        filled().state.apply(50, encode_records([]))
+        finish(filled().state.apply(50, encode_records([])))
 
 
 def test_a_snapshot_restores_the_image_and_says_what_changed():
     first, second = filled(), World()
-    second.state.apply(3, encode_records(ENTRIES[2]))
+    finish(second.state.apply(3, encode_records(ENTRIES[2])))
     list(second.state.restore(b"".join(first.state.snapshot())))
     assert second.state.image == first.state.image
     delta, image = second.published[-1]
     assert image is second.state.image
     assert list(delta.deleted_topics) == [b"a" * 16]
-    second.state.apply(60, encode_records([]))
+    finish(second.state.apply(60, encode_records([])))
 
 
 def test_a_topic_of_many_partitions_that_differ_is_written_in_pieces():
     first, second = World(), World()
     runs = [PartitionRun(count=1 + number % 2, replicas=[number], leader=number) for number in range(1200)]
-    first.state.apply(10, encode_records([TopicRecord(name="t", topic_id=b"t" * 16, partitions=runs)]))
+    finish(
+        first.state.apply(10, encode_records([TopicRecord(name="t", topic_id=b"t" * 16, partitions=runs)]))
+    )
     pieces = first.state.snapshot()
     written = [next(pieces)]
-    first.state.apply(20, encode_records([RemoveTopicRecord(topic_id=b"t" * 16)]))
+    finish(first.state.apply(20, encode_records([RemoveTopicRecord(topic_id=b"t" * 16)])))
     written += pieces
     assert len(written) > 4
     steps = second.state.restore(b"".join(written))
@@ -90,7 +93,7 @@ def test_a_level_that_needs_a_later_release_stops_the_state_as_it_was():
     before = world.state.image
     raised = [FeatureLevelRecord(name="kraft.version", feature_level=9)]
     with pytest.raises(LaterReleaseError, match="level 9 of the feature kraft"):
-        world.state.apply(60, encode_records(raised))
+        finish(world.state.apply(60, encode_records(raised)))
     with pytest.raises(LaterReleaseError, match="level 9 of the feature kraft"):
         list(world.state.restore(encode_records([SnapshotRecord(applied_index=60), *raised])))
     assert world.state.image is before

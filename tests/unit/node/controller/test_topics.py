@@ -1,3 +1,4 @@
+from collections import Counter
 from random import Random
 
 import pytest
@@ -5,9 +6,9 @@ from tests.unit.node.controller.image_world import ImageWorld
 
 from odradek.node.controller import topics
 from odradek.node.controller.metadata_records import TopicRecord
-from odradek.node.controller.replica_index import index_of
 from odradek.node.controller.topics import MorePartitions, NewTopic, TopicDefaults
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 
 def check(configs):
@@ -15,7 +16,7 @@ def check(configs):
 
 
 def create(image, *new, seed=1):
-    result = topics.create_topics(image, new, TopicDefaults(3, 1), check, Random(seed))
+    result = finish(topics.create_topics(image, new, TopicDefaults(3, 1), check, Random(seed)))
     return list(result.records), result.response
 
 
@@ -121,10 +122,11 @@ class TestCreate:
         for first in (0, 4, 8):
             records, _ = create(image, *[NewTopic(f"t{number}", 1, 2) for number in range(first, first + 4)])
             image = after(image, records)
-        assert index_of(image).preferred == {1: 4, 2: 4, 3: 4}
-        assert index_of(image).replicas == {1: 8, 2: 8, 3: 8}
+        placed = [topic.partitions[0].replicas for topic in image.topics_by_id.values()]
+        assert Counter(one[0] for one in placed) == {1: 4, 2: 4, 3: 4}
+        assert Counter(broker for one in placed for broker in one) == {1: 8, 2: 8, 3: 8}
         grown = after(
-            image, list(topics.create_partitions(image, [MorePartitions("t0", 3)], Random(1)).records)
+            image, list(finish(topics.create_partitions(image, [MorePartitions("t0", 3)], Random(1))).records)
         )
         assert {partition.replicas[0] for partition in grown.topics_by_name["t0"].partitions} == {1, 2, 3}
 
@@ -134,14 +136,14 @@ class TestDelete:
         image = after(image, create(image, NewTopic("a"))[0])
         topic_id = image.topics_by_name["a"].topic_id
         for names, ids in ((["a", "a"], []), ([], [topic_id, topic_id]), (["a"], [topic_id])):
-            result = topics.delete_topics(image, names, ids)
+            result = finish(topics.delete_topics(image, names, ids))
             assert not result.records
             assert {one.error for one in result.response} == {ErrorCode.INVALID_REQUEST}
 
 
 class TestGrow:
     def grow(self, image, *more):
-        result = topics.create_partitions(image, more, Random(1))
+        result = finish(topics.create_partitions(image, more, Random(1)))
         return list(result.records), result.response
 
     @pytest.mark.parametrize(

@@ -7,8 +7,6 @@ the topics of which it may lack records in `shortened_topics`, a tagged field of
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from odradek.node.app.context import RequestContext
 from odradek.node.config.listeners import SECURITY_PROTOCOLS
 from odradek.node.controller.brokers import BrokerHeartbeat, Registration
@@ -16,6 +14,7 @@ from odradek.node.controller.directories import AssignReplicas, DirectoryAssignm
 from odradek.node.controller.image import BrokerImage, Endpoint
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrOutcome, IsrProposal
 from odradek.node.services import Services
+from odradek.proto import slices
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest, UnregisterBrokerResponse
 from odradek.proto.kafka.messages.controller import (
     AllocateProducerIdsRequest,
@@ -28,6 +27,7 @@ from odradek.proto.kafka.messages.controller import (
     BrokerRegistrationResponse,
 )
 from odradek.proto.kafka.messages.log_dirs import AssignReplicasToDirsRequest, AssignReplicasToDirsResponse
+from odradek.proto.slices import Steps, collect, release
 
 
 async def broker_registration(
@@ -66,25 +66,36 @@ async def broker_heartbeat(
 async def alter_partition(
     node: Services, context: RequestContext, request: AlterPartitionRequest, version: int
 ) -> AlterPartitionResponse:
-    proposals = [
-        IsrProposal(
-            topic_id=topic.topic_id,
-            partition=partition.partition_index,
-            leader_epoch=partition.leader_epoch,
-            partition_epoch=partition.partition_epoch,
-            new_isr=_members(partition, version),
-            leader_recovery_state=partition.leader_recovery_state,
+    proposals = await slices.run(
+        collect(
+            IsrProposal(
+                topic_id=topic.topic_id,
+                partition=partition.partition_index,
+                leader_epoch=partition.leader_epoch,
+                partition_epoch=partition.partition_epoch,
+                new_isr=_members(partition, version),
+                leader_recovery_state=partition.leader_recovery_state,
+            )
+            for topic in request.topics
+            for partition in topic.partitions
         )
-        for topic in request.topics
-        for partition in topic.partitions
-    ]
+    )
     asked = AlterPartitions(request.broker_id, request.broker_epoch, proposals)
     outcome = await node.controller.alter_partitions(asked)
+    await slices.run(release(proposals))
+    return AlterPartitionResponse(
+        error_code=outcome.error, topics=await slices.run(_topics(outcome.outcomes))
+    )
+
+
+def _topics(outcomes: list[IsrOutcome]) -> Steps[list[AlterPartitionResponse.TopicData]]:
     topics: dict[bytes, AlterPartitionResponse.TopicData] = {}
-    for one in outcome.outcomes:
+    for one in outcomes:
+        yield
         topic = topics.setdefault(one.topic_id, AlterPartitionResponse.TopicData(topic_id=one.topic_id))
         topic.partitions.append(_partition(one))
-    return AlterPartitionResponse(error_code=outcome.error, topics=list(topics.values()))
+    yield from release(outcomes)
+    return list(topics.values())
 
 
 async def allocate_producer_ids(
@@ -99,15 +110,19 @@ async def allocate_producer_ids(
 async def assign_replicas_to_dirs(
     node: Services, context: RequestContext, request: AssignReplicasToDirsRequest, version: int
 ) -> AssignReplicasToDirsResponse:
-    assignments = [
-        DirectoryAssignment(directory.id, topic.topic_id, partition.partition_index)
-        for directory in request.directories
-        for topic in directory.topics
-        for partition in topic.partitions
-    ]
+    assignments = await slices.run(
+        collect(
+            DirectoryAssignment(directory.id, topic.topic_id, partition.partition_index)
+            for directory in request.directories
+            for topic in directory.topics
+            for partition in topic.partitions
+        )
+    )
     asked = AssignReplicas(request.broker_id, request.broker_epoch, assignments, request.are_damaged)
     outcome = await node.controller.assign_replicas_to_dirs(asked)
-    return AssignReplicasToDirsResponse(error_code=outcome.error, directories=_directories(outcome.outcomes))
+    await slices.run(release(assignments))
+    directories = await slices.run(_directories(outcome.outcomes))
+    return AssignReplicasToDirsResponse(error_code=outcome.error, directories=directories)
 
 
 async def unregister_broker(
@@ -164,21 +179,21 @@ def _partition(outcome: IsrOutcome) -> AlterPartitionResponse.PartitionData:
 
 
 def _directories(
-    outcomes: Sequence[DirectoryOutcome],
-) -> list[AssignReplicasToDirsResponse.DirectoryData]:
+    outcomes: list[DirectoryOutcome],
+) -> Steps[list[AssignReplicasToDirsResponse.DirectoryData]]:
     grouped: dict[bytes, dict[bytes, list[AssignReplicasToDirsResponse.PartitionData]]] = {}
     for one in outcomes:
+        yield
         partition = AssignReplicasToDirsResponse.PartitionData(
             partition_index=one.partition, error_code=one.error
         )
         grouped.setdefault(one.directory, {}).setdefault(one.topic_id, []).append(partition)
-    return [
-        AssignReplicasToDirsResponse.DirectoryData(
-            id=directory,
-            topics=[
-                AssignReplicasToDirsResponse.TopicData(topic_id=topic_id, partitions=partitions)
-                for topic_id, partitions in topics.items()
-            ],
+    yield from release(outcomes)
+    directories = []
+    for directory, by_id in grouped.items():
+        topics = yield from collect(
+            AssignReplicasToDirsResponse.TopicData(topic_id=topic_id, partitions=partitions)
+            for topic_id, partitions in by_id.items()
         )
-        for directory, topics in grouped.items()
-    ]
+        directories.append(AssignReplicasToDirsResponse.DirectoryData(id=directory, topics=topics))
+    return directories

@@ -7,19 +7,20 @@ configs of a broker through that broker. Loggers cannot be changed.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final, cast
 
 from odradek.node.app.context import RequestContext
 from odradek.node.config.describe import ConfigEntry, broker_entries, cluster_entries, topic_entries
 from odradek.node.config.node_config import ConfigSource, NodeConfig
-from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
+from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation, ConfigOutcome
 from odradek.node.controller.image import Configs, ResourceType
 from odradek.node.controller.resource_definitions import client_metrics_definitions, group_configs
 from odradek.node.controller.topics import name_error
 from odradek.node.services import Services
+from odradek.proto import slices
 from odradek.proto.kafka.config_types import ConfigDefinition, format_value
-from odradek.proto.kafka.error_responses import error_response
+from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import (
     AlterConfigsRequest,
@@ -30,6 +31,9 @@ from odradek.proto.kafka.messages.configs import (
     ListConfigResourcesResponse,
 )
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps, collect, in_order, release
+
+SHARED_ENTRIES_MAX: Final = 256
 
 Refusal = tuple[ErrorCode, str]
 _ROOT_LOGGER: Final = ConfigEntry(
@@ -39,9 +43,12 @@ _ROOT_LOGGER: Final = ConfigEntry(
 
 def describe_configs(
     node: Services, context: RequestContext, request: DescribeConfigsRequest, version: int
-) -> DescribeConfigsResponse:
+) -> Steps[DescribeConfigsResponse]:
     response = DescribeConfigsResponse()
+    # Topics have most entries in common. Unshared, ten thousand topics would need a million objects.
+    shared = lru_cache(SHARED_ENTRIES_MAX)(partial(_result, request))
     for resource in request.resources:
+        yield
         kind, name, wanted = (
             resource.resource_type,
             resource.resource_name,
@@ -52,7 +59,7 @@ def describe_configs(
         if isinstance(entries, tuple):
             result.error_code, result.error_message = entries
         else:
-            result.configs = [_result(request, one) for one in entries if not wanted or one.name in wanted]
+            result.configs = [shared(one) for one in entries if not wanted or one.name in wanted]
         response.results.append(result)
     return response
 
@@ -76,12 +83,12 @@ def _result(
 
 
 def described_topic(overrides: Configs, config: NodeConfig) -> list[ConfigEntry]:
-    return topic_entries(overrides, config) if overrides else _topic_defaults(config)
+    return _topic_entries(tuple(overrides.items()), config)
 
 
-@lru_cache(maxsize=1)
-def _topic_defaults(config: NodeConfig) -> list[ConfigEntry]:
-    return topic_entries({}, config)
+@lru_cache(maxsize=16)
+def _topic_entries(overrides: tuple[tuple[str, str], ...], config: NodeConfig) -> list[ConfigEntry]:
+    return topic_entries(dict(overrides), config)
 
 
 def _describe(node: Services, kind: int, name: str) -> list[ConfigEntry] | Refusal:
@@ -135,9 +142,23 @@ async def alter_configs(
 ) -> Message:
     """AlterConfigs replaces all configs of a resource. IncrementalAlterConfigs has an operation for each."""
     asked_node = node.node_id if context.received_by is None else context.received_by
-    response = error_response(request, ErrorCode.NONE)
+    response = await slices.run(error_response_steps(request, ErrorCode.NONE))
+    alterations, results = await slices.run(_alterations(asked_node, request, response))
+    replaces = isinstance(request, AlterConfigsRequest)
+    alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
+    outcomes = await alter(alterations, validate_only=request.validate_only)
+    await slices.run(_fill_in(results, outcomes))
+    await slices.run(release(alterations))
+    return cast(Message, response)
+
+
+def _alterations(
+    asked_node: int, request: Any, response: Any
+) -> Steps[tuple[list[ConfigAlteration], list[Any]]]:
+    """The changes for the controller, and their elements of the response. The other elements get their errors."""
     alterations, results = [], []
-    for resource, result in zip(cast(Any, request.resources), response.responses, strict=True):
+    for resource, result in zip(request.resources, response.responses, strict=True):
+        yield
         if refusal := _refusal(asked_node, resource.resource_type, resource.resource_name):
             result.error_code, result.error_message = refusal
             continue
@@ -147,12 +168,13 @@ async def alter_configs(
         ]
         alterations.append(ConfigAlteration(resource.resource_type, resource.resource_name, changes))
         results.append(result)
-    replaces = isinstance(request, AlterConfigsRequest)
-    alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
-    outcomes = await alter(alterations, validate_only=request.validate_only)
+    return alterations, results
+
+
+def _fill_in(results: list[Any], outcomes: list[ConfigOutcome]) -> Steps[None]:
     for result, outcome in zip(results, outcomes, strict=True):
         result.error_code, result.error_message = outcome.error, outcome.message
-    return cast(Message, response)
+        yield
 
 
 def _refusal(asked: int, resource_type: int, name: str) -> Refusal | None:
@@ -178,20 +200,22 @@ def _other_broker(asked: int, name: str) -> Refusal | None:
 
 def list_config_resources(
     node: Services, context: RequestContext, request: ListConfigResourcesRequest, version: int
-) -> ListConfigResourcesResponse:
+) -> Steps[ListConfigResourcesResponse]:
     """Version 0 lists only client metrics subscriptions."""
     kinds: Iterable[int] = [ResourceType.CLIENT_METRICS] if version == 0 else request.resource_types
     response, image = ListConfigResourcesResponse(), node.image
     for kind in dict.fromkeys(kinds or ResourceType):
         if kind == ResourceType.TOPIC:
-            names = sorted(image.topics_by_name)
+            names = yield from in_order(image.topics_by_name)
         elif kind in (ResourceType.BROKER, ResourceType.BROKER_LOGGER):
             names = [str(broker) for broker in sorted(image.brokers)]
         elif kind in tuple(ResourceType):
-            names = sorted(name for resource_type, name in image.configs if resource_type == kind)
+            names = yield from in_order(
+                name for resource_type, name in image.configs if resource_type == kind
+            )
         else:
             return ListConfigResourcesResponse(error_code=ErrorCode.UNSUPPORTED_VERSION)
-        response.config_resources += [
+        response.config_resources += yield from collect(
             response.ConfigResource(resource_name=name, resource_type=kind) for name in names
-        ]
+        )
     return response

@@ -14,15 +14,16 @@ from odradek.node.app.envelope import IdentityError, unwrap
 from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.services import Services
+from odradek.proto import slices
 from odradek.proto.durations import SUM
 from odradek.proto.kafka.api import request_class
-from odradek.proto.kafka.codec import DecodeError, decode
+from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.error_responses import with_errors
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.headers import RequestHeader, decode_request_header, encode_response_frame
+from odradek.proto.kafka.headers import RequestHeader, decode_request_header, response_frame_steps
 from odradek.proto.kafka.messages.controller import EnvelopeRequest, EnvelopeResponse
 from odradek.proto.kafka.schema import Message
-from odradek.proto.slices import finish
+from odradek.proto.slices import Steps
 
 
 async def envelope(
@@ -30,7 +31,7 @@ async def envelope(
 ) -> EnvelopeResponse:
     try:
         client = unwrap(request, context)
-        header, inner = _decode(node, request.request_data)
+        header, inner = await slices.run(_decode(node, request.request_data))
     except IdentityError:
         return EnvelopeResponse(error_code=ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE)
     except DecodeError:
@@ -39,26 +40,26 @@ async def envelope(
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
     response = await node.calls.here(replace(client, client_id=header.client_id), inner, header.api_version)
     # The other broker looks for the next controller.
-    if finish(with_errors(response, (ErrorCode.NOT_CONTROLLER,))):
+    if await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,))):
         return EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER)
-    return EnvelopeResponse(response_data=_encode(header, response))
+    return EnvelopeResponse(response_data=await slices.run(_encode(header, response)))
 
 
 async def answer_node(node: Services, frame: bytes) -> bytes:
     """The response on the controller listener. Raises ValueError for a request that is not served there."""
     started_ns = perf_counter_ns()
     try:
-        header, request = _decode(node, frame)
+        header, request = await slices.run(_decode(node, frame))
     except ControllerError as error:
         raise ValueError(str(error)) from None
     response = await node.calls.here(node.calls.own, request, header.api_version)
     elapsed_ns = perf_counter_ns() - started_ns
     node.calls.durations[header.api_key][elapsed_ns.bit_length()] += 1
     node.calls.durations[header.api_key][SUM] += elapsed_ns
-    return _encode(header, response)
+    return await slices.run(_encode(header, response))
 
 
-def _decode(node: Services, frame: bytes) -> tuple[RequestHeader, Message]:
+def _decode(node: Services, frame: bytes) -> Steps[tuple[RequestHeader, Message]]:
     header, position = decode_request_header(frame)
     key, version = header.api_key, header.api_version
     api = node.calls.apis.get(key)
@@ -69,12 +70,12 @@ def _decode(node: Services, frame: bytes) -> tuple[RequestHeader, Message]:
     if not api.min_version <= version <= api.max_version:
         message = f"version {version} of {api.key.name} is not supported, only {api.min_version} to {api.max_version}"
         raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
-    return header, decode(request_class(key), version, memoryview(frame), position)
+    return header, (yield from decode_steps(request_class(key), version, memoryview(frame), position))
 
 
-def _encode(header: RequestHeader, response: Message) -> bytes:
+def _encode(header: RequestHeader, response: Message) -> Steps[bytes]:
     """From its header on, without the size."""
     key, version, correlation_id, _ = header
-    return b"".join(
-        encode_response_frame(correlation_id, key, version, finish(for_client(response, key, version)))
-    )[4:]
+    response = yield from for_client(response, key, version)
+    first, *rest = yield from response_frame_steps(correlation_id, key, version, response)
+    return b"".join((memoryview(first)[4:], *rest))

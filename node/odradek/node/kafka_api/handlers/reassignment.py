@@ -8,9 +8,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
+from odradek.node.controller.elections import ElectionOutcome
+from odradek.node.controller.image import MetadataImage
 from odradek.node.controller.operations import ControllerError
-from odradek.node.controller.reassignment import Move
+from odradek.node.controller.reassignment import Move, ReassignmentOutcome, list_reassignments
 from odradek.node.services import Services
+from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.reassignment import (
     AlterPartitionReassignmentsRequest,
@@ -20,6 +23,7 @@ from odradek.proto.kafka.messages.reassignment import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse,
 )
+from odradek.proto.slices import Steps, collect, release
 
 _PREFERRED: Final = 0
 _UNCLEAN: Final = 1
@@ -34,13 +38,20 @@ async def elect_leaders(
         raise ControllerError(ErrorCode.INVALID_REQUEST, message)
     partitions = None
     if request.topic_partitions is not None:
-        partitions = [(one.topic, index) for one in request.topic_partitions for index in one.partitions]
+        asked = ((one.topic, index) for one in request.topic_partitions for index in one.partitions)
+        partitions = await slices.run(collect(asked))
     outcomes = await node.controller.elect_leaders(
         partitions, unclean=request.election_type == _UNCLEAN, timeout_ms=request.timeout_ms
     )
+    await slices.run(release(partitions or []))
+    return await slices.run(_elected(outcomes))
+
+
+def _elected(outcomes: list[ElectionOutcome]) -> Steps[ElectLeadersResponse]:
     response = ElectLeadersResponse()
     topics: dict[str, Any] = {}
     for one in outcomes:
+        yield
         topic = topics.setdefault(one.topic, response.ReplicaElectionResult(topic=one.topic))
         topic.partition_result.append(
             response.PartitionResult(
@@ -48,6 +59,7 @@ async def elect_leaders(
             )
         )
     response.replica_election_results = list(topics.values())
+    yield from release(outcomes)
     return response
 
 
@@ -56,35 +68,56 @@ async def alter(
 ) -> AlterPartitionReassignmentsResponse:
     """Null replicas cancel a reassignment."""
     may_resize = request.allow_replication_factor_change
-    moves = [
-        Move(topic.name, one.partition_index, one.replicas)
-        for topic in request.topics
-        for one in topic.partitions
-    ]
+    moves = await slices.run(
+        collect(
+            Move(topic.name, one.partition_index, one.replicas)
+            for topic in request.topics
+            for one in topic.partitions
+        )
+    )
     outcomes = await node.controller.alter_reassignments(
         moves, allow_replication_factor_change=may_resize, timeout_ms=request.timeout_ms
     )
+    await slices.run(release(moves))
+    return await slices.run(_altered(outcomes, may_resize))
+
+
+def _altered(
+    outcomes: list[ReassignmentOutcome], may_resize: bool
+) -> Steps[AlterPartitionReassignmentsResponse]:
     response = AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=may_resize, error_message=None
     )
     topics: dict[str, Any] = {}
     for one in outcomes:
+        yield
         topics.setdefault(one.topic, response.ReassignableTopicResponse(name=one.topic)).partitions.append(
             response.ReassignablePartitionResponse(
                 partition_index=one.partition, error_code=one.error, error_message=one.message
             )
         )
     response.responses = list(topics.values())
+    yield from release(outcomes)
     return response
 
 
 async def list_ongoing(
     node: Services, context: RequestContext, request: ListPartitionReassignmentsRequest, version: int
 ) -> ListPartitionReassignmentsResponse:
-    asked = None if request.topics is None else [(one.name, one.partition_indexes) for one in request.topics]
+    return await slices.run(_ongoing(node.image, request))
+
+
+def _ongoing(
+    image: MetadataImage, request: ListPartitionReassignmentsRequest
+) -> Steps[ListPartitionReassignmentsResponse]:
+    asked = None
+    if request.topics is not None:
+        asked = yield from collect((one.name, one.partition_indexes) for one in request.topics)
+    outcomes = yield from list_reassignments(image, asked)
     response = ListPartitionReassignmentsResponse(error_message=None)
     topics: dict[str, Any] = {}
-    for one in node.controller.list_reassignments(asked):
+    for one in outcomes:
+        yield
         topics.setdefault(one.topic, response.OngoingTopicReassignment(name=one.topic)).partitions.append(
             response.OngoingPartitionReassignment(
                 partition_index=one.partition,
@@ -94,4 +127,5 @@ async def list_ongoing(
             )
         )
     response.topics = list(topics.values())
+    yield from release(outcomes)
     return response

@@ -1,0 +1,53 @@
+"""No step of the controller grows with the cluster. The length of a step is the number of lines that it runs."""
+
+import sys
+from random import Random
+
+import pytest
+from tests.unit.node.controller.image_world import ImageWorld
+
+from odradek.node.controller import brokers, elections, topics
+from odradek.node.controller.metadata_records import EMPTY_FRAME, append_records
+from odradek.node.controller.state import MetadataState
+from odradek.proto.slices import collect
+
+
+def life(world, names, partitions):
+    def change(operation, *arguments):
+        frame = bytearray(EMPTY_FRAME)
+        yield from append_records(frame, (yield from operation(world.image, *arguments)).records)
+        yield from world.state.apply(world.image.applied_index + 1, bytes(frame))
+
+    places = [(number, [1, 2 + number % 2]) for number in range(partitions)]
+    yield from change(
+        topics.create_topics,
+        [topics.NewTopic(name, assignments=places) for name in names],
+        None,
+        None,
+        Random(1),
+    )
+    yield from change(brokers.fence_broker, 1, world.image.brokers[1].epoch, world.rules_of, {2, 3})
+    assert 1 not in {leader for _, leader, _ in world.image.layouts}
+    yield from change(elections.elect_leaders, None, world.rules_of)
+    restored = MetadataState(lambda delta, image: None)
+    yield from restored.restore(b"".join((yield from collect(world.state.snapshot()))))
+    assert restored.image.layouts == world.image.layouts
+    yield from change(topics.delete_topics, names, [])
+    assert not world.image.layouts
+
+
+@pytest.mark.parametrize(("count", "partitions"), [(1, 2_500), (600, 1)])
+def test_steps_are_short(count, partitions):
+    lines = [0]
+
+    def trace(frame, event, argument):
+        lines[-1] += "controller" in frame.f_code.co_filename
+        return trace
+
+    earlier = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        lines.extend(0 for _ in life(ImageWorld(), [f"t.{number}" for number in range(count)], partitions))
+    finally:
+        sys.settrace(earlier)
+    assert max(lines) < 15_000
