@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
+from itertools import islice
 from typing import Final
 
 from odradek.node.app.calls import Calls, after
@@ -19,8 +20,8 @@ from odradek.proto.kafka.messages.log_dirs import AssignReplicasToDirsRequest
 Replica = tuple[bytes, int]
 """(topic id, partition)."""
 
-REPORTS_MAX: Final = 2_000
-"""Replicas in one request, as in Kafka."""
+REPORTS_MAX: Final = 500
+"""Replicas in one request, which is built in one turn."""
 RETRY_MS_MIN: Final = 50
 RETRY_MS_MAX: Final = 5_000
 _TIMEOUT_S: Final = 2
@@ -58,8 +59,8 @@ class DirectoryReports:
     async def _send(self) -> bool:
         """One request. False when it has to be sent again."""
         _, are_damaged = next(iter(self._waiting.values()))
-        alike = [one for one in self._waiting.items() if one[1][1] is are_damaged]
-        batch = dict(alike[:REPORTS_MAX])
+        oldest = islice(self._waiting.items(), REPORTS_MAX)
+        batch = {replica: told for replica, told in oldest if told[1] is are_damaged}
         request = _request(self._broker_id, self._broker_epoch(), {at: told[0] for at, told in batch.items()})
         request.are_damaged = are_damaged
         response = await self._calls.call(self._calls.own, request, after(_TIMEOUT_S))

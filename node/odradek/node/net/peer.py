@@ -16,10 +16,16 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
+from odradek.proto import slices
 from odradek.proto.kafka.api import ApiKey, response_class
-from odradek.proto.kafka.codec import DecodeError, decode
-from odradek.proto.kafka.frames import FrameError, FrameReader
-from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
+from odradek.proto.kafka.codec import DecodeError, decode, decode_steps
+from odradek.proto.kafka.frames import FrameError, FrameReader, keep
+from odradek.proto.kafka.headers import (
+    RequestHeader,
+    decode_response_header,
+    encode_request_frame,
+    request_frame_steps,
+)
 from odradek.proto.kafka.schema import Message
 
 Address = tuple[str, int]
@@ -63,7 +69,6 @@ class PeerConnection(asyncio.BufferedProtocol):
     """One connection to one node."""
 
     def __init__(self, buffer: memoryview) -> None:
-        self._buffer = buffer
         self._reader = FrameReader(buffer, _FRAME_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
         self._answer: asyncio.Future[memoryview] | None = None
@@ -89,9 +94,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         try:
             frame = self._reader.next_frame()
             if frame is not None:
-                # Why a copy of small ones: the shared buffer serves the next connection before the waiter runs.
-                shared = frame.obj is self._buffer.obj
-                self._take(memoryview(bytearray(frame)) if shared else frame)
+                self._take(keep(frame))
         except FrameError as error:
             self._fail(PeerUnavailableError(str(error)))
             self.close()
@@ -102,12 +105,13 @@ class PeerConnection(asyncio.BufferedProtocol):
     ) -> Message:
         """Raises PeerUnavailableError, TimeoutError; then the connection is closed."""
         assert self._answer is None, "one request at a time"
-        if self._transport is None or self._transport.is_closing():
-            raise PeerUnavailableError("the connection is closed")
         key = api_key_of(message)
         self._next_correlation_id = (self._next_correlation_id + 1) & 0x7FFFFFFF
         header = RequestHeader(int(key), version, self._next_correlation_id, client_id)
-        parts = encode_request_frame(header, message)  # first: an EncodeError must leave the connection free
+        # First, because an EncodeError must leave the connection free.
+        parts = await slices.run(request_frame_steps(header, message))
+        if self._transport is None or self._transport.is_closing():
+            raise PeerNotReachedError("the connection is closed")
         self._answer = asyncio.get_running_loop().create_future()
         self._transport.writelines(parts)
         try:
@@ -116,7 +120,7 @@ class PeerConnection(asyncio.BufferedProtocol):
             correlation_id, position = decode_response_header(frame, int(key), version)
             if correlation_id != header.correlation_id:
                 raise PeerUnavailableError(f"answer to request {correlation_id}, not {header.correlation_id}")
-            return decode(response_class(key), version, frame, position)
+            return await slices.run(decode_steps(response_class(key), version, frame, position))
         except DecodeError as error:
             self.close()
             raise PeerUnavailableError(f"{key.name}: {error}") from None

@@ -10,18 +10,24 @@ Does not decide when to ask again (`follower`).
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from enum import Enum
+from typing import Final
 
 from odradek.node.partition.partition import Partition
 from odradek.node.partition.replicas import Replicas
 from odradek.node.partition.truncation import truncation_offset
 from odradek.node.partition.waiters import STARTED
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import LOG_OVERHEAD
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.leader_epoch_cache import EpochEndOffset
 from odradek.storage.repeats import Repeats
 
 log = logging.getLogger(__name__)
+
+PIECE_BATCHES_MAX: Final = 128
+PIECE_BYTES_ENOUGH: Final = 256 * 1024
 
 
 class Step(Enum):
@@ -57,7 +63,8 @@ class CatchUp:
             result = store.append_as_follower(records, self._clock())
             if result.error is not ErrorCode.NONE:
                 text = "%s: the records from the leader could not be appended: %s"
-                self._refusals.warn(result.error.name, text, partition, _reason(result))
+                reason = ": ".join(filter(None, (result.error.name, result.error_message)))
+                self._refusals.warn(result.error.name, text, partition, reason)
                 return self._failure(partition)
             moved = result.base_offset >= 0
             partition.appended_bytes += len(records)
@@ -158,7 +165,16 @@ class CatchUp:
         return Step.RETRY
 
 
-def _reason(result: object) -> str:
-    error = getattr(result, "error", None)
-    message = getattr(result, "error_message", None)
-    return f"{getattr(error, 'name', error)}{': ' + message if message else ''}"
+def pieces(records: Buffer) -> Iterator[Buffer]:
+    """Fetched records, cut between batches into what one step appends. At least one piece. The log validates them."""
+    view = memoryview(records)
+    start = end = batches = 0
+    while True:
+        end += LOG_OVERHEAD + int.from_bytes(view[end + 8 : end + LOG_OVERHEAD])
+        if end >= len(view):
+            yield view[start:]
+            return
+        batches += 1
+        if batches == PIECE_BATCHES_MAX or end - start >= PIECE_BYTES_ENOUGH:
+            yield view[start:end]
+            start, batches = end, 0

@@ -1,8 +1,9 @@
 """What to ask one source broker for: the follower's side of a fetch session (KIP-227). Pure.
 
-All partitions that follow one source share one session. A request mentions those whose position is new to the source
+The partitions of one track share one session. A request mentions those whose position is new to the source
 and forgets those that must not be answered now: moved to another source, put off after an error, or throttled.
-Everything else costs nothing. When the session is lost the next request mentions everything again.
+Everything else costs nothing. A session grows by ADDED_MAX partitions a request, also after it was lost, so that the
+rounds stay short for the partitions that are in it.
 
 Does not decide what an answer means for a log (`catch_up`). The caller keeps one request under way at a time, and
 hands in a position only when all before it is durable.
@@ -13,14 +14,18 @@ from another source, or has another leader epoch, hears nothing that was asked f
 
 from __future__ import annotations
 
-import heapq
-import itertools
+from itertools import islice
 from typing import Final, NamedTuple
+
+from odradek.node.partition.fetch_tracks import Track
+from odradek.node.partition.truncation import Rounds
+from odradek.node.runtime.deadlines import Deadlines
 
 Key = tuple[bytes, int]
 """Topic id and partition."""
 
-BACKOFF_MS_MIN: Final = 10
+BACKOFF_MS_MIN: Final = 8
+ADDED_MAX: Final = 200
 
 
 class Followed:
@@ -28,37 +33,43 @@ class Followed:
 
     __slots__ = (
         "backoff_ms",
-        "delayed_until_ms",
         "fetch_offset",
+        "held_until_ms",
+        "high_watermark",
         "in_session",
         "index",
-        "is_ready",
+        "is_delayed",
         "is_told",
+        "key",
         "last_epoch",
         "leader_epoch",
         "log_start_offset",
+        "rounds",
         "topic_id",
+        "track",
     )
 
-    def __init__(self, topic_id: bytes, index: int) -> None:
+    def __init__(self, topic_id: bytes, index: int, track: Track = Track.MAIN) -> None:
         self.topic_id = topic_id
         self.index = index
+        self.key: Key = (topic_id, index)
+        self.track = track
+        """Where its next position is told."""
         self.leader_epoch = -1
         self.fetch_offset = 0
         self.last_epoch = -1
         self.log_start_offset = 0
-        self.is_ready = False
-        """It may be asked for."""
+        self.high_watermark = -1
+        """Of the source's last answer."""
         self.is_told = False
         """The source knows this very position."""
         self.in_session = False
         """The source answers for it, told or not."""
-        self.delayed_until_ms = -1
+        self.is_delayed = False
         self.backoff_ms = BACKOFF_MS_MIN
-
-    @property
-    def key(self) -> Key:
-        return self.topic_id, self.index
+        self.rounds: Rounds | None = None
+        """Of a log that had to be cut."""
+        self.held_until_ms = 0
 
 
 class Ask(NamedTuple):
@@ -78,11 +89,15 @@ class FetchSchedule:
         self._wait_ms_max = wait_ms_max
         self._backoff_ms_max = backoff_ms_max
         self._followed: dict[Key, Followed] = {}
-        self._ready = 0
+        self._ready: dict[Followed, None] = {}
+        """Those that may be asked for."""
         self._untold: dict[Followed, None] = {}
+        """Ready, and in the session with another position."""
+        self._to_add: dict[Followed, None] = {}
+        """Ready, and not in the session."""
         self._forgotten: dict[Key, None] = {}
-        self._delayed: list[tuple[int, int, Followed]] = []
-        self._order = itertools.count()
+        self._delayed: Deadlines[Followed] = Deadlines()
+        self._is_session_refused = False
         self._session_id = 0
         self._session_epoch = 0
 
@@ -116,7 +131,6 @@ class FetchSchedule:
         followed.last_epoch = last_epoch
         followed.log_start_offset = log_start_offset
         followed.backoff_ms = BACKOFF_MS_MIN
-        followed.delayed_until_ms = -1
         self._make_ready(followed)
 
     def back_off(self, followed: Followed, now_ms: int) -> None:
@@ -129,28 +143,34 @@ class FetchSchedule:
         """Do not ask for it before `until_ms`."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
-            followed.delayed_until_ms = until_ms
-            heapq.heappush(self._delayed, (until_ms, next(self._order), followed))
+            followed.is_delayed = True
+            self._delayed.add(followed, until_ms)
 
     def hold(self, followed: Followed) -> None:
         """Do not ask for it before it `moved`."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
-            followed.delayed_until_ms = -1
 
     def next_ask(self, now_ms: int, wait_ms_max: int | None = None) -> Ask | None:
         """The next request; None while there is nothing to ask for. Taken as sent."""
-        self._end_delays(now_ms)
-        if not self._ready:
+        for one in self._delayed.pop_due(now_ms):
+            self._make_ready(one)
+        # The source watches the partitions of a session until the last of them is forgotten.
+        ends_session = not self._followed and self._forgotten and self._session_epoch
+        if not self._ready and not ends_session:
             return None
-        is_full = self._session_epoch == 0
-        if is_full:
-            mentioned = [one for one in self._followed.values() if one.is_ready]
+        if self._session_epoch == 0:
             self._forgotten.clear()
-            for one in self._followed.values():
-                one.in_session = one.is_ready
-        else:
-            mentioned = list(self._untold)
+            self._untold.clear()
+            self._to_add = self._ready.copy()
+            for one in self._ready:
+                one.is_told = one.in_session = False
+        added = list(islice(self._to_add, None if self._is_session_refused else ADDED_MAX))
+        for one in added:
+            del self._to_add[one]
+        if not self._to_add:
+            self._to_add.clear()  # an iterator would walk over the deleted entries for each request
+        mentioned = [*self._untold, *added]
         for one in mentioned:
             one.is_told = one.in_session = True
             self._forgotten.pop(one.key, None)
@@ -158,22 +178,18 @@ class FetchSchedule:
         forgotten = list(self._forgotten)
         self._forgotten.clear()
         wait_ms = self._wait_ms_max if wait_ms_max is None else min(self._wait_ms_max, wait_ms_max)
-        due_ms = self.next_deadline_ms()
+        due_ms = now_ms if self._to_add else self.next_deadline_ms()
         if due_ms is not None:
             wait_ms = min(wait_ms, max(0, due_ms - now_ms))
         return Ask(self._session_id, self._session_epoch, mentioned, forgotten, wait_ms)
 
     def next_deadline_ms(self) -> int | None:
         """When a partition that was put off may be asked for again."""
-        while self._delayed:
-            until_ms, _, followed = self._delayed[0]
-            if followed.delayed_until_ms == until_ms and self._followed.get(followed.key) is followed:
-                return until_ms
-            heapq.heappop(self._delayed)
-        return None
+        return self._delayed.next_deadline_ms()
 
     def on_answer(self, session_id: int, *, is_session_lost: bool) -> None:
         """The request was answered; `is_session_lost`: the source does not know the session (any more)."""
+        self._is_session_refused = session_id == self._session_epoch == 0
         if is_session_lost or session_id == 0:
             self.start_over(keep_id=False)
         else:
@@ -189,25 +205,18 @@ class FetchSchedule:
     # -- inside
 
     def _make_ready(self, followed: Followed) -> None:
-        if not followed.is_ready:
-            followed.is_ready = True
-            self._ready += 1
-        followed.is_told = False
-        self._untold.pop(followed, None)
-        self._untold[followed] = None
+        self._withdraw(followed)
+        self._ready[followed] = None
+        (self._untold if followed.key in self._forgotten else self._to_add)[followed] = None
 
     def _withdraw(self, followed: Followed) -> None:
-        if followed.is_ready:
-            followed.is_ready = False
-            self._ready -= 1
         followed.is_told = False
+        self._ready.pop(followed, None)
         self._untold.pop(followed, None)
+        self._to_add.pop(followed, None)
+        if followed.is_delayed:
+            followed.is_delayed = False
+            self._delayed.discard(followed)
         if followed.in_session:
             followed.in_session = False
             self._forgotten[followed.key] = None
-
-    def _end_delays(self, now_ms: int) -> None:
-        while (due_ms := self.next_deadline_ms()) is not None and due_ms <= now_ms:
-            _, _, followed = heapq.heappop(self._delayed)
-            followed.delayed_until_ms = -1
-            self._make_ready(followed)

@@ -1,9 +1,11 @@
-"""The follower's side of replication: one long-polling Fetch to each leader, for all partitions copied from it.
+"""The follower's side of replication: long-polling Fetch requests to each leader, for the partitions copied from it.
 
 A loop sends a Fetch, passes the records to the logs (`catch_up`), waits until they are on disk, and sends the next
 Fetch. So the offset that it asks for tells the leader what this node has on disk.
 
 * Each log directory has loops of its own, so a slow disk delays only the partitions on it.
+* Each track (`fetch_tracks`) has a loop of its own. A partition leaves its track only between a response and the next
+  request. Otherwise its positions could reach the leader out of order, and the high watermark would stand still.
 * When the metadata names another leader, the partition moves to the loop of that leader at once. Late answers of the
   old leader are ignored.
 * A leader that cannot be reached is retried as long as it leads anything, and `on_source_lost` is called.
@@ -15,13 +17,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
 from odradek.node.net.peer import Peers
-from odradek.node.partition.catch_up import CatchUp, Step
+from odradek.node.partition.catch_up import CatchUp, Step, pieces
 from odradek.node.partition.fetch_schedule import Ask, FetchSchedule, Followed
+from odradek.node.partition.fetch_tracks import (
+    HAND_OVER_MS,
+    NEW_LOGS_MAX,
+    UNSYNCED_LOGS_MAX,
+    LaggingPace,
+    Track,
+)
 from odradek.node.partition.partition import Partition
 from odradek.node.partition.replica_fetch import (
     EARLIEST,
@@ -37,14 +46,15 @@ from odradek.node.partition.replica_fetch import (
 from odradek.node.partition.replication_config import ReplicationConfig
 from odradek.node.partition.throttle import ReplicationThrottle
 from odradek.node.partition.truncation import Rounds
+from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 from odradek.storage.leader_epoch_cache import EpochEndOffset
 from odradek.storage.repeats import Repeats
 
 log = logging.getLogger(__name__)
 
 _RETRY_MS_MIN: Final = 20
-_BROKEN_MS: Final = 1_000
 _SESSION_ERRORS: Final = frozenset(
     (
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
@@ -78,66 +88,73 @@ class FollowerPorts:
     on_source_lost: Callable[[int], None]
 
 
-class SourceFetcher:
-    """The loop of one source, which is a node that leads, and one log directory."""
+class Source:
+    """The loops for one node that leads and one log directory here."""
 
-    def __init__(self, source_id: int, ports: FollowerPorts) -> None:
-        self.source_id = source_id
+    def __init__(self, node_id: int, ports: FollowerPorts, wait_ms_max: int | None) -> None:
+        self.node_id = node_id
+        self.wait_ms_max = wait_ms_max
+        """A smaller bound on how long the source may wait, while more partitions are about to follow it."""
+        self.refusals = Repeats(log)
+        self.main_returns_soon = asyncio.Event()
+        self.main_returns_soon.set()
+        self.tracks = [SourceFetcher(self, track, ports) for track in Track]
+
+    def __len__(self) -> int:
+        return sum(map(len, self.tracks))
+
+    def stop(self) -> None:
+        while self.tracks:
+            self.tracks.pop().stop()
+
+
+class SourceFetcher:
+    """The loop of one track of a source."""
+
+    def __init__(self, source: Source, track: Track, ports: FollowerPorts) -> None:
+        self.source_id = source.node_id
+        self._source = source
+        self._track = track
         self._ports = ports
         config = ports.config
         self.schedule = FetchSchedule(config.fetch_wait_ms_max, config.backoff_ms_max)
+        self._pace = LaggingPace(config.response_bytes_max) if track is Track.LAGGING else None
         self._partitions: dict[Followed, Partition] = {}
         self._of: dict[Partition, Followed] = {}
         self._unsynced: dict[Partition, None] = {}
-        self._held_until_ms: dict[Followed, int] = {}
-        self._rounds: dict[Followed, Rounds] = {}
-        """Of those that had to be cut."""
         self._news = asyncio.Event()
         self._synced = asyncio.Event()
         self._sent_broker_epoch = -1
-        self._refusals = Repeats(log)
-        self._task: asyncio.Task[None] | None = None
-        self.wait_ms_max: int | None = None
-        """A smaller bound on how long the source may wait, while more partitions are about to follow it."""
+        self._task = asyncio.get_running_loop().create_task(self._run())
 
     def __len__(self) -> int:
         return len(self._of)
 
-    def follow(self, partition: Partition) -> None:
-        """From the end of its log on, once that is durable; again when the leader epoch is another."""
-        self.unfollow(partition)
-        followed = Followed(partition.topic_id, partition.index)
+    def follow(self, partition: Partition, followed: Followed) -> None:
+        """From the end of its log on, once that is durable."""
         self._of[partition] = followed
         self._partitions[followed] = partition
         self.schedule.add(followed)
         partition.on_durable = self._on_durable
-        self._ports.catch_up.mend(partition)
         self._tell_when_durable(partition, followed)
-        if self._task is None:
-            self._task = asyncio.get_running_loop().create_task(self._run())
 
     def unfollow(self, partition: Partition) -> None:
         followed = self._of.pop(partition, None)
         if followed is not None:
             del self._partitions[followed]
-            self._held_until_ms.pop(followed, None)
-            self._rounds.pop(followed, None)
             self.schedule.remove(followed)
             partition.on_durable = None
             self._no_longer_unsynced(partition)
 
     def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            self._task = None
-        for partition in list(self._of):
-            self.unfollow(partition)
+        self._task.cancel()
+        del self._task  # its exception refers to this object
+        self._unsynced.clear()
 
-    def on_throttle_changed(self) -> None:
-        """Partitions that the throttle delayed may be due now."""
-        for followed, partition in self._partitions.items():
-            if followed.delayed_until_ms >= 0:
-                self._tell_when_durable(partition, followed)
+    def end_delay(self, partition: Partition) -> None:
+        followed = self._of.get(partition)
+        if followed is not None and followed.is_delayed:
+            self._tell_when_durable(partition, followed)
 
     # -- durability
 
@@ -158,6 +175,10 @@ class SourceFetcher:
             self._unsynced[partition] = None
 
     def _tell(self, partition: Partition, followed: Followed) -> None:
+        if followed.track is not self._track:
+            self.unfollow(partition)
+            self._source.tracks[followed.track].follow(partition, followed)
+            return
         store = partition.log
         self.schedule.moved(
             followed,
@@ -166,7 +187,7 @@ class SourceFetcher:
             store.latest_epoch,
             store.log_start_offset,
         )
-        until_ms = max(self._held_until_ms.pop(followed, 0), self._ports.throttle.ask_at_ms(partition))
+        until_ms = max(followed.held_until_ms, self._ports.throttle.ask_at_ms(partition))
         if until_ms > self._ports.monotonic():
             self.schedule.delay(followed, until_ms)
         self._news.set()
@@ -182,12 +203,18 @@ class SourceFetcher:
         pause_ms = _RETRY_MS_MIN
         while True:
             try:
+                if self._track is not Track.MAIN:
+                    # This request may bring a partition into the ISR, and writes then wait for the main track.
+                    await self._source.main_returns_soon.wait()
                 await self._wait_for_syncs()
+                wait_ms_max = self._source.wait_ms_max
+                if self._track is Track.MAIN and any(self._source.tracks[1:]):
+                    wait_ms_max = wait_ms_max or HAND_OVER_MS
                 broker_epoch = self._ports.broker_epoch()
                 if broker_epoch != self._sent_broker_epoch:
-                    self.schedule.start_over()  # the next request names every partition
+                    self.schedule.start_over()  # the leader notes the epoch for each partition
                     self._sent_broker_epoch = broker_epoch
-                ask = self.schedule.next_ask(self._ports.monotonic(), self.wait_ms_max)
+                ask = self.schedule.next_ask(self._ports.monotonic(), wait_ms_max)
                 if ask is None:
                     await self._wait_for_news()
                     continue
@@ -195,7 +222,7 @@ class SourceFetcher:
                     pause_ms = _RETRY_MS_MIN
                     continue
             except (ConnectionError, TimeoutError) as error:
-                self._refusals.warn(
+                self._source.refusals.warn(
                     "",
                     "replication from node %d is interrupted: %s",
                     self.source_id,
@@ -226,55 +253,111 @@ class SourceFetcher:
         except TimeoutError:
             return
 
+    async def _fetch(self, ask: Ask, broker_epoch: int) -> FetchResponse:
+        ports, config = self._ports, self._ports.config
+        max_bytes = config.response_bytes_max if self._pace is None else self._pace.next_bytes()
+        is_long = self._track is Track.MAIN and ask.max_wait_ms > HAND_OVER_MS
+        if is_long:
+            self._source.main_returns_soon.clear()
+        try:
+            request = await slices.run(fetch_request(ask, ports.node_id, broker_epoch, config, max_bytes))
+            response = await ports.peers.request(
+                self.source_id, request, FETCH_VERSION, config.request_timeout_ms
+            )
+        finally:
+            if is_long:
+                self._source.main_returns_soon.set()
+        assert isinstance(response, FetchResponse), f"{response!r} to a fetch"
+        return response
+
     async def _ask(self, ask: Ask, broker_epoch: int) -> bool:
         """Send a request and handle its response. False if the source rejected the request."""
-        ports = self._ports
-        request = fetch_request(ask, ports.node_id, broker_epoch, ports.config)
-        timeout_ms = ports.config.request_timeout_ms
-        response = await ports.peers.request(self.source_id, request, FETCH_VERSION, timeout_ms)
-        assert isinstance(response, FetchResponse), f"{response!r} to a fetch"
+        response = await self._fetch(ask, broker_epoch)
         error = ErrorCode(response.error_code)
         self.schedule.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
         if error is not ErrorCode.NONE and error not in _SESSION_ERRORS:
             log.warning("node %d rejected a replica fetch: %s", self.source_id, error.name)
             return False
-        out_of_range = []
-        for topic in response.responses:
-            for answer in topic.partitions:
-                followed = self.schedule.get((topic.topic_id, answer.partition_index))
-                if followed is None or not followed.is_told:
-                    continue  # asked for when it followed otherwise
-                if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-                    out_of_range.append(followed)
-                else:
-                    self._take(followed, answer)
+        out_of_range: list[Followed] = []
+        answers = ((topic.topic_id, one) for topic in response.responses for one in topic.partitions)
+        while not await slices.run(self._take_some(answers, out_of_range)):
+            await self._wait_for_syncs()
         for followed in out_of_range:
             await self._find_range(followed)
         return True
 
-    def _take(self, followed: Followed, answer: FetchResponse.PartitionData) -> None:
-        partition = self._partitions[followed]
-        catch_up = self._ports.catch_up
+    def _take_some(
+        self, answers: Iterator[tuple[bytes, FetchResponse.PartitionData]], out_of_range: list[Followed]
+    ) -> Steps[bool]:
+        """False if the other answers have to wait for the disk."""
+        is_main, new_logs = self._track is Track.MAIN, 0
+        for topic_id, answer in answers:
+            yield
+            followed = self.schedule.get((topic_id, answer.partition_index))
+            if followed is None or not followed.is_told:
+                continue  # asked for when it followed otherwise
+            partition = self._partitions[followed]
+            if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+                out_of_range.append(followed)
+            elif answer.error_code or answer.diverging_epoch.epoch >= 0:
+                self._take_refusal(partition, followed, answer)
+            elif (
+                is_main
+                and answer.records
+                and partition.log.is_blank
+                and (new_logs := new_logs + 1) > NEW_LOGS_MAX
+            ):
+                followed.track = Track.NEW_LOGS  # which fetches these records again
+                self._tell_when_durable(partition, followed)
+            else:
+                yield from self._take(partition, followed, answer)
+            if not is_main and len(self._unsynced) >= UNSYNCED_LOGS_MAX:
+                return False
+        return True
+
+    def _take(
+        self, partition: Partition, followed: Followed, answer: FetchResponse.PartitionData
+    ) -> Steps[None]:
+        records, high_watermark = answer.records or b"", answer.high_watermark
+        if records:
+            self._ports.throttle.on_received(partition, len(records))
+        has_moved = False
+        for piece in pieces(records):
+            if has_moved:
+                yield
+                if not followed.is_told:
+                    return
+            step = self._ports.catch_up.take(partition, piece, high_watermark, answer.log_start_offset)
+            if step is not Step.MOVED:
+                break
+            has_moved = True
+        if step is Step.FAILED or (step is Step.RETRY and not has_moved):
+            self._settle(partition, followed, step)
+            return
+        end = partition.log.log_end_offset
+        if self._pace is not None and followed.high_watermark >= 0:
+            self._pace.note(end - followed.fetch_offset, high_watermark - followed.high_watermark)
+        followed.high_watermark = high_watermark
+        followed.track = Track.LAGGING if end < high_watermark else Track.MAIN
+        if has_moved or followed.track is not self._track:
+            self._tell_when_durable(partition, followed)
+
+    def _take_refusal(
+        self, partition: Partition, followed: Followed, answer: FetchResponse.PartitionData
+    ) -> None:
         if answer.error_code != ErrorCode.NONE:
             error = ErrorCode(answer.error_code)
             if error in _OF_A_MOVE:
                 log.debug("%s: node %d: %s", partition, self.source_id, error.name)
             else:
-                self._refusals.warn(
+                self._source.refusals.warn(
                     error.name, "%s is not replicated from node %d: %s", partition, self.source_id, error.name
                 )
             self._settle(partition, followed, Step.RETRY)
-            return
-        if answer.diverging_epoch.epoch >= 0:
+        else:
             diverging = EpochEndOffset(answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset)
             before = partition.log.log_end_offset
-            self._settle_cut(partition, followed, catch_up.truncate(partition, diverging), before)
-            return
-        size = 0 if answer.records is None else len(answer.records)
-        if size:
-            self._ports.throttle.on_received(partition, size)
-        step = catch_up.take(partition, answer.records, answer.high_watermark, answer.log_start_offset)
-        self._settle(partition, followed, step)
+            self._settle_cut(partition, followed, self._ports.catch_up.truncate(partition, diverging), before)
 
     def _settle(self, partition: Partition, followed: Followed, step: Step) -> None:
         if step is Step.MOVED:
@@ -287,12 +370,9 @@ class SourceFetcher:
     def _settle_cut(self, partition: Partition, followed: Followed, step: Step, before: int) -> None:
         """`before` is where the log ended before it was cut."""
         if step is Step.MOVED:
-            rounds = self._rounds.get(followed)
-            if rounds is None:
-                rounds = self._rounds[followed] = Rounds(self._ports.config.backoff_ms_max)
-            pause_ms = rounds.on_cut(before, partition.log.log_end_offset)
-            if pause_ms:
-                self._held_until_ms[followed] = self._ports.monotonic() + pause_ms
+            followed.rounds = followed.rounds or Rounds(self._ports.config.backoff_ms_max)
+            pause_ms = followed.rounds.on_cut(before, partition.log.log_end_offset)
+            followed.held_until_ms = self._ports.monotonic() + pause_ms
         self._settle(partition, followed, step)
 
     async def _find_range(self, followed: Followed) -> None:
@@ -333,13 +413,13 @@ class SourceFetcher:
 
 
 class Fetchers:
-    """The loops of all sources. A loop starts with the first partition that needs it, and ends with the last."""
+    """The loops of all sources. Those of a source start with its first partition, and end with its last."""
 
     def __init__(self, ports: FollowerPorts) -> None:
         self._ports = ports
-        self._sources: dict[tuple[int, str], SourceFetcher] = {}
+        self._sources: dict[tuple[int, str], Source] = {}
         """By the node that leads and the path of the log directory here."""
-        self._source_of: dict[Partition, SourceFetcher] = {}
+        self._source_of: dict[Partition, Source] = {}
         self._wait_ms_max: int | None = None
         self._is_stopped = False
 
@@ -350,22 +430,28 @@ class Fetchers:
         """Follow the leader that the partition has now, if it has one."""
         leader = partition.replica.leader
         key = (leader, partition.log.home.path)
-        source = self._sources.get(key)
-        if self._source_of.get(partition) is not source:
+        if self._source_of.get(partition) is not self._sources.get(key):
             self.unfollow(partition)
         if leader < 0 or self._is_stopped or partition.log.is_offline:
             return
+        self._ports.catch_up.mend(partition)
+        if partition.log.home.error is not None:
+            return
+        source = self._sources.get(key)
         if source is None:
-            source = self._sources[key] = SourceFetcher(leader, self._ports)
-            source.wait_ms_max = self._wait_ms_max
+            source = self._sources[key] = Source(leader, self._ports, self._wait_ms_max)
         self._source_of[partition] = source
-        source.follow(partition)
+        for fetcher in source.tracks:
+            fetcher.unfollow(partition)
+        track = Track.MAIN if self._ports.node_id in partition.replica.isr else Track.LAGGING
+        source.tracks[track].follow(partition, Followed(partition.topic_id, partition.index, track))
 
     def unfollow(self, partition: Partition) -> None:
         source = self._source_of.pop(partition, None)
         if source is None:
             return
-        source.unfollow(partition)
+        for fetcher in source.tracks:
+            fetcher.unfollow(partition)
         if not len(source):
             source.stop()
             self._sources = {key: one for key, one in self._sources.items() if one is not source}
@@ -378,13 +464,25 @@ class Fetchers:
 
     def on_throttle_changed(self) -> None:
         """The rate or the throttled replicas may have changed."""
-        for source in self._sources.values():
-            source.on_throttle_changed()
+        if self._source_of:
+            slices.spawn(self._end_delays())
+
+    def _end_delays(self) -> Steps[None]:
+        for partition in list(self._source_of):
+            if (source := self._source_of.get(partition)) is not None:
+                for fetcher in source.tracks:
+                    fetcher.end_delay(partition)
+            yield
 
     def on_log_dir_failure(self, partitions: Iterable[Partition]) -> None:
         """Stop following these partitions, whose disk has failed."""
+        if self._source_of:
+            slices.spawn(self._unfollow_each(partitions))
+
+    def _unfollow_each(self, partitions: Iterable[Partition]) -> Steps[None]:
         for partition in partitions:
             self.unfollow(partition)
+            yield
 
     def stop(self) -> None:
         self._is_stopped = True

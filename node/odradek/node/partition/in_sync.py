@@ -8,7 +8,7 @@ for `replica.lag.time.max.ms`, and while all have everything, never.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final
 
 from odradek.node.partition.isr import FollowerProgress, IsrAnswer, IsrOutcome, IsrProposal
@@ -18,6 +18,8 @@ from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
 from odradek.node.runtime.deadlines import Deadlines
+from odradek.proto import slices
+from odradek.proto.slices import Steps
 
 log = logging.getLogger(__name__)
 
@@ -35,9 +37,14 @@ class InSync:
         self._lag_ms_max = lag_ms_max
         self._deadlines: Deadlines[Partition] = Deadlines()
         self._alarm = ports.new_alarm(self._on_due)
+        self._is_stopped = False
         self.publisher = IsrPublisher(
             replicas.node_id, ports.broker_epoch, ports.alter_partition, self.on_answer
         )
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self.publisher.stop()
 
     def on_follower_fetch(
         self,
@@ -67,13 +74,27 @@ class InSync:
 
     def on_brokers_changed(self, broker_ids: Collection[int]) -> None:
         """Brokers came, went, or were fenced or unfenced."""
-        changed = set(broker_ids) - {self._replicas.node_id}
-        for partition in list(self._replicas.opened().values()):
-            followers = partition.replica.followers
-            if followers and not changed.isdisjoint(followers):
-                self.reconsider(partition)
-                if len(partition.start_waiters):
-                    self._replicas.check_starts(partition)
+        if any(broker_id != self._replicas.node_id for broker_id in broker_ids):
+            self._visit(list(self._replicas.opened().values()), self._check_followers)
+
+    def _check_followers(self, partition: Partition) -> None:
+        self.reconsider(partition)
+        if len(partition.start_waiters):
+            self._replicas.check_starts(partition)
+
+    def _visit(self, partitions: list[Partition], check: Callable[[Partition], None]) -> None:
+        """Check in slices those that this node still leads."""
+
+        def steps() -> Steps[None]:
+            for partition in partitions:
+                if self._is_stopped:
+                    return
+                if partition.replica.is_leader and not partition.is_closed:
+                    check(partition)
+                yield
+
+        if partitions:
+            slices.spawn(steps())
 
     def on_answer(self, partition: Partition, proposal: IsrProposal, answer: IsrAnswer) -> bool:
         """The controller's word on a proposal. True when it is to be asked again."""
@@ -151,22 +172,22 @@ class InSync:
         return broker is None or replica.directories.get(broker_id) not in broker.unwritable
 
     def _on_due(self, now_ms: int) -> int | None:
-        for partition in self._deadlines.pop_due(now_ms):
+        due = self._deadlines.pop_due(now_ms)
+        for partition in due:
             partition.is_lag_watched = False
-            replica = partition.replica
-            if partition.is_closed or not replica.is_leader:
-                continue
-            proposal = replica.propose_shrink(self._broker_epoch(), now_ms, self._lag_ms_max)
-            if replica.advance():
-                self._replicas.advance(partition)
-            if proposal is not None:
-                log.info(
-                    "%s: replicas have fallen behind, and the ISR shrinks to %s",
-                    partition,
-                    list(proposal.isr),
-                )
-                self.publisher.propose(partition, proposal)
-            elif replica.proposal is None:
-                self.reconsider(partition)
-                self._rewatch(partition)
+        self._visit(due, lambda partition: self._check_lag(partition, now_ms))
         return self._deadlines.next_deadline_ms()
+
+    def _check_lag(self, partition: Partition, now_ms: int) -> None:
+        replica = partition.replica
+        proposal = replica.propose_shrink(self._broker_epoch(), now_ms, self._lag_ms_max)
+        if replica.advance():
+            self._replicas.advance(partition)
+        if proposal is not None:
+            log.info(
+                "%s: replicas have fallen behind, and the ISR shrinks to %s", partition, list(proposal.isr)
+            )
+            self.publisher.propose(partition, proposal)
+        elif replica.proposal is None:
+            self.reconsider(partition)
+            self._rewatch(partition)

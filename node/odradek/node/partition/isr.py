@@ -36,6 +36,7 @@ class FollowerProgress:
         "caught_up_ms",
         "fetched_ms",
         "is_joining",
+        "keeps_up",
         "leader_end_at_fetch",
         "log_end_offset",
         "log_start_offset",
@@ -49,6 +50,8 @@ class FollowerProgress:
         self.caught_up_ms = caught_up_ms
         self.fetched_ms = _LONG_AGO_MS
         self.leader_end_at_fetch = UNKNOWN_OFFSET
+        self.keeps_up = False
+        """Its last round got all that the leader had. One that was caught up a moment ago may lack gigabytes."""
         self.is_joining = False
         """Out of the ISR, but so close that the high watermark waits for it: it would never get in otherwise."""
 
@@ -56,6 +59,8 @@ class FollowerProgress:
         self, fetch_offset: int, log_start_offset: int, leader_end: int, now_ms: int, broker_epoch: int
     ) -> None:
         """It asks from `fetch_offset` on, while the leader's log ends at `leader_end`."""
+        is_next_round = broker_epoch == self.broker_epoch and fetch_offset > self.log_end_offset >= 0
+        self.keeps_up = fetch_offset >= (self.leader_end_at_fetch if is_next_round else leader_end)
         if fetch_offset >= leader_end:
             self.caught_up_ms = now_ms
         elif 0 <= self.leader_end_at_fetch <= fetch_offset:

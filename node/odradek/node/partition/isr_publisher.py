@@ -1,7 +1,7 @@
 """Proposed in-sync sets on their way to the active controller, and the answers back. A thin shell.
 
-What is proposed in one turn of the loop is one AlterPartition request; while it is under way, what comes meanwhile
-waits for the next. A request that could not be delivered, or that a controller would not take, is sent again after a
+One AlterPartition request is under way at a time, with the oldest PROPOSALS_MAX proposals.
+A request that could not be delivered, or that a controller would not take, is sent again after a
 growing pause, with what was added meanwhile. That is harmless: a controller that has carried it out before answers
 that the partition epoch is old, and the image tells the rest.
 
@@ -15,16 +15,21 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from itertools import islice
 from typing import Final
 
 from odradek.node.partition.isr import IsrAnswer, IsrProposal
 from odradek.node.partition.partition import Partition
 from odradek.node.runtime.attempts import attempt_until_done
+from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest, AlterPartitionResponse
+from odradek.proto.slices import Steps
 
 log = logging.getLogger(__name__)
 
+PROPOSALS_MAX: Final = 500
+"""A request becomes one entry of the metadata log, which other changes wait for."""
 RETRY_MS_MIN: Final = 20
 RETRY_MS_MAX: Final = 1_000
 
@@ -101,7 +106,7 @@ class IsrPublisher:
 
     async def _send(self) -> bool:
         """One request. False when something of it has to be sent again."""
-        waiting, self._waiting = self._waiting, {}
+        waiting = {key: self._waiting.pop(key) for key in list(islice(self._waiting, PROPOSALS_MAX))}
         sent = {key: one for key, one in waiting.items() if one[0].replica.proposal is one[1]}
         try:
             if sent:
@@ -121,12 +126,18 @@ class IsrPublisher:
         if response.error_code != ErrorCode.NONE:
             log.debug("AlterPartition: %s", ErrorCode(response.error_code).name)
             return
+        await slices.run(self._take(response, sent))
+
+    def _take(
+        self, response: AlterPartitionResponse, sent: dict[Key, tuple[Partition, IsrProposal]]
+    ) -> Steps[None]:
         for topic in response.topics:
             for answered in topic.partitions:
                 key = (topic.topic_id, answered.partition_index)
                 known = sent.get(key)
                 if known is not None and not self._answer(*known, answered):
                     del sent[key]
+                yield
 
     def _answer(
         self, partition: Partition, proposal: IsrProposal, answered: AlterPartitionResponse.PartitionData

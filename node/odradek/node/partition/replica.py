@@ -253,7 +253,7 @@ class Replica:
         if follower is None or not self.is_leader or self.is_maximal_member(broker_id):
             return None
         caught_up = follower.is_caught_up(self.offsets.log_end, now_ms, lag_ms_max)
-        joining = eligible and caught_up
+        joining = eligible and caught_up and follower.keeps_up
         if joining != follower.is_joining:
             follower.is_joining = joining
             self._count()

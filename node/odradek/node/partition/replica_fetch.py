@@ -13,6 +13,7 @@ from odradek.node.partition.replication_config import ReplicationConfig
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from odradek.proto.slices import Steps
 
 __all__ = ["FetchRequest", "FetchResponse", "ListOffsetsRequest", "ListOffsetsResponse"]
 
@@ -22,7 +23,9 @@ LATEST: Final = -1
 EARLIEST: Final = -2
 
 
-def fetch_request(ask: Ask, node_id: int, broker_epoch: int, config: ReplicationConfig) -> FetchRequest:
+def fetch_request(
+    ask: Ask, node_id: int, broker_epoch: int, config: ReplicationConfig, max_bytes: int
+) -> Steps[FetchRequest]:
     topics: dict[bytes, FetchRequest.FetchTopic] = {}
     for one in ask.mentioned:
         topic = topics.get(one.topic_id)
@@ -38,17 +41,19 @@ def fetch_request(ask: Ask, node_id: int, broker_epoch: int, config: Replication
                 partition_max_bytes=config.fetch_bytes_max,
             )
         )
+        yield
     forgotten: dict[bytes, FetchRequest.ForgottenTopic] = {}
     for topic_id, index in ask.forgotten:
         gone = forgotten.get(topic_id)
         if gone is None:
             gone = forgotten[topic_id] = FetchRequest.ForgottenTopic(topic_id=topic_id, partitions=[])
         gone.partitions.append(index)
+        yield
     return FetchRequest(
         replica_state=FetchRequest.ReplicaState(replica_id=node_id, replica_epoch=broker_epoch),
         max_wait_ms=ask.max_wait_ms,
         min_bytes=config.fetch_bytes_min,
-        max_bytes=config.response_bytes_max,
+        max_bytes=max_bytes,
         session_id=ask.session_id,
         session_epoch=ask.session_epoch,
         topics=list(topics.values()),

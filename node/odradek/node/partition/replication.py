@@ -114,4 +114,4 @@ class Replication:
     def stop(self) -> None:
         """Ask for nothing and propose nothing any more."""
         self.fetchers.stop()
-        self.in_sync.publisher.stop()
+        self.in_sync.stop()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import Any
 
 from tests.unit.node.app.data_path import Bell, Held, parts, produce_request
@@ -27,6 +28,7 @@ from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import finish
 from odradek.storage.flusher import SteppedFlusher
 from odradek.storage.log import AppendResult
 from odradek.storage.log_config import LogConfig
@@ -179,7 +181,12 @@ class Node:
 
     def delete_records(self, offset):
         """A future of the error and the low watermark."""
-        return _Deletion(self, "t", 0, offset).outcome
+        outcome = asyncio.get_running_loop().create_future()
+        result = SimpleNamespace(partition_index=0)
+        _Deletion(self, "t", offset, result).map(
+            lambda _: outcome.set_result((result.error_code, result.low_watermark))
+        )
+        return outcome
 
     def content(self, topic="t", index=0):
         """(base offset, bytes) of every batch that the log holds."""
@@ -206,7 +213,7 @@ class Node:
             response_class = FetchResponse
         else:
             assert isinstance(decoded, ListOffsetsRequest), decoded
-            answer = list_offsets(self, CONTEXT, decoded, version)
+            answer = finish(list_offsets(self, CONTEXT, decoded, version))
             response_class = ListOffsetsResponse
         if isinstance(answer, Deferred):
             deferred = answer

@@ -1,6 +1,6 @@
 """The follower's side of a fetch session."""
 
-from odradek.node.partition.fetch_schedule import BACKOFF_MS_MIN, FetchSchedule, Followed
+from odradek.node.partition.fetch_schedule import ADDED_MAX, BACKOFF_MS_MIN, FetchSchedule, Followed
 
 TOPIC = b"t" * 16
 
@@ -92,10 +92,12 @@ def test_a_lost_session_begins_anew():
 
 def test_a_source_without_a_session_to_spare_is_asked_for_everything_each_time():
     plan = schedule()
-    followed(plan, 0)
+    every = [followed(plan, index) for index in range(ADDED_MAX + 1)]
+    ask(plan)
+    plan.on_answer(0, is_session_lost=False)
     for _ in range(3):
         found = ask(plan)
-        assert found[:2] == (0, 0) and indices(found) == [0] and found.mentioned[0].is_told
+        assert found[:2] == (0, 0) and found.mentioned == every and every[-1].is_told
         plan.on_answer(0, is_session_lost=False)
 
 
@@ -111,11 +113,11 @@ def test_errors_put_a_partition_off_for_longer_each_time():
     plan.on_answer(77, is_session_lost=False)
     assert indices(ask(plan, BACKOFF_MS_MIN)) == [0]
     plan.on_answer(77, is_session_lost=False)
-    plan.back_off(first, 100)
-    assert plan.next_deadline_ms() == 100 + 2 * BACKOFF_MS_MIN
+    plan.back_off(first, 96)
+    assert plan.next_deadline_ms() == 96 + 2 * BACKOFF_MS_MIN
     for _ in range(20):
         plan.back_off(first, 0)
-    assert first.delayed_until_ms == 1_000
+    assert plan.next_deadline_ms() == 1_000
     plan.moved(first, 1, 3, 1, 0)
     assert first.backoff_ms == BACKOFF_MS_MIN and plan.next_deadline_ms() is None
 
@@ -153,3 +155,31 @@ def test_the_epoch_of_a_session_wraps_to_one():
     plan._session_epoch = 2**31 - 1
     plan.on_answer(77, is_session_lost=False)
     assert ask(plan).session_epoch == 1
+
+
+def test_a_session_grows_bit_by_bit_and_its_partitions_do_not_wait_for_that():
+    plan = schedule()
+    every = [followed(plan, index) for index in range(2 * ADDED_MAX + 1)]
+    for _ in range(2):
+        plan.start_over()
+        first = ask(plan)
+        assert (len(first.mentioned), first.max_wait_ms) == (ADDED_MAX, 0)
+        assert sum(one.is_told for one in every) == ADDED_MAX
+        plan.on_answer(77, is_session_lost=False)
+        busy = first.mentioned[0]
+        plan.hold(busy)
+        plan.moved(busy, 1, 5, 1, 0)
+        assert busy in ask(plan).mentioned
+        plan.on_answer(77, is_session_lost=False)
+        assert ask(plan).max_wait_ms == 500 and all(one.is_told for one in every)
+
+
+def test_a_session_ends_with_its_last_partition():
+    plan = schedule()
+    only = followed(plan, 0)
+    ask(plan)
+    plan.on_answer(77, is_session_lost=False)
+    plan.remove(only)
+    assert ask(plan)[:4] == (77, 1, [], [(TOPIC, 0)])
+    plan.on_answer(0, is_session_lost=False)
+    assert plan.next_ask(0) is None

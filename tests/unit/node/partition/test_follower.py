@@ -1,12 +1,15 @@
 """The loop that follows: durability before questions, lost sources, ranges, and what fails alone."""
 
+import asyncio
+import itertools
 from dataclasses import replace
 
 import pytest
 from tests.garbage import left_in_cycles
-from tests.unit.node.partition.cluster import ClusterWorld, Delta, batch
+from tests.unit.node.partition.cluster import NOW_MS, ClusterWorld, Delta, batch
 
 from odradek.node.partition.assignments import BROKER
+from odradek.node.partition.catch_up import PIECE_BATCHES_MAX
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.storage.disk import DiskError
@@ -175,7 +178,7 @@ async def test_a_throttled_follower_is_brought_up_slowly(cluster):
     cluster.change(replicas=(1, 2, 3))
     await cluster.until(lambda: cluster.nodes[3].replicas.get("t", 0) is not None, ms_per_turn=1)
     await cluster.until(lambda: cluster.nodes[3].partition().log.log_end_offset == 4)
-    followed = next(iter(cluster.nodes[3].replication.fetchers._sources.values())).schedule
+    followed = next(iter(cluster.nodes[3].replication.fetchers._sources.values())).tracks[0].schedule
     await cluster.until(lambda: followed.next_deadline_ms() is not None)
     due_ms = followed.next_deadline_ms()
     assert due_ms is not None and 2_000 < due_ms - cluster.now_ms < 4_000
@@ -196,7 +199,7 @@ async def test_a_throttle_that_is_removed_holds_nothing_back(cluster, is_rate):
     replication.throttle.set_rates(2**63 - 1, 1)
     cluster.change(replicas=(1, 2, 3))
     await cluster.until(lambda: len(replication.fetchers) == 1, ms_per_turn=1)
-    schedule = next(iter(replication.fetchers._sources.values())).schedule
+    schedule = next(iter(replication.fetchers._sources.values())).tracks[0].schedule
     await cluster.until(lambda: (schedule.next_deadline_ms() or 0) > cluster.now_ms + 10**7)
     if is_rate:
         delta = Delta(cluster.image, {}, {}, {(BROKER, "3"): None}, {})
@@ -222,7 +225,8 @@ async def test_deleted_records_are_deleted_on_all_live_replicas(cluster):
     await cluster.settle(200)
     assert not deletion.done()
     cluster.fence(3)
-    assert deletion.done() and deletion.result() == (ErrorCode.NONE, 3)
+    await cluster.until(deletion.done)
+    assert deletion.result() == (ErrorCode.NONE, 3)
 
 
 async def test_a_leader_that_has_the_same_records_cut_again_and_again_is_asked_less_and_less(
@@ -303,3 +307,23 @@ async def test_a_follower_with_a_damaged_leader_epoch_fetches_again(cluster):
     cluster.restart(2)
     await cluster.until(lambda: cluster.place().isr == (1, 2), ms_per_turn=1)
     assert cluster.nodes[2].content() == leader.content()
+
+
+@pytest.mark.parametrize("is_elected", [False, True])
+async def test_many_batches_are_appended_in_steps_while_the_replica_follows(cluster, is_elected):
+    cluster.create()
+    cluster.create("u")  # keeps the loop alive
+    await following(cluster)
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
+    count = 6 * PIECE_BATCHES_MAX
+    for _ in range(count):
+        cluster.nodes[1].replicas.append(cluster.nodes[1].partition(), batch(), NOW_MS, 9)
+    partition = cluster.nodes[3].partition()
+    await cluster.until(lambda: partition.log.log_end_offset)
+    if is_elected:
+        cluster.elect(3, (2, 3))
+        await cluster.settle()
+        assert partition.log.log_end_offset == partition.replica.epoch_start_offset < count
+    else:
+        await cluster.until(lambda: partition.log.log_end_offset == count)
+        assert cluster.nodes[3].content() == cluster.nodes[1].content()

@@ -161,3 +161,13 @@ async def test_a_bug_costs_time_and_no_proposal(caplog):
     assert [len(request.topics[0].partitions) for request in channel.requests] == [2, 2, 1]
     assert sorted(name for name, _ in answers.heard) == ["t-0", "t-1"]
     assert len(caplog.records) == 2
+
+
+async def test_many_proposals_are_several_requests(monkeypatch):
+    monkeypatch.setattr("odradek.node.partition.isr_publisher.PROPOSALS_MAX", 1)
+    channel = Channel()
+    publisher, answers, propose = made(channel)
+    propose(0)
+    propose(1)
+    await done(publisher)
+    assert len(channel.requests) == len(answers.heard) == 2

@@ -182,12 +182,24 @@ def test_the_high_watermark_waits_for_a_follower_that_is_about_to_join():
     assert join(replica, 2, now_ms=6) is not None
 
 
-def test_a_follower_that_wanted_to_join_and_stopped_is_let_go():
+def test_the_high_watermark_does_not_wait_for_a_follower_that_returns_soon_but_far_behind():
     replica = leader_of_three(isr=(1,))
     append(replica, 10, 0, durable=True)
-    fetch(replica, 2, 4)
+    fetch(replica, 2, 10)
+    append(replica, 1_000, 1, durable=True)
+    for offset in (10, 20):
+        fetch(replica, 2, offset, now_ms=2)
+        assert join(replica, 2, now_ms=2) is None
+        append(replica, 1_000 + offset, 2, durable=True)
+        assert replica.high_watermark == 1_000 + offset
+
+
+def test_a_follower_that_wanted_to_join_and_stopped_is_let_go():
+    replica = leader_of_three(isr=(1,))
+    append(replica, 9, 0, durable=True)
+    fetch(replica, 2, 4, now_ms=1)
+    append(replica, 10, 1, durable=True)
     fetch(replica, 2, 9, now_ms=1)
-    replica.followers[2].caught_up_ms = 1
     assert join(replica, 2, now_ms=1) is None and replica.followers[2].is_joining
     append(replica, 20, 1, durable=True)
     assert replica.high_watermark == 10

@@ -17,6 +17,7 @@ from odradek.node.partition.replica_fetch import (
 from odradek.node.partition.replication_config import ReplicationConfig
 from odradek.proto.kafka.codec import decode, encode
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 
 def one(topic, index):
@@ -27,7 +28,7 @@ def one(topic, index):
 
 def test_positions_are_told_by_topic_id_with_the_replica_and_its_broker_epoch():
     ask = Ask(77, 3, [one(b"a", 0), one(b"b", 1), one(b"a", 2)], [(b"c" * 16, 4), (b"c" * 16, 5)], 250)
-    request = fetch_request(ask, 2, 99, ReplicationConfig(fetch_bytes_max=1_000, response_bytes_max=5_000))
+    request = finish(fetch_request(ask, 2, 99, ReplicationConfig(fetch_bytes_max=1_000), 5_000))
     request = decode(FetchRequest, FETCH_VERSION, bytearray(b"".join(encode(request, FETCH_VERSION))))
     assert (request.replica_state.replica_id, request.replica_state.replica_epoch) == (2, 99)
     assert (request.session_id, request.session_epoch, request.max_wait_ms) == (77, 3, 250)
