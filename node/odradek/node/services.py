@@ -150,6 +150,7 @@ class Services:
                 is_lease_held=self.lease.is_held,
                 broker_epoch=self.broker_epoch,
                 peers=self._peers,
+                memory=self.memory,
                 alter_partition=self.alter_partition,
                 on_source_lost=self.controller.on_broker_lost,
                 directory_ids=lambda: self.directory_ids,

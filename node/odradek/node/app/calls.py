@@ -200,7 +200,7 @@ class Calls:
             async with asyncio.timeout(CATCH_UP_S):
                 await self._catch_up()
         data = response.response_data
-        return EncodedResponse(data) if encoded else decode_response(data, api.key, version)
+        return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
 
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
         """Check the access and run the handler on this node. Returns an `Answer`."""

@@ -17,6 +17,7 @@ from odradek.node.net.peer import (
     decode_response,
     encode_request,
 )
+from odradek.proto import slices
 from odradek.proto.kafka.schema import Message
 from odradek.raft.ports import CannotBeAskedError, NotAskedError
 
@@ -36,13 +37,14 @@ class ControllerRequests:
 
     async def request(self, node_id: int, message: Message, version: int, timeout_ms: int) -> Message:
         """The answer of `node_id`. Raises PeerUnavailableError or another ConnectionError, TimeoutError."""
+        frame = await slices.run(encode_request(message, version, CLIENT_ID))
         try:
-            answer = await self._ask(node_id, encode_request(message, version, CLIENT_ID), timeout_ms)
+            answer = await self._ask(node_id, frame, timeout_ms)
         except CannotBeAskedError:
             return await self._brokers.request(node_id, message, version, timeout_ms)
         except NotAskedError as error:
             raise PeerNotReachedError(f"{error} (controller.quorum.voters)") from None
-        return decode_response(answer, api_key_of(message), version)
+        return await slices.run(decode_response(answer, api_key_of(message), version))
 
     async def is_listening(self, node_id: int) -> bool:
         """False only if the controller listener of `node_id` refuses a connection: the process is gone.

@@ -16,17 +16,18 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
+from odradek.node.runtime.memory_limit import Claim
 from odradek.proto import slices
 from odradek.proto.kafka.api import ApiKey, response_class
-from odradek.proto.kafka.codec import DecodeError, decode, decode_steps
+from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.frames import FrameError, FrameReader, keep
 from odradek.proto.kafka.headers import (
     RequestHeader,
     decode_response_header,
-    encode_request_frame,
     request_frame_steps,
 )
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps
 
 Address = tuple[str, int]
 
@@ -50,17 +51,17 @@ def api_key_of(message: Message) -> ApiKey:
     return ApiKey(key)
 
 
-def encode_request(message: Message, version: int, client_id: str | None) -> bytes:
+def encode_request(message: Message, version: int, client_id: str | None) -> Steps[bytes]:
     """A request from its header on, to travel inside another message."""
     header = RequestHeader(int(api_key_of(message)), version, 0, client_id)
-    return b"".join(encode_request_frame(header, message))[4:]
+    return b"".join((yield from request_frame_steps(header, message)))[4:]
 
 
-def decode_response(frame: bytes, key: ApiKey, version: int) -> Message:
+def decode_response(frame: bytes, key: ApiKey, version: int) -> Steps[Message]:
     """The response to such a request. Raises PeerUnavailableError."""
     try:
         _, position = decode_response_header(frame, int(key), version)
-        return decode(response_class(key), version, memoryview(frame), position)
+        return (yield from decode_steps(response_class(key), version, memoryview(frame), position))
     except DecodeError as error:
         raise PeerUnavailableError(f"{key.name}: {error}") from None
 
@@ -72,6 +73,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         self._reader = FrameReader(buffer, _FRAME_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
         self._answer: asyncio.Future[memoryview] | None = None
+        self._claim: Claim | None = None
         self._next_correlation_id = 0
         self.address: Address | None = None
 
@@ -91,6 +93,8 @@ class PeerConnection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self._reader.buffer_updated(nbytes)
+        if self._claim is not None:
+            self._claim.hold(self._claim.size + nbytes)
         try:
             frame = self._reader.next_frame()
             if frame is not None:
@@ -101,7 +105,12 @@ class PeerConnection(asyncio.BufferedProtocol):
         self._reader.settle()
 
     async def request(
-        self, message: Message, version: int, timeout_ms: int, client_id: str = CLIENT_ID
+        self,
+        message: Message,
+        version: int,
+        timeout_ms: int,
+        client_id: str = CLIENT_ID,
+        claim: Claim | None = None,
     ) -> Message:
         """Raises PeerUnavailableError, TimeoutError; then the connection is closed."""
         assert self._answer is None, "one request at a time"
@@ -113,6 +122,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         if self._transport is None or self._transport.is_closing():
             raise PeerNotReachedError("the connection is closed")
         self._answer = asyncio.get_running_loop().create_future()
+        self._claim = claim
         self._transport.writelines(parts)
         try:
             async with asyncio.timeout(timeout_ms / 1000):
@@ -128,7 +138,7 @@ class PeerConnection(asyncio.BufferedProtocol):
             self.close()
             raise
         finally:
-            self._answer = None
+            self._answer = self._claim = None
 
     def close(self) -> None:
         if self._transport is not None:
@@ -157,9 +167,18 @@ class Peers:
         self._is_closed = False
 
     async def request(
-        self, node_id: int, message: Message, version: int, timeout_ms: int, client_id: str = CLIENT_ID
+        self,
+        node_id: int,
+        message: Message,
+        version: int,
+        timeout_ms: int,
+        client_id: str = CLIENT_ID,
+        claim: Claim | None = None,
     ) -> Message:
-        """The answer of `node_id`, asked on behalf of `client_id`. Raises PeerUnavailableError, TimeoutError."""
+        """The answer of `node_id`, asked on behalf of `client_id`. Raises PeerUnavailableError, TimeoutError.
+
+        Its bytes are added to `claim` as they arrive, without waiting for room. The caller releases them.
+        """
         address = self._resolve(node_id)
         if address is None:
             raise PeerNotReachedError(f"node {node_id} has not registered an address")
@@ -169,7 +188,7 @@ class Peers:
             raise PeerUnavailableError("this node is shutting down")
         self._busy.add(connection)
         try:
-            return await connection.request(message, version, timeout_ms, client_id)
+            return await connection.request(message, version, timeout_ms, client_id, claim)
         finally:
             self._busy.discard(connection)
             idle = self._idle.setdefault(node_id, [])

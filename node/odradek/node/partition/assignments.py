@@ -23,7 +23,7 @@ from typing import Final
 from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.image import PartitionImage, TopicImage
 from odradek.node.partition.directories import Directories
-from odradek.node.partition.follower import Fetchers
+from odradek.node.partition.fetchers import Fetchers
 from odradek.node.partition.in_sync import InSync
 from odradek.node.partition.parked_followers import ParkedFollowers
 from odradek.node.partition.partition import Partition

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -46,6 +46,7 @@ from odradek.node.partition.replica_fetch import (
 from odradek.node.partition.replication_config import ReplicationConfig
 from odradek.node.partition.throttle import ReplicationThrottle
 from odradek.node.partition.truncation import Rounds
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import Steps
@@ -81,6 +82,7 @@ class FollowerPorts:
     node_id: int
     broker_epoch: Callable[[], int]
     peers: Peers
+    memory: MemoryLimit
     config: ReplicationConfig
     catch_up: CatchUp
     throttle: ReplicationThrottle
@@ -122,6 +124,8 @@ class SourceFetcher:
         self._partitions: dict[Followed, Partition] = {}
         self._of: dict[Partition, Followed] = {}
         self._unsynced: dict[Partition, None] = {}
+        self._claim = Claim(ports.memory)
+        """It never waits for room: the Produce requests that hold the memory may wait for replication."""
         self._news = asyncio.Event()
         self._synced = asyncio.Event()
         self._sent_broker_epoch = -1
@@ -233,6 +237,8 @@ class SourceFetcher:
             except Exception:  # the boundary of this task: a bug must not end replication for good
                 log.exception("replication from node %d failed", self.source_id)
                 self.schedule.start_over()
+            finally:
+                self._claim.release()
             await asyncio.sleep(pause_ms / 1000)
             pause_ms = min(2 * pause_ms, max(self._ports.config.backoff_ms_max, _RETRY_MS_MIN))
 
@@ -262,7 +268,7 @@ class SourceFetcher:
         try:
             request = await slices.run(fetch_request(ask, ports.node_id, broker_epoch, config, max_bytes))
             response = await ports.peers.request(
-                self.source_id, request, FETCH_VERSION, config.request_timeout_ms
+                self.source_id, request, FETCH_VERSION, config.request_timeout_ms, claim=self._claim
             )
         finally:
             if is_long:
@@ -410,83 +416,3 @@ class SourceFetcher:
         response = await ports.peers.request(self.source_id, request, LIST_OFFSETS_VERSION, timeout_ms)
         assert isinstance(response, ListOffsetsResponse), f"{response!r} to a ListOffsets"
         return listed_offset(response)
-
-
-class Fetchers:
-    """The loops of all sources. Those of a source start with its first partition, and end with its last."""
-
-    def __init__(self, ports: FollowerPorts) -> None:
-        self._ports = ports
-        self._sources: dict[tuple[int, str], Source] = {}
-        """By the node that leads and the path of the log directory here."""
-        self._source_of: dict[Partition, Source] = {}
-        self._wait_ms_max: int | None = None
-        self._is_stopped = False
-
-    def __len__(self) -> int:
-        return len(self._sources)
-
-    def follow(self, partition: Partition) -> None:
-        """Follow the leader that the partition has now, if it has one."""
-        leader = partition.replica.leader
-        key = (leader, partition.log.home.path)
-        if self._source_of.get(partition) is not self._sources.get(key):
-            self.unfollow(partition)
-        if leader < 0 or self._is_stopped or partition.log.is_offline:
-            return
-        self._ports.catch_up.mend(partition)
-        if partition.log.home.error is not None:
-            return
-        source = self._sources.get(key)
-        if source is None:
-            source = self._sources[key] = Source(leader, self._ports, self._wait_ms_max)
-        self._source_of[partition] = source
-        for fetcher in source.tracks:
-            fetcher.unfollow(partition)
-        track = Track.MAIN if self._ports.node_id in partition.replica.isr else Track.LAGGING
-        source.tracks[track].follow(partition, Followed(partition.topic_id, partition.index, track))
-
-    def unfollow(self, partition: Partition) -> None:
-        source = self._source_of.pop(partition, None)
-        if source is None:
-            return
-        for fetcher in source.tracks:
-            fetcher.unfollow(partition)
-        if not len(source):
-            source.stop()
-            self._sources = {key: one for key, one in self._sources.items() if one is not source}
-
-    def hurry(self, wait_ms_max: int | None) -> None:
-        """Bound how long sources may wait, while many partitions are about to follow; None for no bound."""
-        self._wait_ms_max = wait_ms_max
-        for source in self._sources.values():
-            source.wait_ms_max = wait_ms_max
-
-    def on_throttle_changed(self) -> None:
-        """The rate or the throttled replicas may have changed."""
-        if self._source_of:
-            slices.spawn(self._end_delays())
-
-    def _end_delays(self) -> Steps[None]:
-        for partition in list(self._source_of):
-            if (source := self._source_of.get(partition)) is not None:
-                for fetcher in source.tracks:
-                    fetcher.end_delay(partition)
-            yield
-
-    def on_log_dir_failure(self, partitions: Iterable[Partition]) -> None:
-        """Stop following these partitions, whose disk has failed."""
-        if self._source_of:
-            slices.spawn(self._unfollow_each(partitions))
-
-    def _unfollow_each(self, partitions: Iterable[Partition]) -> Steps[None]:
-        for partition in partitions:
-            self.unfollow(partition)
-            yield
-
-    def stop(self) -> None:
-        self._is_stopped = True
-        for source in self._sources.values():
-            source.stop()
-        self._sources.clear()
-        self._source_of.clear()

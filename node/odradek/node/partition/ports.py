@@ -9,6 +9,7 @@ from odradek.node.controller.image import MetadataImage
 from odradek.node.net.peer import Peers
 from odradek.node.partition.isr_publisher import AlterPartition
 from odradek.node.runtime.alarm import Alarm
+from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.storage.log_config import LogConfig
 
 
@@ -29,6 +30,7 @@ class ReplicationPorts:
     """Whether this node can be sure that the cluster still takes it for alive."""
     broker_epoch: Callable[[], int]
     peers: Peers
+    memory: MemoryLimit
     alter_partition: AlterPartition
     on_source_lost: Callable[[int], None]
     """Hears of a leader that could not be reached, each time it was tried."""

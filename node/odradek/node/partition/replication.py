@@ -12,7 +12,8 @@ from odradek.node.controller.image import TopicImage
 from odradek.node.partition.assignments import BROKER, Assignments
 from odradek.node.partition.catch_up import CatchUp
 from odradek.node.partition.directories import Directories
-from odradek.node.partition.follower import Fetchers, FollowerPorts
+from odradek.node.partition.fetchers import Fetchers
+from odradek.node.partition.follower import FollowerPorts
 from odradek.node.partition.in_sync import InSync
 from odradek.node.partition.parked_followers import ParkedFollowers
 from odradek.node.partition.partition import Partition
@@ -44,6 +45,7 @@ class Replication:
                 node_id,
                 ports.broker_epoch,
                 ports.peers,
+                ports.memory,
                 config,
                 CatchUp(self.replicas, ports.clock),
                 self.throttle,

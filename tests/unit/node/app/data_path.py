@@ -145,7 +145,7 @@ class World:
             broker_epoch=lambda: 1,
             directory_ids=dict,
             **dict.fromkeys(
-                ("throttle_rates", "peers", "alter_partition", "on_source_lost", "report_directory")
+                ("throttle_rates", "peers", "memory", "alter_partition", "on_source_lost", "report_directory")
             ),
         )
         self.replication = Replication(1, self.dirs, ReplicationConfig(**config), ports)

@@ -175,7 +175,9 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
             for name, value in changes.items():
                 setattr(envelope, name, value)
             response = await settled(node.calls.here(context, envelope))
-            return response.error_code or decode_response(response.response_data, request.INFO.key, version)
+            return response.error_code or finish(
+                decode_response(response.response_data, request.INFO.key, version)
+            )
 
         for version, error in ((2, E.INVALID_REQUEST), (3, E.TOPIC_DELETION_DISABLED)):
             assert (await sent(DeleteTopicsRequest(topic_names=["t"]), version)).responses[
@@ -188,7 +190,7 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
         for identity in (None, b"\0\1\x05User\x06alice\0\0", b"\0\0\x05User"):
             assert await sent(request_principal=identity) == E.PRINCIPAL_DESERIALIZATION_FAILURE
         with pytest.raises(ValueError, match="API key 12 is not supported"):
-            await answer_node(node, encode_request(HEARTBEAT, 0, None))
+            await answer_node(node, finish(encode_request(HEARTBEAT, 0, None)))
 
         async def deposed(*_, **__):
             raise ControllerError(E.NOT_CONTROLLER, "")

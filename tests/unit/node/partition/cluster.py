@@ -21,6 +21,7 @@ from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replication import Replication
 from odradek.node.partition.replication_config import ReplicationConfig
 from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.kafka.codec import decode, encode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest, AlterPartitionResponse
@@ -123,6 +124,7 @@ class Node:
             is_lease_held=self.lease.is_held,
             broker_epoch=lambda: self.image.brokers[node_id].epoch,
             peers=Link(cluster, node_id),
+            memory=MemoryLimit(1 << 30),
             alter_partition=Controller(cluster, node_id).alter_partition,
             on_source_lost=self.lost_sources.append,
             directory_ids=lambda: cluster.directory_ids.get(node_id, {}),
@@ -235,7 +237,7 @@ class Link:
         self._cluster = cluster
         self._node_id = node_id
 
-    async def request(self, node_id, message, version, timeout_ms):
+    async def request(self, node_id, message, version, timeout_ms, claim=None):
         cluster = self._cluster
         pair = (self._node_id, node_id)
         if not cluster.is_linked(*pair):
