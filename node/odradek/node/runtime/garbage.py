@@ -55,8 +55,10 @@ class GarbageCollector:
         if gc.get_count()[0] > UNFROZEN_MAX or (
             self._ticks % _COUNT_EVERY == 0 and _unfrozen() > UNFROZEN_MAX
         ):
-            gc.collect()
+            gc.collect(0)
             if _unfrozen() > UNFROZEN_MAX // 2:
+                # Not generation 2: its pass untracks dicts of plain values, which then escape the freeze.
+                gc.collect(1)
                 gc.freeze()
         if self._loop.time() >= self._full_at_s:
             self._full_at_s = self._loop.time() + FULL_INTERVAL_S

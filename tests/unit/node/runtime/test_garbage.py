@@ -41,12 +41,13 @@ def loop():
 def test_young_cycles_are_collected_and_survivors_leave_the_passes(loop):
     kept = [None] * (garbage.UNFROZEN_MAX + 1)
     for _ in ("new objects", "objects that replace frozen ones"):
-        dead = weakref.ref(Cycle())
+        dead, table = weakref.ref(Cycle()), {(len(kept), 0): 0}
         for place in range(len(kept)):
             kept[place] = set()
         loop.run()
         assert dead() is None
         assert len(gc.get_objects()) < 1000
+        assert gc.is_tracked(table), "its next key would put it among the young objects"
 
 
 def test_a_frozen_cycle_is_collected_after_an_hour_if_the_heap_has_grown(loop, monkeypatch):
