@@ -31,6 +31,7 @@ from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataRespo
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.messages.transactions import InitProducerIdRequest, InitProducerIdResponse
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import finish
 
 R = TypeVar("R", bound=Message)
 TIMEOUT_S = 20
@@ -237,7 +238,7 @@ class KafkaApi:
                 one.group_instance_id or "",
                 tuple(
                     (topic, index)
-                    for topic, indexes in decode_assignment(one.member_assignment).items()
+                    for topic, indexes in finish(decode_assignment(one.member_assignment)).items()
                     for index in indexes
                 ),
             )

@@ -144,10 +144,10 @@ def refused_after_it_was_written(patch: Patches) -> None:
 
 def values_mangled_by_the_grpc_api(patch: Patches) -> None:
     """Every third batch that a node makes of a Publish has a wrong byte in its first value; its CRC is right."""
-    build = record_batch.build_new_batch
+    build = record_batch.new_batch_steps
     count = 0
 
-    def mangled(entries: Sequence[Any], **rest: Any) -> bytearray:
+    def mangled(entries: Sequence[Any], **rest: Any) -> Any:
         nonlocal count
         count += 1
         if not count % 3 and entries[0][2]:
@@ -156,7 +156,7 @@ def values_mangled_by_the_grpc_api(patch: Patches) -> None:
             entries = [(timestamp, key, wrong, headers), *entries[1:]]
         return build(entries, **rest)
 
-    everywhere(patch, "build_new_batch", build, mangled)
+    everywhere(patch, "new_batch_steps", build, mangled)
 
 
 def batches_in_the_wrong_order_now_and_then(patch: Patches) -> None:

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from odradek.client.errors import OdradekError, UnknownTopicError, from_reason
 from odradek.client.records import ConsumerRecord
-from odradek.node.app.consume.reading import take
+from odradek.node.app.consume.reading import Reader
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
@@ -22,7 +22,6 @@ Ask = Callable[[ApiKey, Message, int], Awaitable[Any]]
 _EARLIEST: Final = -2
 _LATEST: Final = -1
 _FETCH_BYTES: Final = 8 * 1024 * 1024
-_ALL: Final = 1 << 62
 _PAUSE_S: Final = 0.01
 
 
@@ -39,13 +38,14 @@ async def stored_records(ask: Ask, topic: str) -> list[ConsumerRecord]:
         end = await _offset(ask, topic, partition, _LATEST)
         while position < end:
             batches = await _fetch(ask, topic, partition, position)
-            taken, position = take(batches, position, _ALL)
-            records += [
-                ConsumerRecord(
-                    topic, partition, one.offset, one.timestamp, one.key, one.value, tuple(one.headers)
-                )
-                for one in taken
-            ]
+            for taken, behind in Reader().read(partition, batches, position):
+                position = behind
+                records += [
+                    ConsumerRecord(
+                        topic, partition, one.offset, one.timestamp, one.key, one.value, tuple(one.headers)
+                    )
+                    for one in taken
+                ]
             if not batches:
                 break
     return records

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 from odradek.node.app.context import RequestContext
 from odradek.node.controller.image import Configs, MetadataImage, ResourceType
 from odradek.proto.kafka.config_types import split_list
+from odradek.proto.slices import Steps
 
 DEFAULT_INTERVAL_MS: Final = 300_000
 KEPT_MS_MIN: Final = 60_000
@@ -99,10 +100,13 @@ class ClientMetrics:
 
     def store(
         self, client_id: str, instance: str, subscription: Subscription, payload: bytes, now_ms: int
-    ) -> None:
+    ) -> Steps[None]:
         """Replace the samples of a client. Raises ValueError for a payload that cannot be decoded."""
         samples, size = [], 0
         for sample in _samples(payload, tuple(prefix.removesuffix("*") for prefix in subscription.prefixes)):
+            yield
+            if sample is None:
+                continue
             sample.labels.update(client_id=client_id, client_instance_id=instance)
             size += len(sample.name) + sum(
                 150 + len(name) + len(value) for name, value in sample.labels.items()
@@ -140,8 +144,8 @@ def _matches(selectors: str, client: dict[str, str]) -> bool:
         return False
 
 
-def _samples(payload: bytes, prefixes: tuple[str, ...]) -> Iterator[Sample]:
-    """The gauges and sums in OpenTelemetry's MetricsData. Kafka's clients send no other kinds."""
+def _samples(payload: bytes, prefixes: tuple[str, ...]) -> Iterator[Sample | None]:
+    """The gauges and sums in OpenTelemetry's MetricsData. Kafka's clients send no other kinds. None is a step."""
     # Imported here, because a node without gRPC and subscriptions needs no protobuf.
     from google.protobuf.message import DecodeError
     from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
@@ -153,6 +157,7 @@ def _samples(payload: bytes, prefixes: tuple[str, ...]) -> Iterator[Sample]:
     for resource in data.resource_metrics:
         shared = _labels(resource.resource.attributes)
         for metric in (metric for scope in resource.scope_metrics for metric in scope.metrics):
+            yield None
             if not metric.name.startswith(prefixes):
                 continue
             name, is_counter = _name(metric.name.removeprefix("org.apache.kafka.")), metric.sum.is_monotonic

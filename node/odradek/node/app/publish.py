@@ -18,6 +18,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from hashlib import blake2b
 from random import Random
 from typing import Final, NamedTuple
@@ -26,13 +27,16 @@ from odradek.node.app.auto_topics import AutoTopics
 from odradek.node.app.calls import Calls, NoAnswerError, after
 from odradek.node.app.context import RequestContext
 from odradek.node.app.named_producers import Identity, ProducerPool, producer_id_of
+from odradek.node.app.own_requests import PARTITIONS_MAX
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.image import TopicImage
 from odradek.node.controller.topics import name_error
+from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
-from odradek.proto.kafka.partitioner import partition_for
-from odradek.proto.kafka.record_batch import Entry, build_new_batch
+from odradek.proto.kafka.partitioner import CACHED_KEY_SIZE, partition_for
+from odradek.proto.kafka.record_batch import Entry, new_batch_steps
+from odradek.proto.slices import Steps, run
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producer_entry import BATCHES_RETAINED
 
@@ -41,6 +45,8 @@ BATCH_SLACK_BYTES: Final = 1024
 """Of a batch's limit, for its header; the estimate of a record's size is generous."""
 RECORD_OVERHEAD_BYTES: Final = 21
 HEADER_OVERHEAD_BYTES: Final = 10
+RECORDS_PER_STEP: Final = 64
+"""A step for each small record would cost a tenth of the throughput."""
 RETRY_PAUSE_S: Final = 0.1
 GRACE_S: Final = 2.0
 """Beyond the deadline, for the leader's response: it may say that nothing was written."""
@@ -77,6 +83,27 @@ class PublishError(Exception):
         self.message = message
 
 
+@dataclass(slots=True)
+class _Write:
+    """What is left to write to one partition."""
+
+    partition: int
+    places: list[list[int]]
+    """Of the records of each batch."""
+    size: int
+    """Of the last batch, estimated."""
+    was_uncertain: bool = False
+    failure: PublishError | None = None
+
+
+class _Job(NamedTuple):
+    context: RequestContext
+    command: PublishCommand
+    identity: Identity | None
+    deadline: float
+    offsets: list[int]
+
+
 class PublishService:
     def __init__(
         self,
@@ -100,31 +127,18 @@ class PublishService:
     ) -> tuple[list[int], list[int]]:
         """Returns the partition and the offset of each record. Raises PublishError."""
         topic = self._controller.image.topic(command.topic) or await self._create(command.topic, deadline)
-        chosen = self._choose(command, len(topic.partitions))
-        plan = self._plan(command, chosen)
+        chosen, writes = await run(self._plan(command, len(topic.partitions)))
         name = command.producer_name
         identity = Identity(producer_id_of(name), command.sequence) if name else self._pool.borrow()
         offsets = [-1] * len(chosen)
-
-        async def write(partition: int) -> PublishError | None:
-            """Returns its error, because the other partitions must finish before the identity is lent again."""
-            for places in plan[partition]:
-                try:
-                    base_offset = await self._produce(context, command, partition, places, identity, deadline)
-                except PublishError as failure:
-                    return failure
-                for offset, place in enumerate(places, base_offset):
-                    offsets[place] = offset
-            return None
-
         try:
-            failures = [await write(chosen[0])] if len(plan) == 1 else await asyncio.gather(*map(write, plan))
+            await self._write(_Job(context, command, identity, deadline, offsets), writes)
         finally:
             if identity is not None and not name:
                 self._pool.give_back(identity, len(chosen))
-        for failure in failures:
-            if failure is not None:
-                raise _failed(failure, command, sum(offset >= 0 for offset in offsets))
+        for write in writes:
+            if write.failure is not None:
+                raise _failed(write.failure, command, len(offsets) - offsets.count(-1))
         return chosen, offsets
 
     async def _pause(self, left_s: float) -> None:
@@ -148,7 +162,7 @@ class PublishService:
             await self._pause(left_s)
         return topic
 
-    def _choose(self, command: PublishCommand, count: int) -> list[int]:
+    def _choose(self, command: PublishCommand, count: int) -> Steps[list[int]]:
         """A partition for each record."""
         chosen: list[int] = []
         without_key = -1
@@ -165,6 +179,8 @@ class PublishService:
                 if without_key < 0:
                     without_key = self._without_key(command, count)
                 chosen.append(without_key)
+            if not place % RECORDS_PER_STEP or (key and len(key) > CACHED_KEY_SIZE):
+                yield
         return chosen
 
     def _without_key(self, command: PublishCommand, count: int) -> int:
@@ -174,88 +190,106 @@ class PublishService:
         text = f"{command.producer_name}\0{command.sequence}".encode()
         return int.from_bytes(blake2b(text, digest_size=8).digest(), "big") % count
 
-    def _plan(self, command: PublishCommand, chosen: Sequence[int]) -> dict[int, list[list[int]]]:
-        """The places of the records of each batch, by partition."""
+    def _plan(self, command: PublishCommand, count: int) -> Steps[tuple[list[int], list[_Write]]]:
+        """The partition of each record, and the batches of each partition."""
         limit = min(self._log_config(command.topic).max_message_bytes, BATCH_BYTES_MAX) - BATCH_SLACK_BYTES
-        plan: dict[int, list[list[int]]] = {}
-        total = sum(map(size_of, command.records))
-        if total <= limit:  # nearly always: no partition needs more than one batch
-            for place, partition in enumerate(chosen):
-                if partition in plan:
-                    plan[partition][0].append(place)
-                else:
-                    plan[partition] = [[place]]
-            return plan
-        sizes: dict[int, int] = {}
-        for place, (partition, record) in enumerate(zip(chosen, command.records, strict=True)):
-            size = size_of(record)
-            chunks = plan.get(partition)
-            if chunks is None:
-                plan[partition], sizes[partition] = [[place]], size
-            elif sizes[partition] + size > limit:
-                chunks.append([place])
-                sizes[partition] = size
+        chosen = yield from self._choose(command, count)
+        writes: dict[int, _Write] = {}
+        for place, size in enumerate(map(size_of, command.records)):
+            write = writes.get(chosen[place])
+            if write is None:
+                writes[chosen[place]] = _Write(chosen[place], [[place]], size)
+            elif write.size + size > limit:
+                write.places.append([place])
+                write.size = size
             else:
-                chunks[-1].append(place)
-                sizes[partition] += size
-        if command.producer_name:
-            for partition, chunks in plan.items():
-                if len(chunks) > BATCHES_RETAINED:
-                    raise PublishError(
-                        ErrorCode.RECORD_LIST_TOO_LARGE,
-                        f"partition {partition} would get {len(chunks)} batches of {limit} bytes, and a request with a"
-                        f" producer name may have {BATCHES_RETAINED}: send fewer records",
-                    )
-        return plan
+                write.places[-1].append(place)
+                write.size += size
+            if not place % RECORDS_PER_STEP:
+                yield
+        for partition, write in writes.items():
+            if command.producer_name and len(write.places) > BATCHES_RETAINED:
+                raise PublishError(
+                    ErrorCode.RECORD_LIST_TOO_LARGE,
+                    f"partition {partition} would get {len(write.places)} batches of {limit} bytes, and a request"
+                    f" with a producer name may have {BATCHES_RETAINED}: send fewer records",
+                )
+        return chosen, list(writes.values())
 
     # -- writing
 
-    async def _produce(
-        self,
-        context: RequestContext,
-        command: PublishCommand,
-        partition: int,
-        places: Sequence[int],
-        identity: Identity | None,
-        deadline: float,
-    ) -> int:
-        """Write one batch and return its base offset. Only a batch with an identity is resent when in doubt."""
-        batch = _batch(command.records, places, identity)
-        was_uncertain = False
-        while True:
-            # A copy each time: offsets are stamped in place.
-            data = ProduceRequest.PartitionProduceData(index=partition, records=bytearray(batch))
-            request = ProduceRequest(
-                acks=command.acks,
-                timeout_ms=min(max(1, int((deadline - after(0)) * 1000)), _INT32_MAX),
-                topic_data=[ProduceRequest.TopicProduceData(name=command.topic, partition_data=[data])],
-            )
+    async def _write(self, job: _Job, writes: list[_Write]) -> None:
+        """Until each is done or has its failure: all must finish before the identity is lent again."""
+        while writes:
+            if len(writes) > 1 and len(parts := await run(self._divide(job.command.topic, writes))) > 1:
+                await asyncio.gather(*(self._write(job, part) for part in parts))
+                return
+            request = await run(_request(job, writes))
             try:
-                response: ProduceResponse = await self._calls.attempt(context, request, deadline + GRACE_S)
-                answer = response.responses[0].partition_responses[0]
+                response = await self._calls.attempt(job.context, request, job.deadline + GRACE_S)
             except NoAnswerError as failure:
-                answer = ProduceResponse.PartitionProduceResponse(error_code=failure.error)
-            if not answer.error_code:
-                return answer.base_offset
-            error, left_s = ErrorCode(answer.error_code), deadline - after(0)
-            was_uncertain |= error in _UNCERTAIN
-            if error.retriable and was_uncertain and (left_s <= 0 or identity is None):
-                raise PublishError(ErrorCode.REQUEST_TIMED_OUT)
-            if not error.retriable or left_s <= 0:
-                faults = "; ".join(
-                    f"record {places[one.batch_index]}: {one.batch_index_error_message}"
-                    for one in answer.record_errors
-                )
-                raise PublishError(error, faults or answer.error_message)
-            await self._pause(left_s)
+                response = await run(error_response_steps(request, failure.error))
+            answers = {one.index: one for one in response.responses[0].partition_responses}
+            for write in writes:
+                _settle(job, write, answers[write.partition])
+            writes = [write for write in writes if write.places and write.failure is None]
+            if writes and all(answers[write.partition].error_code for write in writes):
+                await self._pause(job.deadline - after(0))
+
+    def _divide(self, topic: str, writes: list[_Write]) -> Steps[list[list[_Write]]]:
+        """Into those that share a Produce request. It goes to one leader, and is no larger than a full batch."""
+        image = self._controller.image
+        parts: list[list[_Write]] = []
+        last: dict[int | None, tuple[list[_Write], int]] = {}
+        for write in writes:
+            place = image.partition(topic, write.partition)
+            leader = None if place is None else place.leader
+            part, size = last.get(leader, ([], 0))
+            more = write.size if len(write.places) == 1 else BATCH_BYTES_MAX
+            if not part or len(part) == PARTITIONS_MAX or size + more > BATCH_BYTES_MAX:
+                part, size = [], 0
+                parts.append(part)
+            part.append(write)
+            last[leader] = part, size + more
+            yield
+        return parts
 
 
-def _batch(records: Sequence[Entry], places: Sequence[int], identity: Identity | None) -> bytearray:
-    entries = [records[place] for place in places]
-    if identity is None:
-        return build_new_batch(entries)
-    producer_id, epoch, sequence = identity.at(places[0])
-    return build_new_batch(entries, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
+def _request(job: _Job, writes: list[_Write]) -> Steps[ProduceRequest]:
+    """With the next batch of each partition. A retry builds it again, because the log stamps offsets in place."""
+    records, topic = job.command.records, ProduceRequest.TopicProduceData(name=job.command.topic)
+    for write in writes:
+        places = write.places[0]
+        producer_id, epoch, sequence = (-1, -1, -1) if job.identity is None else job.identity.at(places[0])
+        batch = yield from new_batch_steps(
+            [records[place] for place in places],
+            producer_id=producer_id,
+            producer_epoch=epoch,
+            base_sequence=sequence,
+        )
+        topic.partition_data.append(ProduceRequest.PartitionProduceData(index=write.partition, records=batch))
+        yield
+    timeout_ms = min(max(1, int((job.deadline - after(0)) * 1000)), _INT32_MAX)
+    return ProduceRequest(acks=job.command.acks, timeout_ms=timeout_ms, topic_data=[topic])
+
+
+def _settle(job: _Job, write: _Write, answer: ProduceResponse.PartitionProduceResponse) -> None:
+    """Note the outcome of the first batch of `write`. Only a batch with an identity is resent when in doubt."""
+    if not answer.error_code:
+        offsets, write.was_uncertain = job.offsets, False
+        for offset, place in enumerate(write.places.pop(0), answer.base_offset):
+            offsets[place] = offset
+        return
+    error, is_late = ErrorCode(answer.error_code), after(0) >= job.deadline
+    write.was_uncertain |= error in _UNCERTAIN
+    if error.retriable and write.was_uncertain and (is_late or job.identity is None):
+        write.failure = PublishError(ErrorCode.REQUEST_TIMED_OUT)
+    elif not error.retriable or is_late:
+        faults = "; ".join(
+            f"record {write.places[0][one.batch_index]}: {one.batch_index_error_message}"
+            for one in answer.record_errors
+        )
+        write.failure = PublishError(error, faults or answer.error_message)
 
 
 def _failed(failure: PublishError, command: PublishCommand, written: int) -> PublishError:

@@ -7,6 +7,7 @@ from re import Pattern
 from typing import Any, Final
 
 from odradek.node.grpc_api.refusal import invalid
+from odradek.proto.slices import Steps
 
 PATTERN_LENGTH_MAX: Final = 1000
 PATTERN_BYTES_MAX: Final = 1 << 20
@@ -57,7 +58,7 @@ def _reason(error: Exception) -> str:
     return reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
 
 
-def distinct_partitions(entries: Iterable[Any], field: str) -> list[tuple[str, int]]:
+def distinct_partitions(entries: Iterable[Any], field: str) -> Steps[list[tuple[str, int]]]:
     """The (topic, partition) of each entry, none of which may be there twice."""
     seen: dict[tuple[str, int], None] = {}
     for one in entries:
@@ -65,4 +66,5 @@ def distinct_partitions(entries: Iterable[Any], field: str) -> list[tuple[str, i
         if (topic, partition) in seen:
             raise invalid(f"{field} has partition {partition} of topic '{topic}' more than once", field=field)
         seen[topic, partition] = None
+        yield
     return list(seen)

@@ -6,13 +6,13 @@ Source: proto/odradek/v1/cluster_service.proto.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from functools import cache
 from importlib import metadata
-from operator import attrgetter
 from typing import Any, Final
 
 from odradek.node.app.cluster import GRPC_NODES_LISTENER
+from odradek.node.app.own_requests import drained
 from odradek.node.controller.image import NO_LEADER
 from odradek.node.grpc_api.arguments import chosen, distinct_partitions, some
 from odradek.node.grpc_api.methods import Call
@@ -23,6 +23,7 @@ from odradek.proto.kafka.messages import reassignment
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
 from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
 from odradek.proto.kafka.messages.raft import DescribeQuorumRequest
+from odradek.proto.slices import Steps, collect, in_order, release, run
 from odradek.v1 import cluster_service_pb2 as pb
 
 CAUGHT_UP_MS: Final = 1_000
@@ -30,6 +31,10 @@ CAUGHT_UP_MS: Final = 1_000
 
 
 async def get_cluster(call: Call, request: pb.GetClusterRequest) -> pb.GetClusterResponse:
+    return await run(_cluster(call))
+
+
+def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
     node, image = call.node, call.node.image
     leaders: Counter[int] = Counter()
     replicas: Counter[int] = Counter()
@@ -42,6 +47,7 @@ async def get_cluster(call: Call, request: pb.GetClusterRequest) -> pb.GetCluste
             under_replicated += len(place.isr) < len(place.replicas)
             # As in Produce, min.insync.replicas asks for no more replicas than the partition has.
             under_min_in_sync += len(place.isr) < min(min_in_sync, len(place.replicas))
+            yield
     controller_id = node.controller.active_controller_id
     answer = pb.GetClusterResponse(
         cluster_id=image.cluster_id,
@@ -92,49 +98,70 @@ async def list_reassignments(
     paging = Paging("reassignments", [], request.page_size, request.page_token)
     response = await call.ask(reassignment.ListPartitionReassignmentsRequest(topics=None))
     check(response.error_code)
-    moves = [
+    page, token = await run(paging.take_partitions(response.topics))
+    moves = (
         pb.Reassignment(
-            topic=topic.name,
-            partition=one.partition_index,
+            topic=topic,
+            partition=index,
             replicas=one.replicas,
             adding_replicas=one.adding_replicas,
             removing_replicas=one.removing_replicas,
         )
-        for topic in response.topics
-        for one in topic.partitions
-    ]
-    key = attrgetter("topic", "partition")
-    page, token = paging.take(sorted(moves, key=key), key)
-    return pb.ListReassignmentsResponse(reassignments=page, next_page_token=token)
+        for topic, index, one in page
+    )
+    return pb.ListReassignmentsResponse(reassignments=await run(collect(moves)), next_page_token=token)
 
 
 async def alter_reassignments(
     call: Call, request: pb.AlterReassignmentsRequest
 ) -> pb.AlterReassignmentsResponse:
     some(request.changes, "changes")
-    partitions = distinct_partitions(request.changes, "changes")
+    partitions = await run(distinct_partitions(request.changes, "changes"))
     asked = reassignment.AlterPartitionReassignmentsRequest(timeout_ms=call.timeout_ms())
-    for one in request.changes:
-        move = asked.ReassignablePartition(partition_index=one.partition, replicas=list(one.node_ids) or None)
-        asked.topics.append(asked.ReassignableTopic(name=one.topic, partitions=[move]))
+
+    def add_moves() -> Steps[None]:
+        for one in request.changes:
+            move = asked.ReassignablePartition(
+                partition_index=one.partition, replicas=list(one.node_ids) or None
+            )
+            asked.topics.append(asked.ReassignableTopic(name=one.topic, partitions=[move]))
+            yield
+
+    await run(add_moves())
     response = await call.ask(asked)
     check(response.error_code, response.error_message)
-    results = {(of.name, one.partition_index): one for of in response.responses for one in of.partitions}
-    return pb.AlterReassignmentsResponse(outcomes=_outcomes(partitions, results))
+    await run(release(asked.topics))
+    results = (
+        (of.name, one.partition_index, one)
+        for of in drained(response.responses)
+        for one in drained(of.partitions)
+    )
+    answer = pb.AlterReassignmentsResponse()
+    await run(_add_outcomes(answer.outcomes, partitions, results))
+    return answer
 
 
 async def elect_leaders(call: Call, request: pb.ElectLeadersRequest) -> pb.ElectLeadersResponse:
     chosen(request.type, dict(pb.ElectionType.items()), "type")
-    partitions = distinct_partitions(request.partitions, "partitions")
+    partitions = await run(distinct_partitions(request.partitions, "partitions"))
     is_unclean = request.type == pb.ELECTION_TYPE_UNCLEAN
     asked = reassignment.ElectLeadersRequest(election_type=int(is_unclean), timeout_ms=call.timeout_ms())
-    named = [asked.TopicPartitions(topic=topic, partitions=[index]) for topic, index in partitions]
+    named = await run(
+        collect(asked.TopicPartitions(topic=topic, partitions=[index]) for topic, index in partitions)
+    )
     asked.topic_partitions = named or None
     response = await call.ask(asked)
     topics = response.replica_election_results
-    results = {(of.topic, one.partition_id): one for of in topics for one in of.partition_result}
-    check(response.error_code, next((one.error_message for one in results.values()), None))
-    return pb.ElectLeadersResponse(outcomes=_outcomes(partitions or sorted(results), results))
+    check(
+        response.error_code, next((one.error_message for of in topics for one in of.partition_result), None)
+    )
+    await run(release(named))
+    results = (
+        (of.topic, one.partition_id, one) for of in drained(topics) for one in drained(of.partition_result)
+    )
+    answer = pb.ElectLeadersResponse()
+    await run(_add_outcomes(answer.outcomes, partitions, results))
+    return answer
 
 
 async def unregister_node(call: Call, request: pb.UnregisterNodeRequest) -> pb.UnregisterNodeResponse:
@@ -150,27 +177,38 @@ async def list_log_dirs(call: Call, request: pb.ListLogDirsRequest) -> pb.ListLo
     response = await call.ask_node(node_id, DescribeLogDirsRequest(topics=None))
     check(response.error_code)
     answer = pb.ListLogDirsResponse()
-    for result in response.results:
-        log_dir = answer.log_dirs.add(path=result.log_dir, error=error_of(result.error_code))
-        log_dir.total_bytes, log_dir.usable_bytes = result.total_bytes, result.usable_bytes
-        for is_future, name, index, size, lag in sorted(
-            (one.is_future_key, topic.name, one.partition_index, one.partition_size, one.offset_lag)
-            for topic in result.topics
-            for one in topic.partitions
-        ):
-            log_dir.partitions.add(
-                topic=name, partition=index, size_bytes=size, offset_lag=lag if is_future else None
+
+    def describe() -> Steps[None]:
+        for result in response.results:
+            log_dir = answer.log_dirs.add(path=result.log_dir, error=error_of(result.error_code))
+            log_dir.total_bytes, log_dir.usable_bytes = result.total_bytes, result.usable_bytes
+            replicas = yield from in_order(
+                (one.is_future_key, topic.name, one.partition_index, one.partition_size, one.offset_lag)
+                for topic in drained(result.topics)
+                for one in drained(topic.partitions)
             )
+            for is_future, name, index, size, lag in drained(replicas):
+                log_dir.partitions.add(
+                    topic=name, partition=index, size_bytes=size, offset_lag=lag if is_future else None
+                )
+                yield
+
+    await run(describe())
     return answer
 
 
-def _outcomes(order: Iterable[tuple[str, int]], results: Mapping[Any, Any]) -> list[pb.PartitionOutcome]:
-    outcomes = []
-    for topic, index in order:
-        result = results[topic, index]
-        error = error_of(result.error_code, result.error_message)
-        outcomes.append(pb.PartitionOutcome(topic=topic, partition=index, error=error))
-    return outcomes
+def _add_outcomes(
+    outcomes: Any, order: list[tuple[str, int]], results: Iterable[tuple[str, int, Any]]
+) -> Steps[None]:
+    """In the order of the request, or sorted if it names no partition."""
+    by_partition = {}
+    for topic, index, result in results:
+        by_partition[topic, index] = result
+        yield
+    for topic, index in drained(order or (yield from in_order(by_partition))):
+        result = by_partition.pop((topic, index))
+        outcomes.add(topic=topic, partition=index, error=error_of(result.error_code, result.error_message))
+        yield
 
 
 @cache

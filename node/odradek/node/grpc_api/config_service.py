@@ -18,6 +18,7 @@ from odradek.node.grpc_api.paging import Paging
 from odradek.node.grpc_api.refusal import check, invalid, refused
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import DescribeConfigsRequest, IncrementalAlterConfigsRequest
+from odradek.proto.slices import collect, run
 from odradek.v1 import config_service_pb2 as pb
 
 NODE_ID_LENGTH_MAX: Final = 10
@@ -49,7 +50,7 @@ async def list_configs(call: Call, request: pb.ListConfigsRequest) -> pb.ListCon
     ]
     (result,) = (await call.ask_node(call.node.node_id if node_id is None else node_id, asked)).results
     check(result.error_code, result.error_message, name=resource.name)
-    page, token = paging.take(sorted(result.configs, key=lambda one: one.name), lambda one: (one.name,))
+    page, token = await run(paging.take(result.configs, lambda one: (one.name,)))
     answer = pb.ListConfigsResponse(next_page_token=token)
     for one in page:
         answer.configs.add(
@@ -66,7 +67,7 @@ async def list_configs(call: Call, request: pb.ListConfigsRequest) -> pb.ListCon
 async def update_configs(call: Call, request: pb.UpdateConfigsRequest) -> pb.UpdateConfigsResponse:
     kind, name, node_id = _resource(call, request.resource)
     some(request.changes, "changes")
-    changes = [_change(one) for one in request.changes]
+    changes = await run(collect(map(_change, request.changes)))
     repeated = sorted(key for key, count in Counter(one.name for one in changes).items() if count > 1)
     if repeated:
         raise invalid(f"changes has {', '.join(repeated)} more than once")

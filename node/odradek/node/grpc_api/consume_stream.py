@@ -18,6 +18,7 @@ from odradek.node.grpc_api.log_service import isolation_of
 from odradek.node.grpc_api.methods import Call, Stream
 from odradek.node.grpc_api.refusal import RefusalError, invalid, refused
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, run
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 
@@ -53,14 +54,16 @@ async def serve(call: Call, stream: Stream) -> None:
         ) from None
     if first is None:
         raise invalid("the stream ended before its first request")
-    subscription = _subscription_of(first)
+    subscription = await run(_subscription_of(first))
     if first.credit < 1:
         raise invalid(
             "credit is 0: grant some in the first request, for example 1000; the node sends no records without"
         )
     _check_credit(first)
     node, counts_bytes = call.node, first.credit_bytes > 0
-    consumer = Consumer(node.calls, node.controller, call.context, subscription, stream.write, counts_bytes)
+    consumer = Consumer(
+        node.calls, node.controller, node.memory, call.context, subscription, stream.write, counts_bytes
+    )
     consumer.grant(first.credit, first.credit_bytes)
     # Why a task of its own: what the reader asks for counts also while it is being written to.
     reading = asyncio.get_running_loop().create_task(_read(stream, consumer))
@@ -90,7 +93,7 @@ async def _read(stream: Stream, consumer: Consumer) -> None:
                     ErrorCode.THROTTLING_QUOTA_EXCEEDED.name,
                     f"more than {BACKLOG_MAX} requests of this stream are waiting: read its responses",
                 )
-            _hand_on(request, consumer)
+            await run(_hand_on(request, consumer))
         if consumer.may_come_back:
             # When a client disconnects, gRPC first reports the end of the requests, and cancels the call a moment
             # later. The wait tells this from a half-close, so that a client that comes back keeps its partitions.
@@ -109,7 +112,7 @@ def _check_credit(request: pb.ConsumeRequest) -> None:
         raise invalid(f"credit_bytes {request.credit_bytes}: must not be negative")
 
 
-def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> None:
+def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> Steps[None]:
     _check_credit(request)
     action = request.WhichOneof("action")
     if action == "acknowledge":
@@ -117,6 +120,7 @@ def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> None:
             if not 0 <= record.offset < OFFSET_MAX:
                 raise invalid(f"acknowledge: offset {record.offset} is not the offset of a record")
             consumer.acknowledge(record.topic, record.partition, record.offset)
+            yield
     elif action == "commit":
         if not consumer.subscription.group_id:
             raise refused(ErrorCode.INVALID_GROUP_ID, "a commit needs a group_id in the first request")
@@ -126,7 +130,9 @@ def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> None:
         consumer.seek(seek.topic, seek.partition, position_of(seek.position), seek.request_id)
     elif action in ("pause", "resume"):
         partitions = request.pause.partitions if action == "pause" else request.resume.partitions
-        consumer.pause([(one.topic, one.partition) for one in partitions], is_paused=action == "pause")
+        yield from consumer.pause(
+            ((one.topic, one.partition) for one in partitions), is_paused=action == "pause"
+        )
     elif action == "release":
         consumer.release(request.release.generation)
     elif action is not None:
@@ -135,13 +141,13 @@ def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> None:
         consumer.grant(request.credit, request.credit_bytes)
 
 
-def _subscription_of(first: pb.ConsumeRequest) -> Subscription:
+def _subscription_of(first: pb.ConsumeRequest) -> Steps[Subscription]:
     """What a stream is about. Raises RefusalError."""
     action = first.WhichOneof("action")
     if action == "subscribe":
         return _subscription(first.subscribe)
     if action == "assign":
-        return _assignment(first.assign)
+        return (yield from _assignment(first.assign))
     raise invalid(f"the first request must hold subscribe or assign, not {action or 'nothing'}")
 
 
@@ -167,13 +173,13 @@ def _subscription(asked: pb.Subscribe) -> Subscription:
     )
 
 
-def _assignment(asked: pb.Assign) -> Subscription:
+def _assignment(asked: pb.Assign) -> Steps[Subscription]:
     if not asked.partitions:
         raise invalid("assign: partitions is empty")
-    assigned = {
-        (one.topic, one.partition): position_of(one.position) if one.HasField("position") else None
-        for one in asked.partitions
-    }
+    assigned = {}
+    for one in asked.partitions:
+        assigned[one.topic, one.partition] = position_of(one.position) if one.HasField("position") else None
+        yield
     if len(assigned) < len(asked.partitions):
         raise invalid("assign: a partition is listed twice")
     return _shared_settings(asked)._replace(assigned=assigned)

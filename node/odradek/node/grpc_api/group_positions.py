@@ -1,4 +1,4 @@
-"""Looks up the offsets of times and edges for GroupService, with one ListOffsets at each partition leader.
+"""Looks up the offsets of times and edges for GroupService at the partition leaders.
 
 A leader that does not answer affects only its own partitions. Source: proto/odradek/v1/record.proto, `Position`.
 """
@@ -6,68 +6,60 @@ A leader that does not answer affects only its own partitions. Source: proto/odr
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from typing import Final
+from collections.abc import Awaitable, Iterable, Sequence
+from typing import Any, Final
 
-from odradek.node.controller.image import NO_LEADER
+from odradek.node.app.own_requests import PARTITIONS_MAX, Listed, list_offsets
 from odradek.node.grpc_api.log_service import EARLIEST, LATEST, timestamp_of
 from odradek.node.grpc_api.methods import Call
-from odradek.node.grpc_api.refusal import RefusalError, check, invalid, is_retriable, refused
+from odradek.node.grpc_api.refusal import check, invalid, is_retriable, refused
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
+from odradek.proto.slices import collect, run
 from odradek.v1 import group_service_pb2 as pb
 
 LOOK_UP_TIMEOUT_S: Final = 2.0
 RETRY_S: Final = 0.1
 
-Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 
-
-async def look_up(call: Call, timestamps: Mapping[tuple[str, int], int]) -> dict[tuple[str, int], Listed]:
+async def look_up(
+    call: Call, timestamps: Iterable[tuple[tuple[str, int], int]]
+) -> dict[tuple[str, int], Listed]:
     """The result for each topic and partition. Its offset is -1 if it has an error."""
-    found: dict[tuple[str, int], Listed] = {}
-    requests: dict[int, ListOffsetsRequest] = {}
-    for (topic, index), timestamp in timestamps.items():
-        place = call.node.image.partition(topic, index)
-        if place is None:
-            error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        elif place.leader == NO_LEADER:
-            error = ErrorCode.LEADER_NOT_AVAILABLE
-        else:
-            # Until the leader answers. Not REQUEST_TIMED_OUT, which says that the call may have changed something.
-            error = ErrorCode.NETWORK_EXCEPTION
-            asked = requests.setdefault(place.leader, ListOffsetsRequest(replica_id=-1))
-            partition = asked.ListOffsetsPartition(partition_index=index, timestamp=timestamp)
-            asked.topics.append(asked.ListOffsetsTopic(name=topic, partitions=[partition]))
-        found[topic, index] = Listed(error_code=error, offset=-1)
 
-    async def ask(leader: int) -> None:
+    def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
         # Half of the time at most, so that the call can go on without this leader.
-        timeout_s = min(LOOK_UP_TIMEOUT_S, call.timeout_ms() / 2000)
-        with suppress(RefusalError):
-            for of in (await call.ask_node(leader, requests[leader], timeout_s)).topics:
-                found.update(((of.name, one.partition_index), one) for one in of.partitions)
+        deadline_s = min(call.now_s() + min(LOOK_UP_TIMEOUT_S, call.timeout_ms() / 2000), call.give_up_s)
+        return call.node.calls.attempt(call.context, request, deadline_s, to=leader)
 
-    await asyncio.gather(*map(ask, requests))
-    return found
+    return await list_offsets(ask, call.node.image, timestamps)
 
 
 async def offsets_of(call: Call, positions: Sequence[pb.GroupPosition]) -> list[Listed]:
     """The offset and leader epoch of each position, in order. Waits for leaders that move. Raises RefusalError."""
-    wanted = {(one.topic, one.partition): _timestamp(one) for one in positions}
+    offsets = []
+    for first in range(0, len(positions), PARTITIONS_MAX):
+        offsets += await _offsets_of_few(call, positions[first : first + PARTITIONS_MAX])
+    return offsets
+
+
+async def _offsets_of_few(call: Call, positions: Sequence[pb.GroupPosition]) -> list[Listed]:
+    wanted = dict(await run(collect(((one.topic, one.partition), _timestamp(one)) for one in positions)))
     ends: dict[tuple[str, int], Listed] = {}
     hits: dict[tuple[str, int], Listed] = {}
     missing = list(wanted)
     while True:
         # Two requests, because ListOffsets names a partition only once. The end is read first: it stands for a time
         # that no record has reached, and must not skip a record that arrives between the two.
-        found = await look_up(call, dict.fromkeys(missing, LATEST))
+        found = await look_up(call, ((key, LATEST) for key in missing))
         ends |= found
-        hits |= found | await look_up(call, {key: wanted[key] for key in missing if not ends[key].error_code})
+        hits |= found | await look_up(
+            call, [(key, wanted[key]) for key in missing if not ends[key].error_code]
+        )
         missing = [key for key in missing if is_retriable(ErrorCode(hits[key].error_code))]
         if not missing or call.now_s() + RETRY_S >= call.give_up_s:
-            return [_offset(one, hits[key], ends[key]) for one, key in zip(positions, wanted, strict=True)]
+            pairs = zip(positions, wanted, strict=True)
+            return await run(collect(_offset(one, hits[key], ends[key]) for one, key in pairs))
         await asyncio.sleep(RETRY_S)
 
 

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final
 
+from odradek.node.app.own_requests import drained
 from odradek.node.coordinator.group.consumer_protocol import MalformedAssignmentError, decode_assignment
 from odradek.node.coordinator.group.subscription import CONSUMER_PROTOCOL_TYPE
 from odradek.node.grpc_api.arguments import chosen, distinct_partitions, required, some
@@ -25,6 +26,7 @@ from odradek.proto.kafka.messages.classic_group import (
     ListGroupsRequest,
 )
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
+from odradek.proto.slices import Steps, in_order, release, run
 from odradek.v1 import group_service_pb2 as pb
 
 LIST_TIMEOUT_S: Final = 2.0
@@ -66,7 +68,7 @@ async def list_groups(call: Call, request: pb.ListGroupsRequest) -> pb.ListGroup
     if moving:
         message = f"{moving} of {len(leaders)} coordinators are being elected"
         errors.insert(0, error_message(ErrorCode.COORDINATOR_NOT_AVAILABLE, message))
-    page, token = paging.take(sorted(groups), lambda group_id: (group_id,))
+    page, token = await run(paging.take(groups, lambda name: (name,)))
     if page and any(part.next_page_token for part in parts):
         token = paging.token((page[-1],))
     return pb.ListGroupsResponse(groups=[groups[one] for one in page], next_page_token=token, errors=errors)
@@ -78,10 +80,14 @@ async def _groups_at(call: Call, node: int, states: list[str], paging: Paging) -
     try:
         asked = ListGroupsRequest(states_filter=states, include_shards=True)
         listed = await call.ask_node(node, asked, LIST_TIMEOUT_S)
-        by_id = {group.group_id: group for group in listed.groups}
-        page, answer.next_page_token = paging.take(sorted(by_id), lambda group_id: (group_id,))
+        page, answer.next_page_token = await run(
+            paging.take(drained(listed.groups), lambda one: (one.group_id,))
+        )
+        by_id = {group.group_id: group for group in page}
         # Kafka's ListGroups lacks the assignor.
-        for group in (await call.ask_node(node, DescribeGroupsRequest(groups=page), LIST_TIMEOUT_S)).groups:
+        for group in (
+            await call.ask_node(node, DescribeGroupsRequest(groups=list(by_id)), LIST_TIMEOUT_S)
+        ).groups:
             answer.groups.add(
                 group_id=group.group_id,
                 state=_STATES.get(by_id[group.group_id].group_state),
@@ -115,19 +121,27 @@ async def get_group(call: Call, request: pb.GetGroupRequest) -> pb.GetGroupRespo
         coordinator_id=-1 if coordinator_id is None else coordinator_id,
         generation=max([0, *response.generations]),  # a node of an earlier release sends none
     )
-    for one in described.members:
-        member = group.members.add(
-            member_id=one.member_id,
-            instance_id=one.group_instance_id,
-            client_id=one.client_id,
-            client_host=one.client_host,
-        )
-        if described.protocol_type == CONSUMER_PROTOCOL_TYPE:
-            with suppress(MalformedAssignmentError):
-                for topic, partitions in sorted(decode_assignment(one.member_assignment).items()):
-                    for index in sorted(partitions):
-                        member.partitions.add(topic=topic, partition=index)
-    return pb.GetGroupResponse(group=group)
+    answer = pb.GetGroupResponse(group=group)
+
+    def add_members() -> Steps[None]:
+        for one in described.members:
+            member = answer.group.members.add(
+                member_id=one.member_id,
+                instance_id=one.group_instance_id,
+                client_id=one.client_id,
+                client_host=one.client_host,
+            )
+            if described.protocol_type == CONSUMER_PROTOCOL_TYPE:
+                with suppress(MalformedAssignmentError):
+                    assignment = yield from decode_assignment(one.member_assignment)
+                    for topic, partitions in (yield from in_order(assignment.items())):
+                        for index in sorted(partitions):
+                            member.partitions.add(topic=topic, partition=index)
+                            yield
+            yield
+
+    await run(add_members())
+    return answer
 
 
 async def delete_group(call: Call, request: pb.DeleteGroupRequest) -> pb.DeleteGroupResponse:
@@ -158,27 +172,30 @@ async def list_group_offsets(call: Call, request: pb.ListGroupOffsetsRequest) ->
     everything = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=None)
     (group,) = (await call.ask(OffsetFetchRequest(groups=[everything]))).groups
     check(group.error_code, group_id=group_id)
-    committed = {(topic.name, one.partition_index): one for topic in group.topics for one in topic.partitions}
-    page, token = paging.take(sorted(committed), lambda key: key)
-    ends = await look_up(call, dict.fromkeys(page, LATEST))
+    page, token = await run(paging.take_partitions(group.topics))
+    ends = await look_up(call, (((topic, index), LATEST) for topic, index, _ in page))
     answer = pb.ListGroupOffsetsResponse(next_page_token=token)
-    for topic, index in page:
-        one = committed[topic, index]
-        answer.offsets.add(
-            topic=topic,
-            partition=index,
-            offset=one.committed_offset,
-            leader_epoch=one.committed_leader_epoch,
-            metadata=one.metadata,
-            high_watermark=ends[topic, index].offset,
-        )
+
+    def describe() -> Steps[None]:
+        for topic, index, one in page:
+            answer.offsets.add(
+                topic=topic,
+                partition=index,
+                offset=one.committed_offset,
+                leader_epoch=one.committed_leader_epoch,
+                metadata=one.metadata,
+                high_watermark=ends[topic, index].offset,
+            )
+            yield
+
+    await run(describe())
     return answer
 
 
 async def set_group_offsets(call: Call, request: pb.SetGroupOffsetsRequest) -> pb.SetGroupOffsetsResponse:
     group_id = required(request.group_id, "group_id")
     some(request.positions, "positions")
-    distinct_partitions(request.positions, "positions")
+    await run(distinct_partitions(request.positions, "positions"))
     (described,) = (await call.ask(DescribeGroupsRequest(groups=[group_id]))).groups
     if described.error_code != ErrorCode.GROUP_ID_NOT_FOUND:
         check(described.error_code, group_id=group_id)
@@ -186,19 +203,22 @@ async def set_group_offsets(call: Call, request: pb.SetGroupOffsetsRequest) -> p
         raise refused(ErrorCode.NON_EMPTY_GROUP, group_id=group_id)
     asked = OffsetCommitRequest(group_id=group_id)
     answer = pb.SetGroupOffsetsResponse()
-    for one, found in zip(request.positions, await offsets_of(call, request.positions), strict=True):
-        partition = asked.OffsetCommitRequestPartition(
-            partition_index=one.partition,
-            committed_offset=found.offset,
-            committed_leader_epoch=found.leader_epoch,
-            committed_metadata=one.metadata,
-        )
-        asked.topics.append(asked.OffsetCommitRequestTopic(name=one.topic, partitions=[partition]))
-        answer.offsets.add(topic=one.topic, partition=one.partition, offset=found.offset)
-    for topic in (await call.ask(asked)).topics:
-        for result in topic.partitions:
-            error = ErrorCode.NON_EMPTY_GROUP if result.error_code in _BY_MEMBERS else result.error_code
-            check(error, group_id=group_id, topic=topic.name, partition=str(result.partition_index))
+    offsets = await offsets_of(call, request.positions)
+
+    def add_offsets() -> Steps[None]:
+        for one, found in zip(request.positions, drained(offsets), strict=True):
+            partition = asked.OffsetCommitRequestPartition(
+                partition_index=one.partition,
+                committed_offset=found.offset,
+                committed_leader_epoch=found.leader_epoch,
+                committed_metadata=one.metadata,
+            )
+            asked.topics.append(asked.OffsetCommitRequestTopic(name=one.topic, partitions=[partition]))
+            answer.offsets.add(topic=one.topic, partition=one.partition, offset=found.offset)
+            yield
+
+    await run(add_offsets())
+    await run(_check_partitions(group_id, asked, await call.ask(asked)))
     return answer
 
 
@@ -208,12 +228,26 @@ async def delete_group_offsets(
     group_id = required(request.group_id, "group_id")
     some(request.partitions, "partitions")
     asked = OffsetDeleteRequest(group_id=group_id)
-    for name, index in distinct_partitions(request.partitions, "partitions"):
-        partition = asked.OffsetDeleteRequestPartition(partition_index=index)
-        asked.topics.append(asked.OffsetDeleteRequestTopic(name=name, partitions=[partition]))
+
+    def add_partitions() -> Steps[None]:
+        for name, index in drained((yield from distinct_partitions(request.partitions, "partitions"))):
+            partition = asked.OffsetDeleteRequestPartition(partition_index=index)
+            asked.topics.append(asked.OffsetDeleteRequestTopic(name=name, partitions=[partition]))
+            yield
+
+    await run(add_partitions())
     response = await call.ask(asked)
     check(response.error_code, group_id=group_id)
-    for topic in response.topics:
-        for one in topic.partitions:
-            check(one.error_code, group_id=group_id, topic=topic.name, partition=str(one.partition_index))
+    await run(_check_partitions(group_id, asked, response))
     return pb.DeleteGroupOffsetsResponse()
+
+
+def _check_partitions(
+    group_id: str, asked: OffsetCommitRequest | OffsetDeleteRequest, response: Any
+) -> Steps[None]:
+    yield from release(asked.topics)
+    for topic in drained(response.topics):
+        for one in topic.partitions:
+            error = ErrorCode.NON_EMPTY_GROUP if one.error_code in _BY_MEMBERS else one.error_code
+            check(error, group_id=group_id, topic=topic.name, partition=str(one.partition_index))
+            yield

@@ -8,11 +8,12 @@ Source: protobuf.dev/programming-guides/encoding; proto/odradek/v1/log_service.p
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from odradek.proto.kafka.primitives import read_uvarint, uvarint
 from odradek.proto.kafka.schema import Buffer
+from odradek.proto.slices import Steps, collect
 from odradek.v1 import log_service_pb2 as pb
 
 # A field's key is its number and its wire type: 0 for a varint, 2 for bytes with a length.
@@ -25,31 +26,35 @@ _PARTITION: Final = pb.ProducePartition.PARTITION_FIELD_NUMBER << 3
 _BATCH: Final = pb.ProducePartition.RECORD_BATCH_FIELD_NUMBER << 3 | 2
 
 
-def encode_fetched(partitions: Iterable[tuple[pb.FetchedPartition, Buffer]]) -> bytes:
+def encode_fetched(partitions: Iterable[tuple[pb.FetchedPartition, Buffer]]) -> Steps[bytes]:
     """A FetchResponse of these partitions, each with its records, which the message beside them lacks."""
     parts: list[Buffer] = []
+    heads = bytearray()  # of partitions without records, which may be too many for one join
     for message, records in partitions:
         head = message.SerializeToString()
         if len(records):
             head += _RECORD_BATCHES + uvarint(len(records))
-        parts += (_FETCHED, uvarint(len(head) + len(records)), head, records)
-    return b"".join(parts)
+        heads += _FETCHED + uvarint(len(head) + len(records)) + head
+        if len(records):
+            parts += (heads, records)
+            heads = bytearray()
+        yield
+    return b"".join((*parts, heads))
 
 
 class ProduceBatches(NamedTuple):
     """A ProduceRequest: topic, partition and record batch of each partition, the batch in a buffer of its own."""
 
-    partitions: Sequence[tuple[str, int, bytearray]]
+    partitions: list[tuple[str, int, bytearray]]
     acks: int
 
 
-def batches_of(request: pb.ProduceRequest) -> ProduceBatches:
-    return ProduceBatches(
-        [(one.topic, one.partition, bytearray(one.record_batch)) for one in request.partitions], request.acks
-    )
+def batches_of(request: pb.ProduceRequest) -> Steps[ProduceBatches]:
+    partitions = ((one.topic, one.partition, bytearray(one.record_batch)) for one in request.partitions)
+    return ProduceBatches((yield from collect(partitions)), request.acks)
 
 
-def decode_produce(data: bytes) -> ProduceBatches:
+def decode_produce(data: bytes) -> Steps[ProduceBatches]:
     """An encoded ProduceRequest, its batches copied once. What is not as most clients write it is left to protobuf,
     and so is saying what is wrong with it (DecodeError)."""
     partitions, acks = [], 0
@@ -61,8 +66,9 @@ def decode_produce(data: bytes) -> ProduceBatches:
                 one = dict(_fields(value, (_TOPIC, _PARTITION, _BATCH)))
                 topic = str(one.get(_TOPIC, b""), "utf-8")
                 partitions.append((topic, one.get(_PARTITION, 0), bytearray(one.get(_BATCH, b""))))
+            yield
     except (IndexError, ValueError):
-        return batches_of(pb.ProduceRequest.FromString(data))
+        return (yield from batches_of(pb.ProduceRequest.FromString(data)))
     return ProduceBatches(partitions, acks)
 
 

@@ -5,12 +5,13 @@ Source: proto/odradek/v1/log_service.proto.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
+from odradek.node.app.own_requests import PARTITIONS_MAX, drained, fetch_within_limit
 from odradek.node.controller.topics import name_error
 from odradek.node.grpc_api.arguments import chosen, some
 from odradek.node.grpc_api.log_messages import ProduceBatches, encode_fetched
-from odradek.node.grpc_api.methods import Call
+from odradek.node.grpc_api.methods import RESPONSE_COPIES, Call
 from odradek.node.grpc_api.refusal import check, error_of, invalid, refused
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
@@ -18,12 +19,17 @@ from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.transactions import InitProducerIdRequest
+from odradek.proto.slices import Steps, collect, later, release, run
 from odradek.v1 import log_service_pb2 as pb
 from odradek.v1 import record_pb2
 
 LATEST: Final = -1
 EARLIEST: Final = -2
 FETCH_BYTES_MAX: Final = 3 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""Of records, whatever `max_bytes` allows: gRPC copies a whole message in one turn."""
+TIGHT_BYTES_MAX: Final = 256 * 1024
+"""The same while memory is short."""
 FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
 FETCH_WAIT_MS_MAX: Final = 60_000
 ACKS: Final = {
@@ -63,21 +69,33 @@ def timestamp_of(position: record_pb2.Position) -> int:
 async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
     some(request.partitions, "partitions")
     asked = ProduceRequest(acks=acks_of(request.acks), timeout_ms=call.timeout_ms())
-    for name, index, batch in request.partitions:
-        partition = asked.PartitionProduceData(index=index, records=batch)
-        asked.topic_data.append(asked.TopicProduceData(name=name, partition_data=[partition]))
+
+    def add_batches() -> Steps[None]:
+        for name, index, batch in drained(request.partitions):
+            partition = asked.PartitionProduceData(index=index, records=batch)
+            asked.topic_data.append(asked.TopicProduceData(name=name, partition_data=[partition]))
+            yield
+
+    await run(add_batches())
     answer = pb.ProduceResponse()
-    for topic in (await call.ask_here(asked)).responses:
-        for one in topic.partition_responses:
-            answer.partitions.add(
-                topic=topic.name,
-                partition=one.index,
-                base_offset=one.base_offset,
-                log_append_time_ms=one.log_append_time_ms,
-                log_start_offset=one.log_start_offset,
-                error=error_of(one.error_code, one.error_message),
-                leader=_leader(call, topic.name, one.index, one.error_code),
-            )
+    response = await call.ask_here(asked)
+
+    def add_results() -> Steps[None]:
+        yield from release(asked.topic_data)
+        for topic in drained(response.responses):
+            for one in topic.partition_responses:
+                answer.partitions.add(
+                    topic=topic.name,
+                    partition=one.index,
+                    base_offset=one.base_offset,
+                    log_append_time_ms=one.log_append_time_ms,
+                    log_start_offset=one.log_start_offset,
+                    error=error_of(one.error_code, one.error_message),
+                    leader=_leader(call, topic.name, one.index, one.error_code),
+                )
+                yield
+
+    await run(add_results())
     return answer
 
 
@@ -85,21 +103,26 @@ async def fetch(call: Call, request: pb.FetchRequest) -> bytes:
     """An encoded FetchResponse."""
     if request.max_wait_ms < 0 or request.min_bytes < 0 or request.max_bytes < 0:
         raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
+    bytes_max = TIGHT_BYTES_MAX if call.node.memory.is_tight else RESPONSE_BYTES_MAX
     asked = FetchRequest(
-        topics=[_to_fetch(one) for one in request.partitions],
+        topics=await run(collect(map(_to_fetch, request.partitions))),
         max_wait_ms=min(request.max_wait_ms, FETCH_WAIT_MS_MAX),
         min_bytes=request.min_bytes or 1,
         max_bytes=request.max_bytes or FETCH_BYTES_MAX,
         isolation_level=isolation_of(request.isolation_level),
         rack_id=request.rack_id,
     )
-    response: FetchResponse = await call.ask_here(asked)
+    if asked.max_bytes > bytes_max:
+        # Half, because whole batches rarely fill a response.
+        asked.min_bytes, asked.max_bytes = min(asked.min_bytes, bytes_max // 2), bytes_max
+    response = await fetch_within_limit(call.ask_here, asked, call.claim, RESPONSE_COPIES)
     check(response.error_code)
-    return encode_fetched(
+    partitions = (
         (_fetched(call, topic.topic, one), one.records or b"")
-        for topic in response.responses
-        for one in topic.partitions
+        for topic in drained(response.responses)
+        for one in drained(topic.partitions)
     )
+    return await run(encode_fetched(partitions))
 
 
 def _to_fetch(one: pb.FetchPartition) -> FetchRequest.FetchTopic:
@@ -142,19 +165,26 @@ def _leader(call: Call, topic: str, index: int, error: int) -> pb.Leader | None:
 
 
 async def metadata(call: Call, request: pb.MetadataRequest) -> pb.MetadataResponse:
-    names = [MetadataRequest.MetadataRequestTopic(name=name) for name in request.topics]
+    names = await run(collect(MetadataRequest.MetadataRequestTopic(name=name) for name in request.topics))
     asked = MetadataRequest(topics=names or None, allow_auto_topic_creation=request.create_topics)
-    response = await call.ask_here(asked)
+    return await run(_described(call, await call.ask_here(asked)))
+
+
+def _described(call: Call, response: Any) -> Steps[pb.MetadataResponse]:
     answer = pb.MetadataResponse(cluster_id=response.cluster_id, controller_id=response.controller_id)
     for broker in response.brokers:
         answer.nodes.add(node_id=broker.node_id, host=broker.host, port=broker.port, rack=broker.rack)
     image = call.node.image
     alive = {broker.broker_id for broker in image.live_brokers}
     for one in response.topics:
+        yield
+        known = None if one.error_code else image.topics_by_id.get(one.topic_id)
+        # The topic may have been deleted since the handler described it.
+        error = ErrorCode.NONE if known else one.error_code or ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         wrong = name_error(one.name) if one.error_code and one.name else None
-        topic = answer.topics.add(name=one.name, topic_id=one.topic_id, error=error_of(one.error_code, wrong))
+        topic = answer.topics.add(name=one.name, topic_id=one.topic_id, error=error_of(error, wrong))
         # From the image: Kafka's response would count a node without a gRPC listener as offline.
-        for index, place in enumerate(() if one.error_code else image.topics_by_name[one.name].partitions):
+        for index, place in enumerate(known.partitions if known else ()):
             topic.partitions.add(
                 partition=index,
                 leader_id=place.leader,
@@ -163,30 +193,53 @@ async def metadata(call: Call, request: pb.MetadataRequest) -> pb.MetadataRespon
                 in_sync_replicas=place.isr,
                 offline_replicas=[node for node in place.replicas if node not in alive],
             )
+            yield
     return answer
 
 
 async def list_offsets(call: Call, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
-    asked = ListOffsetsRequest(replica_id=-1, isolation_level=isolation_of(request.isolation_level))
     answer = pb.ListOffsetsResponse()
-    # One request for each: a client may name a partition twice, which Kafka's ListOffsets rejects.
+
+    def add_results(response: Any) -> Steps[None]:
+        for topic in response.topics:
+            (found,) = topic.partitions
+            answer.partitions.add(
+                topic=topic.name,
+                partition=found.partition_index,
+                offset=found.offset,
+                timestamp_ms=found.timestamp,
+                leader_epoch=found.leader_epoch,
+                error=error_of(found.error_code),
+            )
+            yield
+
+    requests = await run(_to_list(request))
+    for asked in drained(requests):
+        adding = add_results(await call.ask_here(asked))
+        await (later(adding) if requests else run(adding))  # many short requests would never pause
+    return answer
+
+
+def _to_list(request: pb.ListOffsetsRequest) -> Steps[list[ListOffsetsRequest]]:
+    """Several requests: a client may name a partition twice, which Kafka's ListOffsets rejects."""
+    isolation_level = isolation_of(request.isolation_level)
+    requests: list[ListOffsetsRequest] = []
+    named: set[tuple[str, int]] = set()
     for one in request.partitions:
-        partition = asked.ListOffsetsPartition(
+        if not requests or (one.topic, one.partition) in named or len(named) == PARTITIONS_MAX:
+            requests.append(ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level))
+            named.clear()
+        named.add((one.topic, one.partition))
+        partition = ListOffsetsRequest.ListOffsetsPartition(
             partition_index=one.partition,
             timestamp=timestamp_of(one.position),
             current_leader_epoch=one.leader_epoch if one.HasField("leader_epoch") else -1,
         )
-        asked.topics = [asked.ListOffsetsTopic(name=one.topic, partitions=[partition])]
-        found = (await call.ask_here(asked)).topics[0].partitions[0]
-        answer.partitions.add(
-            topic=one.topic,
-            partition=one.partition,
-            offset=found.offset,
-            timestamp_ms=found.timestamp,
-            leader_epoch=found.leader_epoch,
-            error=error_of(found.error_code),
+        requests[-1].topics.append(
+            ListOffsetsRequest.ListOffsetsTopic(name=one.topic, partitions=[partition])
         )
-    return answer
+        yield
+    return requests
 
 
 async def init_producer_id(call: Call, request: pb.InitProducerIdRequest) -> pb.InitProducerIdResponse:

@@ -15,6 +15,7 @@ from odradek.node.app.api import settled
 from odradek.node.app.calls import NoAnswerError
 from odradek.node.app.context import RequestContext
 from odradek.node.grpc_api.refusal import refused
+from odradek.node.runtime.memory_limit import Claim
 from odradek.node.services import Services
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
@@ -25,6 +26,8 @@ NODE_TIMEOUT_S: Final = 5.0
 ANSWER_S_MAX: Final = 1.0
 ANSWER_PART: Final = 0.2
 """The part of a client's time that is kept for sending it a refusal, which would otherwise arrive too late."""
+RESPONSE_COPIES: Final = 2
+"""Until a response is sent, gRPC keeps its bytes and a copy of them."""
 
 
 class Call:
@@ -32,9 +35,10 @@ class Call:
 
     `deadline_s` is the client's, if it has one. The node stops waiting for others earlier, at `give_up_s`.
     `is_forwarded`: the client is a node of a release that forwards gRPC calls.
+    `claim` has the memory of the current request, and in the end that of the response. The server releases it.
     """
 
-    __slots__ = ("context", "deadline_s", "give_up_s", "is_forwarded", "node", "now_s")
+    __slots__ = ("claim", "context", "deadline_s", "give_up_s", "is_forwarded", "node", "now_s")
 
     def __init__(
         self,
@@ -45,6 +49,7 @@ class Call:
         is_forwarded: bool = False,
     ) -> None:
         self.node = node
+        self.claim = Claim(node.memory)
         self.context = context
         self.deadline_s = deadline_s
         self.is_forwarded = is_forwarded
@@ -111,7 +116,8 @@ class Shape(Enum):
 
 
 class Method(NamedTuple):
-    """`bytes_max` limits a request, where that is less than the node's limit; a larger one is never parsed."""
+    """`bytes_max` limits a request, where that is less than the node's limit; a larger one is never parsed.
+    `parse` returns the request, or is a generator of steps that does."""
 
     name: str
     call: Callable[[Call, Any], Awaitable[Any]]

@@ -13,11 +13,15 @@ from __future__ import annotations
 import base64
 import binascii
 import json
+from bisect import insort
 from collections.abc import Callable, Iterable, Sequence
 from hashlib import blake2b
-from typing import Final, TypeVar
+from operator import itemgetter
+from typing import Any, Final, TypeVar
 
+from odradek.node.app.own_requests import drained
 from odradek.node.grpc_api.refusal import invalid
+from odradek.proto.slices import Steps
 
 PAGE_SIZE: Final = 100
 PAGE_SIZE_MAX: Final = 1000
@@ -45,16 +49,33 @@ class Paging:
         self.size = min(page_size or PAGE_SIZE, PAGE_SIZE_MAX)
         self.after: Key | None = self._open(page_token) if page_token else None
 
-    def take(self, items: Iterable[T], key: Callable[[T], Key]) -> tuple[list[T], str]:
-        """The page of `items`, which come in the order of their keys, and the token of the next one, "" at the end."""
-        page: list[T] = []
+    def take(
+        self, items: Iterable[T], key: Callable[[T], Key], is_wanted: Callable[[T], object] | None = None
+    ) -> Steps[tuple[list[T], str]]:
+        """The page of `items`, which come in any order, and the token of the next one, "" at the end."""
+        least: list[tuple[Key, T]] = []  # one more than a page
         for item in items:
-            if self.after is not None and key(item) <= self.after:
+            yield
+            own = key(item)
+            if (self.after is not None and own <= self.after) or (
+                len(least) > self.size and own >= least[-1][0]
+            ):
                 continue
-            if len(page) == self.size:
-                return page, self.token(key(page[-1]))
-            page.append(item)
-        return page, ""
+            if is_wanted is None or is_wanted(item):
+                insort(least, (own, item), key=itemgetter(0))
+                del least[self.size + 1 :]
+        return [item for _, item in least[: self.size]], self.token(least[-2][0]) if len(
+            least
+        ) > self.size else ""
+
+    def take_partitions(self, topics: list[Any]) -> Steps[tuple[list[tuple[str, int, Any]], str]]:
+        """`take` for the topics of a Kafka response: the topic name, index and entry of each partition."""
+        entries = (
+            (topic.name, one.partition_index, one)
+            for topic in drained(topics)
+            for one in drained(topic.partitions)
+        )
+        return (yield from self.take(entries, lambda entry: entry[:2]))
 
     def token(self, key: Key) -> str:
         """The token of the page behind `key`."""

@@ -10,26 +10,28 @@ from typing import Final
 
 from odradek.node.app.calls import after
 from odradek.node.app.named_producers import NUMBER_MAX
-from odradek.node.app.publish import PublishCommand, PublishError
+from odradek.node.app.publish import RECORDS_PER_STEP, PublishCommand, PublishError
 from odradek.node.grpc_api import consume_stream
 from odradek.node.grpc_api.log_service import acks_of
 from odradek.node.grpc_api.methods import Call, Stream
 from odradek.node.grpc_api.refusal import RefusalError, invalid, refused
+from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Entry
+from odradek.proto.slices import Steps, in_order, run
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 
 PUBLISH_TIMEOUT_MS: Final = 30_000
 PRODUCER_NAME_BYTES_MAX: Final = 255
 RECORDS_MAX: Final = 10_000
-"""In a request: what is done for each of them holds up the event loop."""
+"""In a request."""
 MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Of a request, for the same reason: it is parsed in one go."""
+"""Of a request, because protobuf parses it in one turn."""
 
 
 async def publish(call: Call, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
-    command = _command_of(request, call.node.wall_ms())
+    command = await run(_command_of(request, call.node.wall_ms()))
     deadline = after(call.timeout_ms(PUBLISH_TIMEOUT_MS) / 1000)
     try:
         partitions, offsets = await call.node.publish.publish(call.context, command, deadline)
@@ -43,33 +45,47 @@ async def publish_stream(call: Call, stream: Stream) -> pb.PublishStreamResponse
     first: pb.PublishStreamRequest | None = None
     done = 0
     ranges: dict[int, pb.PublishedRange] = {}
-    while (request := await stream.read()) is not None:
-        if first is None:
-            first = request
-        elif not request.topic:
-            request.topic = first.topic
-        request.producer_name, request.acks = first.producer_name, first.acks
-        request.sequence = first.sequence + done
-        try:
+    try:
+        while (request := await stream.read()) is not None:
+            if first is None:
+                first = pb.PublishStreamRequest(
+                    topic=request.topic,
+                    producer_name=request.producer_name,
+                    sequence=request.sequence,
+                    acks=request.acks,
+                )
+            elif not request.topic:
+                request.topic = first.topic
+            request.producer_name, request.acks = first.producer_name, first.acks
+            request.sequence = first.sequence + done
             if request.topic != first.topic:
                 raise invalid(
                     f"topic {request.topic}: this stream writes to {first.topic}, the topic of its first request"
                 )
             published = await publish(call, request)
-        except RefusalError as refusal:
-            refusal.metadata["records"] = str(done)
-            raise
-        done += len(published.offsets)
-        _extend(ranges, published)
+            done += len(published.offsets)
+            await run(_extend(ranges, published))
+            del request  # an idle stream holds no records
+    except RefusalError as refusal:
+        refusal.metadata["records"] = str(done)
+        raise
     if first is None:
         raise invalid("the stream ended before its first request")
-    return pb.PublishStreamResponse(record_count=done, ranges=[ranges[at] for at in sorted(ranges)])
+    answer = pb.PublishStreamResponse(record_count=done)
+
+    def add_ranges() -> Steps[None]:
+        for partition in (yield from in_order(ranges)):
+            answer.ranges.append(ranges.pop(partition))
+            yield
+
+    await run(add_ranges())
+    return answer
 
 
 consume = consume_stream.serve
 
 
-def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: int) -> PublishCommand:
+def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: int) -> Steps[PublishCommand]:
     """Raises RefusalError for what cannot be right."""
     if not request.topic:
         raise invalid("topic is empty: name the topic of the records")
@@ -81,12 +97,14 @@ def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: in
         raise invalid(f"{len(request.records)} records: at most {RECORDS_MAX} in a request")
     if not 0 <= request.sequence <= NUMBER_MAX - len(request.records):
         raise invalid(f"sequence {request.sequence}: records are numbered from 0 to {NUMBER_MAX}")
-    records, partitions = _records_of(request.records, now_ms)
+    records, partitions = yield from _records_of(request.records, now_ms)
     acks = acks_of(request.acks)
     return PublishCommand(request.topic, records, partitions, request.producer_name, request.sequence, acks)
 
 
-def _records_of(messages: Iterable[record_pb2.Record], now_ms: int) -> tuple[list[Entry], dict[int, int]]:
+def _records_of(
+    messages: Iterable[record_pb2.Record], now_ms: int
+) -> Steps[tuple[list[Entry], dict[int, int]]]:
     """The records, and by their places the partitions that some of them ask for. One plain loop, for speed."""
     records: list[Entry] = []
     partitions: dict[int, int] = {}
@@ -106,10 +124,12 @@ def _records_of(messages: Iterable[record_pb2.Record], now_ms: int) -> tuple[lis
         given = message.headers
         headers = [(one.key, one.value if one.HasField("value") else None) for one in given] if given else ()
         records.append((timestamp, key, value, headers))
+        if given or not place % RECORDS_PER_STEP or len(value or b"") > SMALL_BYTES:
+            yield
     return records, partitions
 
 
-def _extend(ranges: dict[int, pb.PublishedRange], published: pb.PublishResponse) -> None:
+def _extend(ranges: dict[int, pb.PublishedRange], published: pb.PublishResponse) -> Steps[None]:
     for partition, offset in zip(published.partitions, published.offsets, strict=True):
         known = ranges.get(partition)
         if known is None:
@@ -120,3 +140,4 @@ def _extend(ranges: dict[int, pb.PublishedRange], published: pb.PublishResponse)
             known.first_offset = min(known.first_offset, offset)
             known.last_offset = max(known.last_offset, offset)
             known.record_count += 1
+        yield

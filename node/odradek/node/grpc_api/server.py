@@ -25,6 +25,8 @@ from odradek.node.app.context import RequestContext
 from odradek.node.config.listeners import format_address
 from odradek.node.grpc_api.methods import Call, Method, Servicer, Shape
 from odradek.node.grpc_api.refusal import DETAILS_KEY, RefusalError, details, refused
+from odradek.node.grpc_api.transfers import Transfers
+from odradek.node.runtime.memory_limit import Claim
 from odradek.node.services import Services
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -80,6 +82,7 @@ class GrpcServer:
         if bound == 0:
             raise OSError("the address is in use, or is not one of this machine")
         self._server, self.host, self.port = server, host, bound
+        self._transfers = Transfers(self._node.memory, bound)
 
     async def start(self) -> None:
         assert self._server is not None, "bind comes first"
@@ -108,30 +111,37 @@ class GrpcServer:
             Shape.CLIENT_STREAM: grpc.stream_unary_rpc_method_handler,
             Shape.BIDIRECTIONAL: grpc.stream_stream_rpc_method_handler,
         }[method.shape]
-        return make(partial(self._serve, service, method), partial(_parse, method), _encode)
+        return make(partial(self._serve, service, method))
 
     async def _serve(self, service: str, method: Method, request: Any, context: Any) -> Any:
         """The boundary of a call: its response, or a status."""
         task = asyncio.current_task()
         assert task is not None
         self._calls.add(task)
+        call, transfers = self._call(context), self._transfers
         try:
-            given = _parsed(request) if method.shape is Shape.UNARY else _Stream(context)
-            return await method.call(self._call(context), given)
+            if method.shape is Shape.UNARY:
+                given = await transfers.receive(method, request, call.claim)
+            else:
+                given = _Stream(transfers, method, call, context)
+            response = await method.call(call, given)
+            return None if response is None else transfers.encode(call, response, call.claim)
         except RefusalError as refusal:
-            await _abort(context, refusal)
+            await _abort(task, context, refusal)
         except asyncio.CancelledError:
             if not self._is_stopping:
                 raise  # the client has cancelled, or is gone
-            await _abort(context, refused(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
+            await _abort(task, context, refused(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
         except Exception:
             if context.cancelled() or context.done():
                 return None  # gRPC's way of saying that the client is gone
             log.exception("/%s/%s failed", service, method.name)
             message = "a fault in the node ended this call; the log of the node has the details"
-            await _abort(context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, message))
+            await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, message))
         finally:
             self._calls.discard(task)
+            # gRPC sends the response in this task.
+            task.add_done_callback(lambda _: call.claim.release())
 
     def _call(self, context: Any) -> Call:
         metadata = dict(context.invocation_metadata() or ())
@@ -168,40 +178,44 @@ class GrpcServer:
 class _Stream:
     """`Stream` over a gRPC context."""
 
-    def __init__(self, context: Any) -> None:
+    def __init__(self, transfers: Transfers, method: Method, call: Call, context: Any) -> None:
+        self._transfers = transfers
+        self._method = method
+        self._call = call
         self._context = context
 
     async def read(self) -> Any | None:
-        request = await self._context.read()
-        return None if request is grpc.aio.EOF else _parsed(request)
+        self._call.claim.release()
+        data = await self._context.read()
+        return (
+            None
+            if data is grpc.aio.EOF
+            else await self._transfers.receive(self._method, data, self._call.claim)
+        )
 
     async def write(self, response: Any) -> None:
-        await self._context.write(response)
+        claim = Claim(self._call.node.memory)
+        try:
+            response = self._transfers.encode(self._call, response, claim)  # which frees the message
+            await self._context.write(response)
+        finally:
+            claim.release()
 
 
-def _parse(method: Method, data: bytes) -> Any:
-    """The request, or the refusal for `_parsed` to raise: raised from here, gRPC would replace its status."""
-    if method.bytes_max is None or len(data) <= method.bytes_max:
-        return method.parse(data)
-    message = f"the message has {len(data)} bytes; {method.name} takes at most {method.bytes_max}"
-    return RefusalError(grpc.StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
-
-
-def _parsed(request: Any) -> Any:
-    if type(request) is RefusalError:
-        raise request
-    return request
-
-
-def _encode(response: Any) -> Any:
-    return response if type(response) is bytes else response.SerializeToString()
-
-
-async def _abort(context: Any, refusal: RefusalError) -> None:
+async def _abort(task: asyncio.Task[Any], context: Any, refusal: RefusalError) -> None:
     try:
         await context.abort(refusal.status, refusal.message, ((DETAILS_KEY, details(refusal)),))
     except grpc.aio.InternalError as error:
         log.debug("the client disconnected before the node could send %s: %s", refusal.reason, error)
+    except grpc.aio.AbortError as error:
+        task.add_done_callback(partial(_drop_tracebacks, error))
+        raise
+
+
+def _drop_tracebacks(error: BaseException | None, _task: object) -> None:
+    """gRPC's context and a consumer keep their errors. With the frames, that is a cycle which holds the request."""
+    while error is not None:
+        error.__traceback__, error.__context__, error = None, None, error.__context__
 
 
 def _host_of(peer: str) -> str:

@@ -6,10 +6,10 @@ Source: proto/odradek/v1/topic_service.proto.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 from typing import Final
 
-from odradek.node.controller.image import NO_LEADER, ResourceType, TopicImage
+from odradek.node.app.own_requests import drained
+from odradek.node.controller.image import NO_LEADER, PartitionImage, ResourceType, TopicImage
 from odradek.node.grpc_api.arguments import distinct_partitions, pattern_of, required, some
 from odradek.node.grpc_api.methods import Call
 from odradek.node.grpc_api.paging import Paging
@@ -21,6 +21,7 @@ from odradek.proto.kafka.messages.topics import (
     DeleteRecordsRequest,
     DeleteTopicsRequest,
 )
+from odradek.proto.slices import Steps, collect, in_order, release, run
 from odradek.v1 import topic_service_pb2 as pb
 from odradek.v1.record_pb2 import TopicPartitionOffset
 
@@ -31,9 +32,11 @@ async def list_topics(call: Call, request: pb.ListTopicsRequest) -> pb.ListTopic
     pattern = pattern_of(request.name_pattern, "name_pattern")
     paging = Paging("topics", [request.name_pattern], request.page_size, request.page_token)
     by_name = call.node.image.topics_by_name
-    names = sorted(name for name in by_name if pattern is None or pattern.fullmatch(name))
-    page, token = paging.take(names, lambda name: (name,))
-    return pb.ListTopicsResponse(topics=[_topic(by_name[name]) for name in page], next_page_token=token)
+    page, token = await run(
+        paging.take(by_name, lambda name: (name,), pattern.fullmatch if pattern else None)
+    )
+    topics = await run(collect(_topic(by_name[name]) for name in page))
+    return pb.ListTopicsResponse(topics=topics, next_page_token=token)
 
 
 async def get_topic(call: Call, request: pb.GetTopicRequest) -> pb.GetTopicResponse:
@@ -46,34 +49,52 @@ async def list_partitions(call: Call, request: pb.ListPartitionsRequest) -> pb.L
     filters: list[str | int] = [request.topic, request.only_unhealthy]
     paging = Paging("partitions", filters, request.page_size, request.page_token)
     image = call.node.image
-    if request.topic:
-        topics = [_existing(call, request.topic)]
-    else:
-        first = "" if paging.after is None else str(paging.after[0])
-        topics = [image.topics_by_name[name] for name in sorted(image.topics_by_name) if name >= first]
-    wanted = (
-        (topic.name, index, place)
-        for topic in topics
-        for index, place in enumerate(topic.partitions)
-        if not request.only_unhealthy or len(place.isr) < len(place.replicas) or place.leader == NO_LEADER
-    )
-    page, token = paging.take(wanted, lambda one: one[:2])
+    page, token = await run(_page_of_partitions(call, request, paging))
     alive = {broker.broker_id for broker in image.live_brokers}
     answer = pb.ListPartitionsResponse(next_page_token=token)
-    for name, index, place in page:
-        answer.partitions.add(
-            topic=name,
-            partition=index,
-            leader_id=place.leader,
-            leader_epoch=place.leader_epoch,
-            replicas=place.replicas,
-            in_sync_replicas=place.isr,
-            offline_replicas=[node for node in place.replicas if node not in alive],
-            eligible_leader_replicas=place.eligible_leader_replicas,
-            adding_replicas=place.adding_replicas,
-            removing_replicas=place.removing_replicas,
-        )
+
+    def describe() -> Steps[None]:
+        for name, index, place in page:
+            answer.partitions.add(
+                topic=name,
+                partition=index,
+                leader_id=place.leader,
+                leader_epoch=place.leader_epoch,
+                replicas=place.replicas,
+                in_sync_replicas=place.isr,
+                offline_replicas=[node for node in place.replicas if node not in alive],
+                eligible_leader_replicas=place.eligible_leader_replicas,
+                adding_replicas=place.adding_replicas,
+                removing_replicas=place.removing_replicas,
+            )
+            yield
+
+    await run(describe())
     return answer
+
+
+def _page_of_partitions(
+    call: Call, request: pb.ListPartitionsRequest, paging: Paging
+) -> Steps[tuple[list[tuple[str, int, PartitionImage]], str]]:
+    topics = (
+        {request.topic: _existing(call, request.topic)} if request.topic else call.node.image.topics_by_name
+    )
+    last_name, last_index = paging.after or ("", -1)
+    page: list[tuple[str, int, PartitionImage]] = []
+    for name in (yield from in_order(name for name in topics if name >= str(last_name))):
+        places = topics[name].partitions
+        for index in range(int(last_index) + 1 if name == last_name else 0, len(places)):
+            place = places[index]
+            if (
+                not request.only_unhealthy
+                or len(place.isr) < len(place.replicas)
+                or place.leader == NO_LEADER
+            ):
+                if len(page) == paging.size:
+                    return page, paging.token(page[-1][:2])
+                page.append((name, index, place))
+            yield
+    return page, ""
 
 
 async def create_topic(call: Call, request: pb.CreateTopicRequest) -> pb.CreateTopicResponse:
@@ -81,14 +102,15 @@ async def create_topic(call: Call, request: pb.CreateTopicRequest) -> pb.CreateT
         message = f"replication_factor {request.replication_factor}: must be at most the number of nodes"
         raise refused(ErrorCode.INVALID_REPLICATION_FACTOR, message, topic=request.name)
     asked = CreateTopicsRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
+    places = (
+        asked.CreatableReplicaAssignment(partition_index=index, broker_ids=list(one.node_ids))
+        for index, one in enumerate(request.assignments)
+    )
     new = asked.CreatableTopic(
         name=request.name,
         num_partitions=_count(request, "partition_count", ErrorCode.INVALID_PARTITIONS),
         replication_factor=_count(request, "replication_factor", ErrorCode.INVALID_REPLICATION_FACTOR),
-        assignments=[
-            asked.CreatableReplicaAssignment(partition_index=index, broker_ids=list(one.node_ids))
-            for index, one in enumerate(request.assignments)
-        ],
+        assignments=await run(collect(places)),
         configs=[asked.CreatableTopicConfig(name=key, value=value) for key, value in request.configs.items()],
     )
     asked.topics = [new]
@@ -114,7 +136,11 @@ async def delete_topic(call: Call, request: pb.DeleteTopicRequest) -> pb.DeleteT
 async def create_partitions(call: Call, request: pb.CreatePartitionsRequest) -> pb.CreatePartitionsResponse:
     name = required(request.topic, "topic")
     asked = CreatePartitionsRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
-    places = [asked.CreatePartitionsAssignment(broker_ids=list(one.node_ids)) for one in request.assignments]
+    places = await run(
+        collect(
+            asked.CreatePartitionsAssignment(broker_ids=list(one.node_ids)) for one in request.assignments
+        )
+    )
     asked.topics = [
         asked.CreatePartitionsTopic(name=name, count=request.partition_count, assignments=places or None)
     ]
@@ -126,14 +152,21 @@ async def create_partitions(call: Call, request: pb.CreatePartitionsRequest) -> 
 async def delete_records(call: Call, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
     """All leaders work at the same time. The client gets the first refusal when all of them are done."""
     some(request.before, "before")
-    distinct_partitions(request.before, "before")
-    for one in request.before:
-        if one.offset < -1:
-            raise invalid(f"offset {one.offset}: must be 0 or more, or -1 for all readable records")
-    answer = pb.DeleteRecordsResponse(log_start_offsets=request.before)
+    await run(distinct_partitions(request.before, "before"))
+    answer = pb.DeleteRecordsResponse()
     by_leader: dict[int, list[TopicPartitionOffset]] = {}
-    for one in answer.log_start_offsets:
-        by_leader.setdefault(_leader(call, one.topic, one.partition), []).append(one)
+
+    def divide() -> Steps[None]:
+        for one in request.before:
+            if one.offset < -1:
+                raise invalid(f"offset {one.offset}: must be 0 or more, or -1 for all readable records")
+            answer.log_start_offsets.append(one)
+            yield
+        for one in answer.log_start_offsets:
+            by_leader.setdefault(_leader(call, one.topic, one.partition), []).append(one)
+            yield
+
+    await run(divide())
     parts = [_delete_at(call, leader, part) for leader, part in by_leader.items()]
     for failure in await asyncio.gather(*parts, return_exceptions=True):
         if failure is not None:
@@ -141,24 +174,36 @@ async def delete_records(call: Call, request: pb.DeleteRecordsRequest) -> pb.Del
     return answer
 
 
-async def _delete_at(call: Call, leader: int, part: Sequence[TopicPartitionOffset]) -> None:
+async def _delete_at(call: Call, leader: int, part: list[TopicPartitionOffset]) -> None:
     """Replaces each offset of `part` by the new log start offset."""
     # The leader gives up before this node does, so that the client learns that it waited for replicas.
     asked = DeleteRecordsRequest(timeout_ms=call.timeout_ms() * 3 // 4)
-    for one in part:
-        partition = asked.DeleteRecordsPartition(partition_index=one.partition, offset=one.offset)
-        asked.topics.append(asked.DeleteRecordsTopic(name=one.topic, partitions=[partition]))
+
+    def add_partitions() -> Steps[None]:
+        for one in part:
+            partition = asked.DeleteRecordsPartition(partition_index=one.partition, offset=one.offset)
+            asked.topics.append(asked.DeleteRecordsTopic(name=one.topic, partitions=[partition]))
+            yield
+
+    await run(add_partitions())
     response = await call.ask_node(leader, asked, call.timeout_ms() / 1000)
-    for one, result in zip(part, (at for topic in response.topics for at in topic.partitions), strict=True):
-        place = f"partition {one.partition} of topic '{one.topic}'"
-        sentences = {
-            ErrorCode.OFFSET_OUT_OF_RANGE: f"offset {one.offset} is not in {place}",
-            ErrorCode.POLICY_VIOLATION: f"{place} is compacted: its cleanup.policy does not include 'delete'",
-            ErrorCode.REQUEST_TIMED_OUT: "not all replicas deleted the records in time",
-        }
-        error = result.error_code
-        check(error, sentences.get(error), topic=one.topic, partition=str(one.partition))
-        one.offset = result.low_watermark
+    await run(release(asked.topics))
+    results = (at for topic in drained(response.topics) for at in topic.partitions)
+
+    def take_results() -> Steps[None]:
+        for one, result in zip(drained(part), results, strict=True):
+            place = f"partition {one.partition} of topic '{one.topic}'"
+            sentences = {
+                ErrorCode.OFFSET_OUT_OF_RANGE: f"offset {one.offset} is not in {place}",
+                ErrorCode.POLICY_VIOLATION: f"{place} is compacted: its cleanup.policy does not include 'delete'",
+                ErrorCode.REQUEST_TIMED_OUT: "not all replicas deleted the records in time",
+            }
+            error = result.error_code
+            check(error, sentences.get(error), topic=one.topic, partition=str(one.partition))
+            one.offset = result.low_watermark
+            yield
+
+    await run(take_results())
 
 
 def _leader(call: Call, topic: str, index: int) -> int:

@@ -10,11 +10,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from http import HTTPStatus
 from typing import Final, NamedTuple, cast
 
 import h11
+
+from odradek.node.runtime.memory_limit import Claim
+from odradek.proto.slices import Steps, run
 
 HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 4 * 1024
@@ -34,11 +37,12 @@ class Request(NamedTuple):
 
 
 class Response(NamedTuple):
-    """`chunks` are the body; its length is known before the first byte leaves."""
+    """`chunks` are the body; its length is known before the first byte leaves. `claim` is told the progress."""
 
     status: HTTPStatus
     content_type: str
     chunks: Sequence[bytes]
+    claim: Claim | None = None
 
 
 def plain(status: HTTPStatus, text: str) -> Response:
@@ -83,6 +87,7 @@ class HttpConnection(asyncio.Protocol):
             self._timer.cancel()
         if self._task is not None:
             self._task.cancel()
+            self._task = None  # its traceback will refer to this connection
 
     def data_received(self, data: bytes) -> None:
         self._http.receive_data(data)
@@ -157,16 +162,31 @@ class HttpConnection(asyncio.Protocol):
                 )
         else:
             response = plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n")
-        await self._send(response, with_body=method != "HEAD")
+        try:
+            await self._send(response, with_body=method != "HEAD")
+        except asyncio.CancelledError:
+            self.abort()
+            raise
         self._finish()
 
     async def _send(self, response: Response, *, with_body: bool) -> None:
         http = self._http
         self._write(http.send(_head(response)))
-        for chunk in response.chunks if with_body else ():
+        chunks = iter(response.chunks if with_body else ())
+        while not await run(self._send_while_writable(chunks, response.claim)):
             await self._writable.wait()
-            self._write(http.send(h11.Data(data=chunk)))
         self._write(http.send(h11.EndOfMessage()))
+
+    def _send_while_writable(self, chunks: Iterator[bytes], claim: Claim | None) -> Steps[bool]:
+        """True if no chunk is left."""
+        for chunk in chunks:
+            self._write(self._http.send(h11.Data(data=chunk)))
+            if claim is not None:
+                claim.moved_bytes += len(chunk)
+            if not self._writable.is_set():
+                return False
+            yield
+        return True
 
     def _finish(self) -> None:
         """The answer has left: the connection is for the next request, or over."""

@@ -12,27 +12,58 @@ import logging
 import socket
 from collections.abc import Sequence
 from http import HTTPStatus
-from time import perf_counter
-from typing import Final
+from typing import Any, Final
+from weakref import WeakValueDictionary
 
 from odradek.node.config.listeners import cannot_listen, format_address
 from odradek.node.http_api.connection import HttpConnection, Request, Response, plain
 from odradek.node.http_api.families import write_all
 from odradek.node.http_api.sources import Sources
 from odradek.node.http_api.text import Page
+from odradek.node.runtime.memory_limit import Claim
+from odradek.proto.slices import Steps, run
 from odradek.storage.repeats import Repeats
 
 CONNECTIONS_MAX: Final = 64
-SLICE_S: Final = 0.002
-"""After this much work on a scrape, the loop gets a turn."""
+BACKLOG: Final = 1024
 
 log = logging.getLogger(__name__)
+
+
+class _Scrape:
+    """A page and its memory, for as long as a task that has asked for it runs."""
+
+    def __init__(self, claim: Claim, filling: asyncio.Task[Response]) -> None:
+        self.filling = filling
+        self.readers: set[asyncio.Task[Any]] = set()
+        self._claim = claim
+
+    async def read(self) -> Response:
+        reader = asyncio.current_task()
+        assert reader is not None
+        self.readers.add(reader)
+        reader.add_done_callback(self._on_reader_done)
+        # Why shielded: one scraper that goes away must not end it for the others.
+        response = await asyncio.shield(self.filling)
+        self._claim.watch(self._cancel_readers)
+        return response
+
+    def _cancel_readers(self) -> None:
+        for reader in self.readers:
+            reader.cancel()
+
+    def _on_reader_done(self, reader: asyncio.Task[Any]) -> None:
+        self.readers.discard(reader)
+        if not self.readers:
+            self.filling.cancel()
+            self._claim.release()
 
 
 class HttpServer:
     def __init__(self, sources: Sources) -> None:
         self._sources = sources
-        self._scrapes: dict[str, asyncio.Task[Response]] = {}
+        self._scrapes: WeakValueDictionary[str, _Scrape] = WeakValueDictionary()
+        self._page_bytes = 0
         self._scraping = asyncio.Lock()
         self._connections: set[HttpConnection] = set()
         self._refusals = Repeats(log)
@@ -47,6 +78,7 @@ class HttpServer:
                 host or None,
                 port,
                 reuse_address=True,
+                backlog=BACKLOG,
             )
         except OSError as error:
             raise cannot_listen(format_address(host, port), "odradek.http.listener", error) from None
@@ -91,21 +123,25 @@ class HttpServer:
     async def scrape(self, accept: str) -> Response:
         """Scrapers that ask while a scrape in their format is under way share it. Scrapes never run side by side."""
         page = Page(accept)
-        task = self._scrapes.get(page.content_type)
-        if task is None:
-            task = self._scrapes[page.content_type] = asyncio.create_task(self._fill(page))
-            task.add_done_callback(lambda _: self._scrapes.pop(page.content_type))
-        # Why shielded: one scraper that goes away must not end it for the others.
-        return await asyncio.shield(task)
+        scrape = self._scrapes.get(page.content_type)
+        if scrape is None or scrape.filling.done() or not scrape.readers:
+            claim = Claim(self._sources.node.memory)
+            scrape = self._scrapes[page.content_type] = _Scrape(
+                claim, asyncio.create_task(self._fill(page, claim))
+            )
+        return await scrape.read()
 
-    async def _fill(self, page: Page) -> Response:
+    async def _fill(self, page: Page, claim: Claim) -> Response:
+        def write() -> Steps[list[bytes]]:
+            yield from write_all(page, self._sources)
+            return (yield from page.chunks())
+
         async with self._scraping:
-            until = perf_counter() + SLICE_S
-            for _ in write_all(page, self._sources):
-                if perf_counter() >= until:
-                    await asyncio.sleep(0)
-                    until = perf_counter() + SLICE_S
-        return Response(HTTPStatus.OK, page.content_type, page.chunks())
+            await claim.reserved(self._page_bytes, "metrics")  # a page is about as large as the one before
+            chunks = await run(write())
+        self._page_bytes = sum(map(len, chunks))
+        claim.hold(self._page_bytes)
+        return Response(HTTPStatus.OK, page.content_type, chunks, claim)
 
 
 def _health(problems: Sequence[str]) -> Response:

@@ -14,6 +14,7 @@ from prometheus_client import Metric
 from prometheus_client.exposition import choose_encoder
 
 from odradek.proto.durations import SUM, Durations
+from odradek.proto.slices import Steps
 
 FIRST_BITS: Final = 16
 """Everything under 66 µs is one bucket."""
@@ -87,12 +88,13 @@ class Page:
     def histogram(self, name: str, documentation: str) -> Family:
         return self.family(Metric(name, documentation, "histogram"))
 
-    def chunks(self) -> list[bytes]:
+    def chunks(self) -> Steps[list[bytes]]:
         chunks: list[bytes] = []
         for family in self._families:
             family.flush()
             if family.chunks or family.metric.samples:
                 chunks += (self._encode(family).removesuffix(_END), *family.chunks)
+            yield
         if self.content_type.startswith("application/openmetrics-text"):
             chunks.append(_END)
         return chunks

@@ -55,7 +55,7 @@ async def test_a_batch_in_doubt_is_sent_again_only_under_a_given_or_borrowed_nam
 async def test_the_error_at_the_deadline_says_whether_a_retry_is_safe(node, first, name, text):
     node.errors["Produce"] = [first, *[E.NOT_ENOUGH_REPLICAS] * 100]
     with pytest.raises(RefusalError, match=f"^{text}"):
-        await node.publish(ONE, Record(partition=1), producer_name=name, timeout_s=1)
+        await node.publish(ONE, Record(partition=1, value=bytes(1_048_550)), producer_name=name, timeout_s=1)
 
 
 @on_node

@@ -18,6 +18,7 @@ from odradek.proto.kafka.messages.classic_group import (
     SyncGroupRequest,
 )
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
+from odradek.proto.slices import finish
 from odradek.v1 import group_service_pb2
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -88,7 +89,7 @@ async def test_without_a_coordinator_the_refusal_arrives_before_the_deadline(cli
 
 
 async def test_every_node_describes_a_group_with_its_generation(cluster, client):
-    member_id = await join(client, "described", encode_assignment({"u": [0], "t": [1, 0]}))
+    member_id = await join(client, "described", finish(encode_assignment({"u": [0], "t": [1, 0]})))
     for one in cluster.clients.values():
         group = (await one.ask("GetGroup", group_id="described")).group
         assert (group.state, group.assignor, group.generation) == (
@@ -105,7 +106,7 @@ async def test_every_node_describes_a_group_with_its_generation(cluster, client)
 
 
 async def test_an_assignment_of_another_protocol_has_no_partitions(client):
-    for kind, assignment in (("consumer", b"\0"), ("connect", encode_assignment({"t": [0]}))):
+    for kind, assignment in (("consumer", b"\0"), ("connect", finish(encode_assignment({"t": [0]})))):
         await join(client, kind, assignment, kind)
         assert not (await client.ask("GetGroup", group_id=kind)).group.members[0].partitions
 

@@ -6,6 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from odradek.node.grpc_api.log_messages import batches_of, decode_produce, encode_fetched
+from odradek.proto.slices import finish
 from odradek.v1 import log_service_pb2 as pb
 
 TOPICS = st.text(max_size=20)
@@ -23,7 +24,7 @@ INT32 = st.integers(-(2**31), 2**31 - 1)
 def test_a_fetch_response(partitions, as_view):
     messages = [pb.FetchedPartition(topic=t, partition=p, high_watermark=o) for t, p, o, _ in partitions]
     beside = [memoryview(records) if as_view else records for *_, records in partitions]
-    found = pb.FetchResponse.FromString(encode_fetched(zip(messages, beside, strict=True)))
+    found = pb.FetchResponse.FromString(finish(encode_fetched(zip(messages, beside, strict=True))))
     for message, (*_, records) in zip(messages, partitions, strict=True):
         message.record_batches = records
     assert found == pb.FetchResponse(partitions=messages)
@@ -38,24 +39,24 @@ def test_a_fetch_response(partitions, as_view):
 def test_a_produce_request(partitions, acks):
     request = pb.ProduceRequest(partitions=partitions)
     request.acks = acks
-    assert decode_produce(request.SerializeToString()) == batches_of(request)
+    assert finish(decode_produce(request.SerializeToString())) == finish(batches_of(request))
 
 
 @given(st.binary(max_size=60))
 def test_any_bytes_come_to_what_protobuf_makes_of_them(data):
     try:
-        expected = batches_of(pb.ProduceRequest.FromString(data))
+        expected = finish(batches_of(pb.ProduceRequest.FromString(data)))
     except DecodeError:
         with pytest.raises(DecodeError):
-            decode_produce(data)
+            finish(decode_produce(data))
     else:
-        assert decode_produce(data) == expected
+        assert finish(decode_produce(data)) == expected
 
 
 def test_fields_of_a_later_version_and_a_topic_that_is_no_text():
     partition = pb.ProducePartition(topic="t", partition=3, record_batch=b"batch").SerializeToString()
     later = b"\x0a" + bytes((len(partition) + 2,)) + partition + b"\x78\x05" + b"\x7a\x01z"
-    assert decode_produce(later).partitions == [("t", 3, bytearray(b"batch"))]
+    assert finish(decode_produce(later)).partitions == [("t", 3, bytearray(b"batch"))]
     for wrong in (b"\x0a\x03\x0a\x01\xff", b"\x0a\x03\x0a\x02t"):  # not UTF-8; cut short
         with pytest.raises(DecodeError):
-            decode_produce(wrong)
+            finish(decode_produce(wrong))

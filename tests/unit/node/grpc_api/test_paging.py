@@ -4,6 +4,7 @@ import pytest
 
 from odradek.node.grpc_api.paging import PAGE_SIZE, PAGE_SIZE_MAX, Paging
 from odradek.node.grpc_api.refusal import RefusalError
+from odradek.proto.slices import finish
 
 ITEMS = [f"item-{number:04}" for number in range(1500)]
 
@@ -13,7 +14,7 @@ def key(item):
 
 
 def page(items, size=0, token="", filters=None):
-    return Paging("things", filters or [], size, token).take(items, key)
+    return finish(Paging("things", filters or [], size, token).take(items, key))
 
 
 def test_a_list_that_ends_with_a_page_has_no_token_for_an_empty_one():
@@ -37,8 +38,8 @@ def test_a_list_may_change_between_two_pages():
 
 def test_keys_of_several_parts_are_compared_part_by_part():
     items = [("t", number) for number in (1, 2, 10)] + [("u", 0)]
-    first, token = Paging("parts", [], 2).take(items, lambda item: item)
-    rest, _ = Paging("parts", [], 2, token).take(items, lambda item: item)
+    first, token = finish(Paging("parts", [], 2).take(items, lambda item: item))
+    rest, _ = finish(Paging("parts", [], 2, token).take(items, lambda item: item))
     assert first + rest == items
 
 

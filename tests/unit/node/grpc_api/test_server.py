@@ -12,10 +12,10 @@ from tests.apis.grpc_api import Refused
 from odradek.node.grpc_api.methods import Method, Servicer, Shape
 from odradek.node.grpc_api.refusal import refused
 from odradek.node.grpc_api.server import GrpcServer
+from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 
 SERVICE = "odradek.v1.TopicService"
-NODE = SimpleNamespace(config=SimpleNamespace(socket_request_max_bytes=1000))
 
 
 class Served:
@@ -25,7 +25,9 @@ class Served:
             Method("Unary", self.unary, Shape.UNARY, bytes, 10),
             Method("Stream", self.stream, Shape.CLIENT_STREAM, bytes, 10),
         ]
-        self.server = GrpcServer(NODE, [Servicer(SERVICE, methods)], lambda: ("a-host", 50051))
+        self.memory = MemoryLimit(1_000_000)
+        node = SimpleNamespace(config=SimpleNamespace(socket_request_max_bytes=300_000), memory=self.memory)
+        self.server = GrpcServer(node, [Servicer(SERVICE, methods)], lambda: ("a-host", 50051))
 
     async def unary(self, call, request):
         self.calls.put_nowait(call)
@@ -86,7 +88,7 @@ async def test_a_failure_costs_only_its_call(served, method, caplog):
         ),
     ]:
         assert (await refusal(served.ask(request, method))).startswith(status)
-    assert (await refusal(served.ask(bytes(1001)))).startswith("RESOURCE_EXHAUSTED :")
+    assert (await refusal(served.ask(bytes(300_001)))).startswith("RESOURCE_EXHAUSTED :")
     assert await served.ask(bytes(10), method) == bytes(10_000)
     assert f"/{SERVICE}/{method} failed" in caplog.text and "a secret" in caplog.text
 

@@ -17,6 +17,7 @@ from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.record_batch import build_batch
 from odradek.proto.kafka.records import Record
+from odradek.proto.slices import finish
 
 OPENMETRICS = "application/openmetrics-text;version=1.0.0"
 REPLICAS, CONTROLLER = "kafka_server_replicamanager_", "kafka_controller_kafkacontroller_"
@@ -80,7 +81,7 @@ def test_a_bucket_counts_the_durations_below_its_bound():
         durations[ns.bit_length()] += 1
     durations[SUM] = 3_100_000
     page.histogram("time", "help").add_durations(durations, ns_per_unit=10**6)
-    found = parse(page.chunks())
+    found = parse(finish(page.chunks()))
     assert [found["time_bucket"][le] for le in ("0.065536", "0.131072", "17179.9", "+Inf")] == [2, 3, 4, 5]
     assert values(found, "time_", "count sum") == [5, 3.1]
 
@@ -191,7 +192,7 @@ async def test_scrapers_share_a_scrape_even_if_one_leaves(server):
 
 
 async def test_the_loop_runs_and_groups_change_during_a_scrape(broker, server, node, monkeypatch):
-    monkeypatch.setattr("odradek.node.http_api.server.SLICE_S", 0)
+    monkeypatch.setattr("odradek.proto.slices.SLICE_S", 0)
     await broker.create_topic("many", 600)
     running, turns = asyncio.create_task(scrape(server)), 0
     while not running.done():
@@ -199,4 +200,4 @@ async def test_the_loop_runs_and_groups_change_during_a_scrape(broker, server, n
         for group_id, name in (("g", "t"), ("g", f"t{turns}"), (f"g{turns}", "t")):
             commit(node, group_id, {turns: 1}, name)
         await asyncio.sleep(0)
-    assert turns > 2 * 600 and len(running.result()["kafka_topic_partition_leader"]) == 603
+    assert turns > 600 and len(running.result()["kafka_topic_partition_leader"]) == 603

@@ -3,32 +3,46 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
 from odradek.node.app.consume.membership import Membership
-from odradek.node.app.consume.progress import Progress
-from odradek.node.app.consume.subscription import REQUEST_TIMEOUT_S, RETRY_PAUSE_S, Subscription
+from odradek.node.app.consume.progress import PartitionProgress, Progress
+from odradek.node.app.consume.subscription import (
+    REQUEST_TIMEOUT_S,
+    RETRY_PAUSE_S,
+    Subscription,
+    partition_count,
+)
 from odradek.node.app.context import RequestContext
+from odradek.node.app.own_requests import drained
+from odradek.node.controller.controller import Controller
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetCommitResponse
-from odradek.v1.record_service_pb2 import CommitOffset
+from odradek.proto.slices import Steps, run
+from odradek.v1 import record_service_pb2 as pb
 
 RETRY_FOR_S: Final = 5.0
 _FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+_Offset = tuple[str, int, int, str]
+"""Topic, partition, offset and metadata."""
+_Held = tuple[PartitionProgress | None, int, int]
+"""A partition, its count of seeks when it was committed, and the offset."""
 
 
 class Commits:
     def __init__(
         self,
         calls: Calls,
+        controller: Controller,
         context: RequestContext,
         subscription: Subscription,
         membership: Membership | None,
         progress: Progress,
     ) -> None:
         self._calls = calls
+        self._controller = controller
         self._context = context
         self._subscription = subscription
         self._membership = membership
@@ -37,40 +51,72 @@ class Commits:
         self._tasks: set[asyncio.Task[None]] = set()
         self._turn = asyncio.Lock()
         self._is_over = False
+        self._generation = -1
 
-    async def commit(self, offsets: Sequence[CommitOffset]) -> list[ErrorCode]:
-        """One attempt. Returns an outcome for each offset, in the order given."""
+    async def commit(self, asked: pb.Commit) -> pb.ConsumeResponse:
+        """One attempt of an explicit commit."""
+        message = pb.ConsumeResponse(committed=pb.Committed(request_id=asked.request_id))
+        results = message.committed.partitions
+
+        def own() -> Iterator[_Offset | None]:
+            for one in asked.offsets:
+                result = results.add(topic=one.topic, partition=one.partition)
+                # A member commits for the partitions that it has; those of others it would set back.
+                if (
+                    self._membership is not None
+                    and (one.topic, one.partition) not in self._progress
+                    and one.partition < partition_count(self._controller.image, one.topic)
+                ):
+                    result.reason = ErrorCode.ILLEGAL_GENERATION.name
+                yield None if result.reason else (one.topic, one.partition, one.offset, one.metadata)
+
+        def add_errors(errors: Iterator[ErrorCode]) -> Steps[None]:
+            for result in results:
+                if not result.reason and (error := next(errors)):
+                    result.reason = error.name
+                yield
+
         async with self._turn:
-            held = [self._progress.get((one.topic, one.partition)) for one in offsets]
-            seeks = {progress.key: progress.seeks for progress in held if progress is not None}
-            try:
-                response: OffsetCommitResponse = await self._calls.attempt(
-                    self._context, self._request(offsets), after(REQUEST_TIMEOUT_S)
-                )
-            except NoAnswerError:
-                return [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(offsets)
-        outcomes = [ErrorCode(one.error_code) for topic in response.topics for one in topic.partitions]
-        for one, progress, error in zip(offsets, held, outcomes, strict=True):
-            # A commit from before a seek says nothing about the records that were delivered after it.
-            if error is ErrorCode.NONE and progress is not None and seeks[progress.key] == progress.seeks:
-                progress.committed = max(progress.committed, one.offset)
-        return outcomes
+            await run(add_errors(iter(await self._send(own()))))
+        return message
 
-    def _request(self, offsets: Sequence[CommitOffset]) -> OffsetCommitRequest:
-        topics: list[OffsetCommitRequest.OffsetCommitRequestTopic] = []
-        for one in offsets:
-            if not topics or topics[-1].name != one.topic:
-                topics.append(OffsetCommitRequest.OffsetCommitRequestTopic(name=one.topic, partitions=[]))
-            partition = OffsetCommitRequest.OffsetCommitRequestPartition(
-                partition_index=one.partition, committed_offset=one.offset, committed_metadata=one.metadata
-            )
-            topics[-1].partitions.append(partition)
-        request = OffsetCommitRequest(group_id=self._subscription.group_id, topics=topics)
+    async def _send(self, offsets: Iterable[_Offset | None]) -> list[ErrorCode]:
+        """Returns an outcome for each offset, in the order given. None is a step without an offset."""
+        request = OffsetCommitRequest(group_id=self._subscription.group_id)
         if self._membership is not None:
-            request.generation_id_or_member_epoch = self._membership.generation
+            request.generation_id_or_member_epoch = min(self._generation, self._membership.generation)
             request.member_id = self._membership.member_id
             request.group_instance_id = self._subscription.instance_id
-        return request
+        held = await run(self._add(request, offsets))
+        if not held:
+            return []
+        try:
+            response = await self._calls.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+        except NoAnswerError:
+            return [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(held)
+        return await run(_note_committed(held, response))
+
+    def _add(self, request: OffsetCommitRequest, offsets: Iterable[_Offset | None]) -> Steps[list[_Held]]:
+        topics, held = request.topics, []
+        for one in offsets:
+            if one is not None:
+                topic, index, offset, metadata = one
+                if not topics or topics[-1].name != topic:
+                    topics.append(request.OffsetCommitRequestTopic(name=topic, partitions=[]))
+                topics[-1].partitions.append(
+                    request.OffsetCommitRequestPartition(
+                        partition_index=index, committed_offset=offset, committed_metadata=metadata
+                    )
+                )
+                progress = self._progress.get((topic, index))
+                held.append((progress, progress.seeks if progress else 0, offset))
+            yield
+        return held
+
+    def on_assigned(self) -> None:
+        """Commits carry the generation in which the partitions were assigned. The member knows a newer one earlier."""
+        if self._membership is not None:
+            self._generation = self._membership.generation
 
     def commit_later(self) -> None:
         """Something was acknowledged."""
@@ -93,14 +139,14 @@ class Commits:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        offsets = [
-            CommitOffset(topic=one.topic, partition=one.index, offset=one.acknowledged)
-            for one in self._progress.values()
-            if one.acknowledged > one.committed
-        ]
-        if not offsets or not self._subscription.group_id:
+        if not self._subscription.group_id:
             return set()
-        return set(await self.commit(offsets)) - _FINAL
+        async with self._turn:
+            offsets = (
+                (one.topic, one.index, one.acknowledged, "") if one.acknowledged > one.committed else None
+                for one in list(self._progress.values())
+            )
+            return set(await self._send(offsets)) - _FINAL
 
     def _on_due(self) -> None:
         task = asyncio.create_task(self._commit_in_background())
@@ -111,3 +157,15 @@ class Commits:
         # The coordinator may be moving, or the group between two generations.
         if await self._commit_acknowledged():
             self.commit_later()
+
+
+def _note_committed(held: list[_Held], response: OffsetCommitResponse) -> Steps[list[ErrorCode]]:
+    results = (one for topic in drained(response.topics) for one in drained(topic.partitions))
+    errors = []
+    for (progress, seeks, offset), result in zip(drained(held), results, strict=True):
+        # A commit from before a seek says nothing about the records that were delivered after it.
+        if not result.error_code and progress is not None and seeks == progress.seeks:
+            progress.committed = max(progress.committed, offset)
+        errors.append(ErrorCode(result.error_code))
+        yield
+    return errors

@@ -6,30 +6,38 @@ Decides which node is asked for which partitions. The consumer says when, and ta
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from typing import Final
+from collections.abc import Awaitable, Callable
+from typing import Final, NamedTuple
 
+from odradek.node.app.api import settled
 from odradek.node.app.calls import Calls, NoAnswerError, after
-from odradek.node.app.consume.progress import PartitionProgress, Progress
+from odradek.node.app.consume.progress import Progress
 from odradek.node.app.consume.subscription import RETRY_PAUSE_S, TopicPartition
 from odradek.node.app.context import RequestContext
+from odradek.node.app.own_requests import fetch_within_limit
 from odradek.node.controller.controller import Controller
+from odradek.node.controller.image import MetadataImage
 from odradek.node.partition.fetch_session import SESSIONLESS_EPOCH
-from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
+from odradek.proto.slices import Steps
 
 FETCH_BYTES_MAX: Final = 256 * 1024
-"""Of records in one response: what is decoded at once holds up the event loop."""
+"""Of records in one response, unless its first batch is larger."""
+RECORD_COPIES: Final = 4
+"""The batches, their records, and a message with gRPC's copy of it."""
 WAIT_MS: Final = 30_000
 TIMEOUT_S: Final = WAIT_MS / 1000 + 2
 
 
-@dataclass(slots=True)
-class _Fetch:
+class Fetch(NamedTuple):
     offsets: dict[TopicPartition, int]
-    response: FetchResponse | None = None
-    cancel: Callable[[], object] = lambda: None
+    response: asyncio.Task[FetchResponse]
+    claim: Claim
+
+    def cancel(self) -> None:
+        self.response.cancel()
+        self.claim.release()
 
 
 class Fetcher:
@@ -37,50 +45,54 @@ class Fetcher:
         self,
         calls: Calls,
         controller: Controller,
+        memory: MemoryLimit,
         context: RequestContext,
         isolation_level: int,
         wake: Callable[[], None],
     ) -> None:
         self._calls = calls
         self._controller = controller
+        self._memory = memory
         self._context = context
         self._isolation_level = isolation_level
         self._wake = wake
-        self._fetches: dict[int, _Fetch] = {}
+        self._fetches: dict[int, Fetch] = {}
 
-    def answered(self) -> Iterator[tuple[dict[TopicPartition, int], FetchResponse]]:
-        """Each response that has arrived, once, with the offsets that were asked for."""
-        for node_id, fetch in list(self._fetches.items()):
-            # The consumer may have cancelled the rest while it delivered the one before.
-            if fetch.response is not None and self._fetches.get(node_id) is fetch:
-                del self._fetches[node_id]
-                yield fetch.offsets, fetch.response
+    def take_answered(self) -> Fetch | None:
+        """The oldest that has its response. The caller releases its claim."""
+        for node_id, fetch in self._fetches.items():
+            if fetch.response.done():
+                return self._fetches.pop(node_id)
+        return None
 
-    def follow(self, progress: Progress, now_s: float) -> float:
+    def follow(self, progress: Progress, now_s: float) -> Steps[float]:
         """Fetch each readable partition from its position. Returns when to retry the others, or 0."""
         image = self._controller.image
-        readable: dict[int, list[tuple[PartitionProgress, int]]] = {}
-        retries_s: list[float] = []
-        for one in progress.values():
+        readable: dict[int, dict[TopicPartition, int]] = {}
+        lacking: set[int] = set()
+        retry_at_s = 0.0
+        for key, one in progress.items():
+            yield
             if one.is_paused:
                 continue
             if one.position >= 0 and one.retry_at_s <= now_s:
-                place = image.partition(one.topic, one.index)
+                place = image.partition(*key)
                 if place is None or place.leader < 0:
                     one.retry_at_s = now_s + RETRY_PAUSE_S
                 else:
-                    readable.setdefault(place.leader, []).append((one, place.leader_epoch))
+                    readable.setdefault(place.leader, {})[key] = one.position
+                    if place.leader not in self._fetches or key not in self._fetches[place.leader].offsets:
+                        lacking.add(place.leader)
             if one.retry_at_s > now_s:
-                retries_s.append(one.retry_at_s)
-        for leader, partitions in sorted(readable.items()):
-            offsets = {one.key: one.position for one, _ in partitions}
-            if (before := self._fetches.get(leader)) is not None:
-                if offsets.keys() <= before.offsets.keys():
-                    continue
-                before.cancel()  # it lacks a partition, and may stay parked for long
-            self._fetches[leader] = fetch = _Fetch(offsets)
-            self._send(leader, fetch, self._request(partitions))
-        return min(retries_s, default=0.0)
+                retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
+        for leader in sorted(lacking):
+            request, claim = (yield from self._request(image, readable[leader])), Claim(self._memory)
+            if leader in self._fetches:
+                self._fetches[leader].cancel()  # it lacks a partition, and may stay parked for long
+            self._fetches[leader] = Fetch(
+                readable[leader], asyncio.create_task(self._fetch(leader, request, claim)), claim
+            )
+        return retry_at_s
 
     def cancel(self) -> None:
         """Forget the requests in flight and the responses that were not taken."""
@@ -88,20 +100,21 @@ class Fetcher:
         for fetch in fetches.values():
             fetch.cancel()
 
-    def _request(self, partitions: list[tuple[PartitionProgress, int]]) -> FetchRequest:
+    def _request(self, image: MetadataImage, offsets: dict[TopicPartition, int]) -> Steps[FetchRequest]:
         """Keeps the order of the partitions, because the first ones may use up `max_bytes`."""
         topics: list[FetchRequest.FetchTopic] = []
-        for one, leader_epoch in partitions:
-            if not topics or topics[-1].topic != one.topic:
-                topics.append(FetchRequest.FetchTopic(topic=one.topic, partitions=[]))
+        for (topic, index), offset in offsets.items():
+            if not topics or topics[-1].topic != topic:
+                topics.append(FetchRequest.FetchTopic(topic=topic, partitions=[]))
             asked = FetchRequest.FetchPartition(
-                partition=one.index,
-                fetch_offset=one.position,
+                partition=index,
+                fetch_offset=offset,
                 partition_max_bytes=FETCH_BYTES_MAX,
                 # Without the epoch, a former leader that is behind would answer OFFSET_OUT_OF_RANGE.
-                current_leader_epoch=leader_epoch,
+                current_leader_epoch=image.topics_by_name[topic].partitions[index].leader_epoch,
             )
             topics[-1].partitions.append(asked)
+            yield
         return FetchRequest(
             max_wait_ms=WAIT_MS,
             min_bytes=1,
@@ -111,21 +124,15 @@ class Fetcher:
             topics=topics,
         )
 
-    def _send(self, leader: int, fetch: _Fetch, request: FetchRequest) -> None:
-        def on_response(response: FetchResponse) -> None:
-            fetch.response = response
+    async def _fetch(self, leader: int, request: FetchRequest, claim: Claim) -> FetchResponse:
+        def ask(request: FetchRequest) -> Awaitable[FetchResponse]:
+            if leader == self._controller.node_id:  # it needs no timer
+                return settled(self._calls.here(self._context, request))
+            return self._calls.attempt(self._context, request, after(TIMEOUT_S), to=leader)
+
+        try:
+            return await fetch_within_limit(ask, request, claim, RECORD_COPIES)
+        except NoAnswerError as failure:
+            return FetchResponse(error_code=failure.error)
+        finally:
             self._wake()
-
-        async def ask_leader() -> None:
-            try:
-                on_response(await self._calls.attempt(self._context, request, after(TIMEOUT_S), to=leader))
-            except NoAnswerError as failure:
-                on_response(FetchResponse(error_code=failure.error))
-
-        if leader != self._controller.node_id:
-            fetch.cancel = asyncio.create_task(ask_leader()).cancel
-        elif isinstance(answer := self._calls.here(self._context, request), Deferred):
-            fetch.cancel = answer.abandon
-            answer.then(on_response)
-        else:
-            on_response(answer)

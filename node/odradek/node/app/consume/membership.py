@@ -15,6 +15,7 @@ import asyncio
 import zlib
 from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import replace
+from functools import cache
 from typing import Any, Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
@@ -24,7 +25,7 @@ from odradek.node.app.consume.subscription import (
     ConsumeError,
     Subscription,
     TopicPartition,
-    partition_count,
+    partition_counts,
 )
 from odradek.node.app.context import RequestContext
 from odradek.node.controller.controller import Controller
@@ -45,6 +46,7 @@ from odradek.proto.kafka.messages.classic_group import (
     SyncGroupRequest,
 )
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps, collect, in_order, run
 
 SYNC_TIMEOUT_S: Final = 60.0
 COORDINATOR_WAIT_S: Final = 30.0
@@ -77,10 +79,10 @@ class Membership:
         self.was_lost = False
         """Others may have had its partitions since the last join. The caller resets it after it has handled that."""
         self.failure: ConsumeError | None = None
-        self._joined_topics: frozenset[str] = frozenset()
-        self._counted: dict[str, int] = {}  # partitions of the group's topics, if this member leads
+        self._joined_topics: Set[str] = frozenset()
+        self.counted: dict[str, int] = {}  # partitions of the group's topics, if this member leads
         self._joined_alone = False
-        self._is_outdated = False  # the assignment was made for other partitions than `_counted`
+        self._is_outdated = False  # the assignment was made for other partitions than `counted`
         self._beating: asyncio.Task[None] | None = None
         self._joining: asyncio.Task[tuple[ErrorCode, Any]] | None = None
         self._held_generation = -1  # the last one in which this member had partitions
@@ -95,7 +97,7 @@ class Membership:
 
     # -- joining
 
-    async def join(self) -> list[TopicPartition]:
+    async def join(self) -> Iterable[TopicPartition]:
         """Take part in a rebalance, to its end. Returns the partitions of this member. Raises ConsumeError."""
         loop = asyncio.get_running_loop()
         give_up_s = loop.time() + COORDINATOR_WAIT_S
@@ -114,7 +116,7 @@ class Membership:
                     self.must_rejoin = False
                     self.stop()  # the answer to a heartbeat in flight is about the previous generation
                     self._beating = asyncio.create_task(self._send_heartbeats())
-                    self.on_metadata()  # which may have changed meanwhile
+                    await run(self.check_topics())  # which may have changed meanwhile
                     return found
                 error = found
             elif error is ErrorCode.MEMBER_ID_REQUIRED:
@@ -133,8 +135,8 @@ class Membership:
         """The join may succeed although its caller was cancelled: `leave` looks at its result."""
         subscription = self._subscription
         session_ms = subscription.session_timeout_ms
-        self._joined_topics = subscription.matching(self._controller.image)
-        metadata = encode_subscription(self._joined_topics)
+        self._joined_topics = await run(subscription.matching(self._controller.image))
+        metadata = await run(encode_subscription(self._joined_topics))
         request = JoinGroupRequest(
             group_id=subscription.group_id,
             member_id=self.member_id,
@@ -153,18 +155,12 @@ class Membership:
         self._joining = None
         return answer
 
-    async def _sync(self, joined: JoinGroupResponse) -> list[TopicPartition] | ErrorCode:
+    async def _sync(self, joined: JoinGroupResponse) -> Iterable[TopicPartition] | ErrorCode:
         assignments: dict[str, bytes] = {}
-        self._counted = {}
+        self.counted = {}
         self._joined_alone = len(joined.members) == 1
         if joined.leader == joined.member_id:
-            subscriptions = {
-                one.member_id: subscribed_topics(one.metadata) or frozenset() for one in joined.members
-            }
-            wanted = frozenset[str]().union(*subscriptions.values())
-            self._counted = self._count(wanted)
-            if not joined.skip_assignment:
-                assignments = _divide(joined, subscriptions, self._counted)
+            assignments = await run(self._divide(joined))
         request = SyncGroupRequest(
             group_id=self._subscription.group_id,
             generation_id=joined.generation_id,
@@ -181,19 +177,39 @@ class Membership:
         if outcome is not ErrorCode.NONE:
             return outcome
         self._is_outdated = joined.skip_assignment and not synced.assignment.endswith(
-            _checksum(self._counted)
+            await run(_checksum(self.counted))
         )
         try:
-            assignment = decode_assignment(synced.assignment)
+            assignment = await run(decode_assignment(synced.assignment))
         except MalformedAssignmentError as error:
             raise ConsumeError(
                 ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
                 f"the leader of group {self._subscription.group_id} sent an invalid assignment: {error}",
             ) from None
-        return [(topic, partition) for topic, indexes in assignment.items() for partition in indexes]
+        return ((topic, partition) for topic, indexes in assignment.items() for partition in indexes)
 
-    def _count(self, topics: Iterable[str]) -> dict[str, int]:
-        return {topic: partition_count(self._controller.image, topic) for topic in topics}
+    def _divide(self, joined: JoinGroupResponse) -> Steps[dict[str, bytes]]:
+        """The assignment of each member. That of the leader ends with the checksum of `counted`.
+
+        A static leader that comes back gets only its own old assignment. The checksum tells it whether topics have
+        changed while it was away.
+        """
+        subscriptions, order, wanted = {}, {}, set[str]()
+        decode = cache(subscribed_topics)  # most members have the same
+        for one in joined.members:
+            subscriptions[one.member_id] = decode(bytes(one.metadata)) or frozenset()
+            order[one.member_id] = place_of(one.member_id, one.group_instance_id)
+            wanted |= subscriptions[one.member_id]
+            yield
+        self.counted = yield from partition_counts(self._controller.image, wanted)
+        assignments = {}
+        if not joined.skip_assignment:
+            counts = {topic: count for topic, count in self.counted.items() if count}
+            divided = yield from ASSIGNORS[joined.protocol_name or ""](order, subscriptions, counts)
+            for member in subscriptions:
+                checksum = (yield from _checksum(self.counted)) if member == joined.member_id else None
+                assignments[member] = yield from encode_assignment(divided.pop(member), checksum)
+        return assignments
 
     def _forget(self) -> None:
         """The coordinator does not know this member."""
@@ -205,16 +221,19 @@ class Membership:
         """Whether the group has no other member, so that a rebalance cannot move a partition away."""
         return self._joined_alone and await self._heartbeat() is ErrorCode.NONE
 
-    def divides(self, topics: Set[str]) -> bool:
-        """Whether it has divided the partitions of one of these among the members."""
-        return not topics.isdisjoint(self._counted)
-
-    def on_metadata(self) -> None:
+    def check_topics(self) -> Steps[None]:
         """Topics came, went or grew: perhaps partitions have to be divided anew."""
         if self.must_rejoin or self.generation < 0:
             return
-        has_other_topics = self._subscription.matching(self._controller.image) != self._joined_topics
-        if has_other_topics or self._count(self._counted) != self._counted or self._is_outdated:
+        image, counted = self._controller.image, self.counted
+        has_changed = (
+            self._is_outdated
+            or (yield from self._subscription.matching(image)) != self._joined_topics
+            or (yield from partition_counts(image, counted)) != counted
+        )
+        if (
+            has_changed and counted is self.counted
+        ):  # else it has joined again meanwhile, which ends with this check
             self.must_rejoin = True
             self._wake()
 
@@ -256,6 +275,7 @@ class Membership:
         """No more heartbeats. The place is kept until the session times out."""
         if self._beating is not None:
             self._beating.cancel()
+            self._beating = None  # its traceback will refer to this member
 
     async def leave(self, reason: str) -> None:
         """Leave the group, if the coordinator can be reached."""
@@ -280,27 +300,9 @@ class Membership:
             joining.cancel()
 
 
-def _divide(
-    joined: JoinGroupResponse, subscriptions: Mapping[str, Set[str]], counted: Mapping[str, int]
-) -> dict[str, bytes]:
-    """The assignment of each member. That of the leader ends with the checksum of `counted`.
-
-    A static leader that comes back gets only its own old assignment. The checksum tells it whether topics have changed
-    while it was away.
-    """
-    order = {one.member_id: place_of(one.member_id, one.group_instance_id) for one in joined.members}
-    counts = {topic: count for topic, count in counted.items() if count}
-    divided = ASSIGNORS[joined.protocol_name or ""](order, subscriptions, counts)
-    return {
-        member: encode_assignment(assignment, _checksum(counted) if member == joined.member_id else None)
-        for member, assignment in divided.items()
-    }
-
-
-def _checksum(counted: Mapping[str, int]) -> bytes:
-    return zlib.crc32(
-        " ".join(f"{topic}:{count}" for topic, count in sorted(counted.items())).encode()
-    ).to_bytes(4)
+def _checksum(counted: Mapping[str, int]) -> Steps[bytes]:
+    parts = yield from collect(f"{topic}:{counted[topic]}" for topic in (yield from in_order(counted)))
+    return zlib.crc32(" ".join(parts).encode()).to_bytes(4)
 
 
 def beat_pause_s(session_timeout_ms: int, missed: int) -> float:

@@ -6,10 +6,10 @@ Errors: ConsumeError (OFFSET_OUT_OF_RANGE) where nothing says where and `offset_
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from typing import Any, Final
 
-from odradek.node.app.calls import Calls, NoAnswerError, after
+from odradek.node.app.calls import Calls, after
 from odradek.node.app.consume.progress import PartitionProgress
 from odradek.node.app.consume.subscription import (
     LATEST,
@@ -22,36 +22,50 @@ from odradek.node.app.consume.subscription import (
     TopicPartition,
 )
 from odradek.node.app.context import RequestContext
+from odradek.node.app.own_requests import PARTITIONS_MAX, Listed, list_offsets
+from odradek.node.controller.controller import Controller
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.offsets import OffsetFetchRequest, OffsetFetchResponse
+from odradek.proto.slices import Steps, collect, run
 
 ELECTION_WAIT_S: Final = 15.0
 """For a leader or a coordinator that is being elected; then the stream ends, and its reader asks another node."""
 
 
 class Positions:
-    def __init__(self, calls: Calls, context: RequestContext, subscription: Subscription) -> None:
+    def __init__(
+        self, calls: Calls, controller: Controller, context: RequestContext, subscription: Subscription
+    ) -> None:
         self._calls = calls
+        self._controller = controller
         self._context = context
         self._subscription = subscription
+        self._is_any_missing = False
 
     async def find(self, fresh: Sequence[PartitionProgress]) -> None:
         """Give newly assigned partitions their positions; some may be left for `find_missing`."""
+        for first in range(0, len(fresh), PARTITIONS_MAX):
+            await self._find_few(fresh[first : first + PARTITIONS_MAX])
+        await self.find_missing(fresh)
+        self._is_any_missing = True  # perhaps among the partitions that are not new
+
+    async def _find_few(self, fresh: Sequence[PartitionProgress]) -> None:
         given = self._subscription.assigned
         committed = await self._committed([one for one in fresh if given.get(one.key) is None])
-        placed: list[tuple[PartitionProgress, Position]] = []
-        for one in fresh:
-            if (at := given.get(one.key)) is not None:
-                placed.append((one, at))
-            elif one.key in committed:
-                one.position = one.committed = committed[one.key]
-            else:
-                self.reset(one, f"partition {one.index} of topic {one.topic} has no committed offset")
-        offsets = await asyncio.gather(*(self.look_up(one.key, at) for one, at in placed))
-        for (one, _), offset in zip(placed, offsets, strict=True):
-            one.position = offset
-        await self.find_missing(fresh)
+        offsets = await self.look_up({one.key: at for one in fresh if (at := given.get(one.key)) is not None})
+
+        def place() -> Steps[None]:
+            for one in fresh:
+                if one.key in offsets:
+                    one.position = offsets[one.key]
+                elif one.key in committed:
+                    one.position = one.committed = committed[one.key]
+                else:
+                    self.reset(one, f"partition {one.index} of topic {one.topic} has no committed offset")
+                yield
+
+        await run(place())
 
     async def find_missing(self, partitions: Iterable[PartitionProgress]) -> list[PartitionProgress]:
         """Apply `offset_reset` to those without a position, and return those that got one.
@@ -59,60 +73,65 @@ class Positions:
         Each leader is asked once, so that a partition without a leader does not hold up the others.
         """
         timestamp = self._subscription.offset_reset
-        missing = [one for one in partitions if one.position < 0 and one.retry_at_s <= after(0)]
-        if timestamp is None or not missing:
+        if timestamp is None or not self._is_any_missing:
             return []
-        found = await asyncio.gather(*(self._list_offset(one.key, timestamp) for one in missing))
-        for one, (error, offset) in zip(missing, found, strict=True):
-            if error is ErrorCode.NONE:
-                one.position = offset
-            else:
-                one.retry_at_s = after(RETRY_PAUSE_S)
-        return [one for one in missing if one.position >= 0]
+        now_s = after(0)
+        missing = [
+            one for one in await run(collect(one if one.position < 0 else None for one in partitions)) if one
+        ]
+        found = await self._list_offsets((one.key, timestamp) for one in missing if one.retry_at_s <= now_s)
+        placed: list[PartitionProgress] = []
+
+        def place() -> Steps[None]:
+            for one in missing:
+                if (listed := found.pop(one.key, None)) is not None:
+                    if _must_retry(listed):
+                        one.retry_at_s = after(RETRY_PAUSE_S)
+                    else:
+                        one.position = listed.offset
+                        placed.append(one)
+                yield
+
+        await run(place())
+        self._is_any_missing = len(placed) < len(missing)
+        return placed
 
     def reset(self, one: PartitionProgress, message: str) -> None:
         """Nothing says where to read: `find_missing` looks for the end that `offset_reset` names."""
         if self._subscription.offset_reset is None:
             raise ConsumeError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{message}, and the offset reset is NONE")
         one.seek(UNKNOWN_POSITION)
+        self._is_any_missing = True
 
-    async def look_up(self, key: TopicPartition, at: Position) -> int:
-        """The offset of a position. Raises ConsumeError."""
-        if at.offset >= 0:
-            return at.offset
+    async def look_up(self, positions: Mapping[TopicPartition, Position]) -> dict[TopicPartition, int]:
+        """The offsets of up to PARTITIONS_MAX positions. Raises ConsumeError."""
+        offsets = {key: at.offset for key, at in positions.items()}
+        wanted = {key: at.timestamp for key, at in positions.items() if at.offset < 0}
         deadline = after(ELECTION_WAIT_S)
-        while True:
-            error, offset = await self._list_offset(key, at.timestamp)
-            if error is ErrorCode.NONE:
-                # -1: no record is that new.
-                return offset if offset >= 0 else await self.look_up(key, Position(timestamp=LATEST))
-            if after(0) > deadline:
-                raise ConsumeError(
-                    error, f"the leader of partition {key[1]} of topic {key[0]} does not answer"
-                )
-            await asyncio.sleep(RETRY_PAUSE_S)
+        while wanted:
+            found = await self._list_offsets(wanted.items())
+            for key, listed in found.items():
+                if _must_retry(listed):
+                    if after(0) > deadline:
+                        message = f"the leader of partition {key[1]} of topic {key[0]} does not answer"
+                        raise ConsumeError(ErrorCode(listed.error_code), message)
+                elif listed.offset < 0:  # no record is that new
+                    wanted[key] = LATEST
+                else:
+                    offsets[key] = listed.offset
+                    del wanted[key]
+            if any(listed.error_code for listed in found.values()):
+                await asyncio.sleep(RETRY_PAUSE_S)
+        return offsets
 
-    async def _list_offset(self, key: TopicPartition, timestamp: int) -> tuple[ErrorCode, int]:
-        """One attempt. Raises ConsumeError for an error that is not retriable."""
-        partition = ListOffsetsRequest.ListOffsetsPartition(partition_index=key[1], timestamp=timestamp)
-        request = ListOffsetsRequest(
-            replica_id=-1,
-            isolation_level=self._subscription.isolation_level,
-            topics=[ListOffsetsRequest.ListOffsetsTopic(name=key[0], partitions=[partition])],
-        )
-        try:
-            response: ListOffsetsResponse = await self._calls.attempt(
-                self._context, request, after(REQUEST_TIMEOUT_S)
-            )
-        except NoAnswerError as failure:
-            # A client takes REQUEST_TIMED_OUT for its own deadline, and would not try another node.
-            is_silent = failure.error is ErrorCode.REQUEST_TIMED_OUT
-            return ErrorCode.NETWORK_EXCEPTION if is_silent else failure.error, UNKNOWN_POSITION
-        found = response.topics[0].partitions[0]
-        error = ErrorCode(found.error_code)
-        if error is not ErrorCode.NONE and not error.retriable:
-            raise ConsumeError(error)
-        return error, found.offset
+    async def _list_offsets(
+        self, timestamps: Iterable[tuple[TopicPartition, int]]
+    ) -> dict[TopicPartition, Listed]:
+        def ask(_leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
+            # Without the leader's id, so that the attempt ends when a frozen leader is replaced.
+            return self._calls.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+
+        return await list_offsets(ask, self._controller.image, timestamps, self._subscription.isolation_level)
 
     async def _committed(self, asked: Iterable[PartitionProgress]) -> dict[TopicPartition, int]:
         group_id = self._subscription.group_id
@@ -141,3 +160,10 @@ class Positions:
             for one in topic.partitions
             if one.committed_offset >= 0
         }
+
+
+def _must_retry(listed: Listed) -> bool:
+    """Raises ConsumeError for an error that is not retriable."""
+    if listed.error_code and not ErrorCode(listed.error_code).retriable:
+        raise ConsumeError(ErrorCode(listed.error_code))
+    return bool(listed.error_code)

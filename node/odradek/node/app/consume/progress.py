@@ -37,11 +37,6 @@ class PartitionProgress:
         """All that was delivered is acknowledged or committed."""
         return self.delivered <= max(self.acknowledged, self.committed)
 
-    def on_delivered(self, next_offset: int, *, has_records: bool) -> None:
-        self.position = next_offset
-        if has_records:
-            self.delivered = next_offset
-
     def seek(self, offset: int) -> None:
         self.position = offset
         if not self.committed < self.acknowledged <= offset:  # records before the new position stay done

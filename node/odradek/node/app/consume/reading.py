@@ -1,4 +1,4 @@
-"""The records of a fetched partition, from a position on and no more than the credit allows. Pure.
+"""The records of a fetched partition, from a position on. Pure.
 
 All that Consume does for each record is here or in `proto.kafka.records`, in plain loops for speed.
 """
@@ -11,112 +11,73 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from odradek.proto.kafka.record_batch import (
-    BatchHeader,
     InvalidBatchError,
     Record,
     compute_crc,
     iter_headers,
-    iter_records,
+    record_runs,
 )
 
 if TYPE_CHECKING:
     from odradek.v1.record_service_pb2 import PartitionRecords
 
 Buffer = bytes | bytearray | memoryview
-Piece = tuple[Sequence[Record], int]
-"""Records that go into one message, and their size in bytes."""
 _offset = attrgetter("offset")
 
 
-class Remainder:
-    """The records of the one batch that credit did not cover wholly: the next grant nearly always goes on there, and
-    decoding the batch again for each would cost more than everything else. Whoever owns it drops it before long."""
-
-    __slots__ = ("_key", "_records", "_start")
+class Reader:
+    """Keeps the batch in which its caller has stopped. The next grant of credit nearly always goes on there, and to
+    decode the batch again for each would cost more than everything else. The owner calls `drop` before long."""
 
     def __init__(self) -> None:
-        self._key: tuple[str, int, int, int] | None = None
-        self._start = 0
-        self._records: list[Record] = []
-
-    @property
-    def is_empty(self) -> bool:
-        return self._key is None
+        self.drop()
 
     def drop(self) -> None:
-        self._key, self._records = None, []
+        self.kept_bytes = 0
+        self._batch: tuple[object, int, int] | None = None
+        self._runs: Iterator[list[Record]] = iter(())
+        self._run: list[Record] | None = []
+        self._start = 0  # from this offset on, `_run` and `_runs` have all records of the batch
 
-    def keep(self, topic: str, index: int, header: BatchHeader, start: int, records: list[Record]) -> None:
-        """`records` are all that the batch has from offset `start` on."""
-        self._key, self._start, self._records = (topic, index, header.base_offset, header.crc), start, records
+    def read(self, partition: object, batches: Buffer, position: int) -> Iterator[tuple[list[Record], int]]:
+        """Runs of the records at or behind `position`, each with the position behind it. A run is one step of work.
 
-    def find(self, topic: str, index: int, header: BatchHeader, position: int) -> list[Record] | None:
-        """What the batch has from `position` on, and perhaps more before. None: that is not known."""
-        is_same = self._key == (topic, index, header.base_offset, header.crc)
-        return self._records if is_same and position >= self._start else None
-
-
-def take(
-    batches: Buffer,
-    position: int,
-    credit: int,
-    remainder: Remainder | None = None,
-    place: tuple[str, int] = ("", 0),
-) -> tuple[list[Record], int]:
-    """At most `credit` records at or behind `position`, and the position behind what was looked at.
-
-    Control batches have no records for readers, and a batch may have lost some to compaction: the position passes
-    them. `remainder` is that of the reader, `place` topic and partition. Raises InvalidBatchError where a damaged batch
-    comes first; what lies before one is taken.
-    """
-    found: list[Record] = []
-    start = position
-    try:
+        Control batches have no records for readers, and a batch may have lost some to compaction: an empty run passes
+        them. Raises InvalidBatchError at a damaged batch.
+        """
         for at, header in iter_headers(batches):
-            if header.last_offset < position:
-                continue
-            if header.is_control:
-                position = header.last_offset + 1
-                continue
-            room = credit - len(found)
-            if room <= 0:
-                break
-            known = None if remainder is None else remainder.find(*place, header, position)
-            records = _checked(batches, at, header) if known is None else known
-            if records and records[0].offset < position:
-                records = records[bisect_left(records, position, key=_offset) :]
-            if len(records) > room:
-                position = records[room - 1].offset + 1
-                if remainder is not None:
-                    remainder.keep(*place, header, position, records[room:])
-                found += records[:room]
-                return found, position
-            found += records
-            position = header.last_offset + 1
-    except InvalidBatchError:
-        if position == start:
-            raise
-    return found, position
+            end = header.last_offset + 1
+            if position < end and not header.is_control:
+                batch = partition, header.base_offset, header.crc
+                if batch != self._batch or position < self._start:
+                    # A node leaves this check to the readers, and here it is one.
+                    if compute_crc(batches, at, header.size) != header.crc:
+                        raise InvalidBatchError(
+                            f"the batch at offset {header.base_offset} has a wrong checksum"
+                        )
+                    self._batch, self._runs, self.kept_bytes = batch, record_runs(batches, at), len(batches)
+                    self._start, self._run = position, next(self._runs, None)
+                while (records := self._run) is not None:
+                    if records and records[0].offset < position:
+                        records = records[bisect_left(records, position, key=_offset) :]
+                    if records:
+                        position = records[-1].offset + 1
+                    yield records, position
+                    self._start, self._run = position, next(self._runs, None)
+                self.drop()
+            if position != end:
+                position = max(position, end)
+                yield [], position
 
 
-def _checked(batches: Buffer, at: int, header: BatchHeader) -> list[Record]:
-    """The records of a batch that is as it was written. A node leaves this to the readers, and here it is one."""
-    if compute_crc(batches, at, header.size) != header.crc:
-        raise InvalidBatchError(f"the batch at offset {header.base_offset} has a wrong checksum")
-    return iter_records(batches, at)
-
-
-def pieces(records: Sequence[Record], limit: int) -> Iterator[Piece]:
-    """The records in runs of at most `limit` bytes each, a larger record alone; each run with its size."""
-    first = size = 0
-    for place, record in enumerate(records):
-        more = size_of(record)
-        if place > first and size + more > limit:
-            yield records[first:place], size
-            first, size = place, 0
+def fitting(records: Sequence[Record], room: int) -> tuple[int, int]:
+    """How many of the first records fit into `room` bytes, and their size."""
+    size = 0
+    for count, more in enumerate(map(size_of, records)):
+        if size + more > room:
+            return count, size
         size += more
-    if records:
-        yield records[first:], size
+    return len(records), size
 
 
 def size_of(record: Record) -> int:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from odradek.node.app.calls import after
 from odradek.node.app.consume.subscription import ConsumeError
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, spawn
 
 if TYPE_CHECKING:  # it imports protobuf, which a node without a gRPC listener does not load
     from odradek.node.app.consume.consumer import Consumer
@@ -31,6 +32,8 @@ class ConsumeService:
         self._awaited: set[asyncio.Task[Any]] = set()
         """Those of `_farewells` that wait for a member to come back."""
         self._is_stopping = False
+        self._changed: set[str] = set()
+        self._telling: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
         """Readers now."""
@@ -64,13 +67,22 @@ class ConsumeService:
 
     def on_image(self, changed: Set[str]) -> None:
         """Topics of these names came, went or changed."""
-        for consumer in list(self._consumers):
-            if consumer.is_about(changed):
-                consumer.on_metadata()
+        self._changed |= changed
+        if not self._is_stopping and (self._telling is None or self._telling.done()):
+            self._telling = spawn(self._tell())
+
+    def _tell(self) -> Steps[None]:
+        while self._changed:
+            changed, self._changed = self._changed, set()
+            for consumer in list(self._consumers):
+                yield from consumer.on_image(changed)
+                yield
 
     async def stop(self) -> None:
         """End all streams with an error, after which their clients connect to other nodes."""
         self._is_stopping = True
+        if self._telling is not None:
+            self._telling.cancel()
         for consumer in list(self._consumers):
             consumer.fail(ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
         for task in self._awaited:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Set
 from re import Pattern
 from typing import Final, NamedTuple
 
 from odradek.node.controller.image import MetadataImage
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 
 TopicPartition = tuple[str, int]
 UNKNOWN_POSITION: Final = -1
@@ -42,11 +43,29 @@ class Subscription(NamedTuple):
     rebalance_timeout_ms: int = 0
     explicit_release: bool = False
 
-    def matching(self, image: MetadataImage) -> frozenset[str]:
+    def matching(self, image: MetadataImage) -> Steps[Set[str]]:
         """The subscribed topics. One that is subscribed to by name need not exist."""
         if self.pattern is None:
             return self.topics
-        return frozenset(filter(self.pattern.fullmatch, image.topics_by_name))
+        matched = set()
+        for name in image.topics_by_name:
+            if self.pattern.fullmatch(name):
+                matched.add(name)
+            yield
+        return matched
+
+    def existing(self, image: MetadataImage) -> Steps[dict[str, int]]:
+        """The number of partitions of each subscribed topic that exists."""
+        counts = yield from partition_counts(image, (yield from self.matching(image)))
+        return {topic: count for topic, count in counts.items() if count}
+
+    def wants_any(self, names: Set[str]) -> Steps[bool]:
+        if self.pattern is not None:
+            for name in names:
+                if self.pattern.fullmatch(name):
+                    return True
+                yield
+        return not self.topics.isdisjoint(names)
 
 
 class ConsumeError(Exception):
@@ -62,3 +81,11 @@ def partition_count(image: MetadataImage, name: str) -> int:
     """0 for a topic that does not exist."""
     topic = image.topic(name)
     return 0 if topic is None else len(topic.partitions)
+
+
+def partition_counts(image: MetadataImage, names: Iterable[str]) -> Steps[dict[str, int]]:
+    counts = {}
+    for name in names:
+        counts[name] = partition_count(image, name)
+        yield
+    return counts

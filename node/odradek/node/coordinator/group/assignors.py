@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
+from odradek.proto.slices import Steps, in_order
+
 Subscriptions = Mapping[str, Collection[str]]
 """Topics by member."""
 Assignments = dict[str, dict[str, list[int]]]
@@ -22,14 +24,15 @@ def place_of(member_id: str, instance_id: str | None) -> tuple[bool, str]:
     return (False, instance_id) if instance_id is not None else (True, member_id)
 
 
-def assign_range(order: Order, subscriptions: Subscriptions, counts: Mapping[str, int]) -> Assignments:
+def assign_range(order: Order, subscriptions: Subscriptions, counts: Mapping[str, int]) -> Steps[Assignments]:
     """Topic by topic, each member gets a run of partitions; the first ones get one more where it is not even.
 
     `counts`: partitions by topic; a topic without is left out.
     """
     found: Assignments = {member: {} for member in subscriptions}
     members = sorted(subscriptions, key=lambda member: order[member])
-    for topic in sorted(counts):
+    for topic in (yield from in_order(counts)):
+        yield
         takers = [member for member in members if topic in subscriptions[member]]
         if not takers:
             continue
@@ -43,12 +46,15 @@ def assign_range(order: Order, subscriptions: Subscriptions, counts: Mapping[str
     return found
 
 
-def assign_round_robin(order: Order, subscriptions: Subscriptions, counts: Mapping[str, int]) -> Assignments:
+def assign_round_robin(
+    order: Order, subscriptions: Subscriptions, counts: Mapping[str, int]
+) -> Steps[Assignments]:
     """All partitions in turn, each to the next member that wants its topic."""
     found: Assignments = {member: {} for member in subscriptions}
     members = sorted(subscriptions, key=lambda member: order[member])
     turn = 0
-    for topic in sorted(counts):
+    for topic in (yield from in_order(counts)):
+        yield
         if not any(topic in subscriptions[member] for member in members):
             continue
         for partition in range(counts[topic]):
@@ -56,10 +62,11 @@ def assign_round_robin(order: Order, subscriptions: Subscriptions, counts: Mappi
                 turn += 1
             found[members[turn % len(members)]].setdefault(topic, []).append(partition)
             turn += 1
+            yield
     return found
 
 
-ASSIGNORS: Final[Mapping[str, Callable[[Order, Subscriptions, Mapping[str, int]], Assignments]]] = {
+ASSIGNORS: Final[Mapping[str, Callable[[Order, Subscriptions, Mapping[str, int]], Steps[Assignments]]]] = {
     "range": assign_range,
     "roundrobin": assign_round_robin,
 }

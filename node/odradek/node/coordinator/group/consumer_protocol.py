@@ -9,6 +9,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 
+from odradek.proto.slices import Steps, collect, in_order
+
 _SHORT = struct.Struct(">h")
 _INT = struct.Struct(">i")
 _HEAD = struct.Struct(">hi")
@@ -22,22 +24,23 @@ class MalformedAssignmentError(ValueError):
     """The bytes are no assignment."""
 
 
-def encode_subscription(topics: Iterable[str]) -> bytes:
-    names = sorted(set(topics))
-    return b"".join([_HEAD.pack(0, len(names)), *map(_string, names), _NO_USER_DATA])
+def encode_subscription(topics: Iterable[str]) -> Steps[bytes]:
+    names = yield from collect(map(_string, (yield from in_order(set(topics)))))
+    return b"".join([_HEAD.pack(0, len(names)), *names, _NO_USER_DATA])
 
 
-def encode_assignment(assignment: Assignment, user_data: bytes | None = None) -> bytes:
+def encode_assignment(assignment: Assignment, user_data: bytes | None = None) -> Steps[bytes]:
     """`user_data` is the last field. Only the member that gets the assignment reads it."""
     out = [_HEAD.pack(0, len(assignment))]
-    for topic, partitions in sorted(assignment.items()):
+    for topic, partitions in (yield from in_order(assignment.items())):
         out.append(_string(topic))
         out.append(struct.pack(f">i{len(partitions)}i", len(partitions), *partitions))
+        yield
     out.append(_NO_USER_DATA if user_data is None else _INT.pack(len(user_data)) + user_data)
     return b"".join(out)
 
 
-def decode_assignment(data: bytes) -> dict[str, list[int]]:
+def decode_assignment(data: bytes) -> Steps[dict[str, list[int]]]:
     """Partition numbers by topic; none at all for empty bytes. Raises MalformedAssignmentError."""
     if not data:
         return {}
@@ -59,6 +62,7 @@ def decode_assignment(data: bytes) -> dict[str, list[int]]:
             partitions = struct.unpack_from(f">{number}i", data, position)
             position += number * _INT.size
             assignment.setdefault(topic, []).extend(partitions)
+            yield
         return assignment
     except (struct.error, UnicodeDecodeError) as error:
         raise MalformedAssignmentError(str(error)) from None

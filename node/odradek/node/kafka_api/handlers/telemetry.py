@@ -14,6 +14,7 @@ from odradek.proto.kafka.messages.telemetry import (
     PushTelemetryResponse,
 )
 from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.proto.slices import Steps
 
 _CODECS = [ZSTD, LZ4, GZIP, SNAPPY]
 
@@ -38,7 +39,7 @@ def get_subscriptions(
 
 def push(
     node: Services, context: RequestContext, request: PushTelemetryRequest, version: int
-) -> PushTelemetryResponse:
+) -> Steps[PushTelemetryResponse]:
     instance, now_ms = format_uuid(request.client_instance_id), node.monotonic_ms()
     subscription = node.client_metrics.subscription(node.image, context, instance)
     if request.client_instance_id == ZERO_UUID:
@@ -53,7 +54,7 @@ def push(
         payload = request.metrics and decompress(
             request.compression_type, request.metrics, node.config.telemetry_max_bytes
         )
-        node.client_metrics.store(context.client_id or "", instance, subscription, payload, now_ms)
+        yield from node.client_metrics.store(context.client_id or "", instance, subscription, payload, now_ms)
     except DecompressionLimitError:
         return PushTelemetryResponse(error_code=ErrorCode.TELEMETRY_TOO_LARGE)
     except ValueError:

@@ -7,7 +7,6 @@ import pytest
 from tests.unit.node.app.stream_node import on_node, settle
 
 from odradek.node.app.consume import reading
-from odradek.node.app.consume.fetcher import Fetcher, _Fetch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
@@ -34,7 +33,7 @@ async def test_nothing_is_fetched_without_credit_or_while_the_client_does_not_re
 
 @on_node
 async def test_credit_in_bytes_stops_inside_a_batch(node, monkeypatch):
-    monkeypatch.setattr("odradek.node.app.consume.consumer.MESSAGE_BYTES_MAX", 1_000)
+    monkeypatch.setattr("odradek.node.app.consume.delivery.MESSAGE_BYTES_MAX", 1_000)
     await node.write(0, *[bytes(600)] * 5)
     client = await node.subscribe(credit_bytes=1_000)
     for credit_bytes, count in ((0, 2), (100, 2), (200, 3), (10_000, 5)):
@@ -50,16 +49,7 @@ async def test_a_stream_that_ends_abandons_its_parked_fetch(node):
     (fetch,) = consumer._fetcher._fetches.values()
     await client.ending(None)
     await node.write(0, b"a")
-    assert fetch.response is None
-
-
-def test_a_pause_during_the_delivery_of_one_response_drops_that_of_another_leader():
-    fetcher = Fetcher(None, None, None, 0, None)
-    fetcher._fetches = {1: _Fetch({}, "first"), 2: _Fetch({}, "second")}
-    answers = fetcher.answered()
-    next(answers)
-    fetcher.cancel()
-    assert list(answers) == []
+    assert fetch.response.cancelled()
 
 
 @pytest.mark.parametrize(
@@ -96,8 +86,9 @@ async def test_a_partition_without_a_reachable_leader_is_fetched_later(node, mon
 
 
 @on_node
-async def test_a_partition_whose_position_is_found_late_joins_the_parked_fetch(node):
+async def test_a_partition_whose_position_is_found_late_joins_the_parked_fetch(node, monkeypatch):
     await node.write(0, b"a")
+    monkeypatch.setattr("odradek.node.app.own_requests.PARTITIONS_MAX", 1)
     node.errors["ListOffsets"] = [E.LEADER_NOT_AVAILABLE]
     client = await node.subscribe()
     assert [one.offset for one in client.events("assigned")[0].partitions] == [-1, 0]

@@ -1,11 +1,9 @@
 """From batches to records: positions, credit, control batches, gaps; and records into messages."""
 
-import itertools
-
 from hypothesis import given
 from hypothesis import strategies as st
 
-from odradek.node.app.consume.reading import Remainder, pieces, printable, size_of, take
+from odradek.node.app.consume.reading import Reader, printable
 from odradek.proto.kafka.record_batch import Record, build_batch, build_end_txn_marker
 
 
@@ -33,6 +31,15 @@ def log(*batches):
     return out
 
 
+def take(batches, position, credit, reader=None, partition=None):
+    found, behind = [], position
+    for run, behind in (reader or Reader()).read(partition, batches, position):  # noqa: B007
+        found += run
+        if len(found) > credit:
+            return found[:credit], found[credit - 1].offset + 1
+    return found, behind
+
+
 def offsets(found):
     return [one.offset for one in found[0]], found[1]
 
@@ -58,7 +65,7 @@ def test_any_credits_bring_every_record_once(sizes, credits, keeps):
     data = log(*batches)
     got = []
     position, turn = 0, 0
-    remainder = Remainder() if keeps else None
+    remainder = Reader() if keeps else None
     while position < end:
         credit = credits[turn % len(credits)]
         found, position = take(data, position, credit, remainder, ("t", 0))
@@ -69,35 +76,26 @@ def test_any_credits_bring_every_record_once(sizes, credits, keeps):
 
 
 def test_a_remainder_is_of_one_batch_of_one_partition():
-    remainder = Remainder()
+    remainder = Reader()
     one, other = log([0, 1, 2]), bytes(build_batch(records(0, 1, 2, size=2)))
     assert offsets(take(one, 0, 1, remainder, ("t", 0))) == ([0], 1)
-    assert not remainder.is_empty
+    assert remainder.kept_bytes
     found, _ = take(other, 0, 1, remainder, ("t", 0))
     assert found[0].value == b"vv"
     found, _ = take(one, 0, 1, remainder, ("u", 0))
     assert found[0].offset == 0
     remainder.drop()
-    assert remainder.is_empty
-
-
-@given(st.lists(st.integers(0, 50), max_size=20), st.integers(30, 120))
-def test_pieces_are_below_the_limit_and_as_few_as_can_be(sizes, limit):
-    all_of_them = [record for at, size in enumerate(sizes) for record in records(at, size=size)]
-    found = list(pieces(all_of_them, limit))
-    assert [one for piece, _ in found for one in piece] == all_of_them
-    for piece, size in found:
-        assert size == sum(map(size_of, piece)) and (size <= limit or len(piece) == 1)
-    for (_, size), (behind, _) in itertools.pairwise(found):
-        assert size + size_of(behind[0]) > limit
+    assert not remainder.kept_bytes
 
 
 def test_a_remainder_does_not_hide_what_lies_before_it():
-    remainder, batch = Remainder(), log(list(range(100)))
+    remainder, batch = Reader(), log(list(range(1000)))
     assert offsets(take(batch, 0, 10, remainder)) == (list(range(10)), 10)
     assert offsets(take(batch, 0, 5, remainder)) == (list(range(5)), 5), "the reader has gone back"
     assert offsets(take(batch, 5, 3, remainder)) == ([5, 6, 7], 8)
     assert offsets(take(batch, 20, 2, remainder)) == ([20, 21], 22)
+    assert offsets(take(batch, 900, 1, remainder)) == ([900], 901)
+    assert offsets(take(batch, 30, 1, remainder)) == ([30], 31), "in a run that it has passed"
 
 
 def test_a_header_key_that_is_not_utf_8_gets_replacement_characters():

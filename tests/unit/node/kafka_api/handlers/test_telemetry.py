@@ -9,10 +9,12 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from odradek.node.app import client_metrics
 from odradek.node.controller.configs import ConfigAlteration, ConfigChange
 from odradek.node.controller.image import ResourceType
+from odradek.node.kafka_api.handlers import telemetry
 from odradek.proto.kafka.compression import ZSTD, compress
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.messages.telemetry import GetTelemetrySubscriptionsRequest, PushTelemetryRequest
+from odradek.proto.slices import finish
 from odradek.testing import Broker
 
 
@@ -54,8 +56,8 @@ def metric(name, value, kind="gauge", **more):
 
 class Client:
     def __init__(self, node, name="app"):
-        self.call = lambda request: node.calls.here(replace(node.calls.own, client_id=name), request)
-        self.told = self.call(GetTelemetrySubscriptionsRequest())
+        self.node, self.context = node, replace(node.calls.own, client_id=name)
+        self.told = node.calls.here(self.context, GetTelemetrySubscriptionsRequest())
 
     def push(self, *metrics, **changes):
         payload = MetricsData(
@@ -65,7 +67,8 @@ class Client:
             "client_instance_id": self.told.client_instance_id,
             "subscription_id": self.told.subscription_id,
         }
-        return self.call(PushTelemetryRequest(**{**ids, "metrics": payload, **changes})).error_code
+        request = PushTelemetryRequest(**{**ids, "metrics": payload, **changes})
+        return finish(telemetry.push(self.node, self.context, request, 0)).error_code
 
 
 async def test_librdkafka_pushes_its_metrics(node):
