@@ -17,9 +17,11 @@ from tests.unit.storage.kit import NOW_MS, Storage, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers, iter_records, stamp
+from odradek.proto.slices import finish
+from odradek.storage.chores import do_now
 from odradek.storage.log import PartitionLog
 from odradek.storage.log_config import LogConfig
-from odradek.storage.timestamps import TimestampOffset
+from odradek.storage.timestamps import TimestampOffset, search_newest, search_timestamp
 
 CONFIG = LogConfig(
     segment_bytes=1000, index_interval_bytes=120, retention_ms=10_000, file_delete_delay_ms=1000
@@ -91,7 +93,7 @@ class LogMachine(RuleBasedStateMachine):
         self.batches.append(kept)
 
     def next_sequence(self, producer: int) -> int:
-        entry = self.log._producers.state.entry(producer)  # the oracle for it is `producers_are_known`
+        entry = self.log.producers.state.entry(producer)  # the oracle for it is `producers_are_known`
         return 0 if entry is None else entry.last_sequence + 1
 
     @precondition(lambda self: any(kept.producer and kept.base >= self.start for kept in self.batches))
@@ -130,7 +132,7 @@ class LogMachine(RuleBasedStateMachine):
     @rule(data=st.data())
     def search(self, data: st.DataObject) -> None:
         timestamp = data.draw(st.integers(self.now_ms - 9_100, self.now_ms + 10))
-        found = self.log.offset_for_timestamp(timestamp)
+        found = finish(search_timestamp(self.log, timestamp))
         records = [
             record
             for kept in self.batches
@@ -140,7 +142,7 @@ class LogMachine(RuleBasedStateMachine):
         expected = next(((r.timestamp, r.offset) for r in records if r.timestamp >= timestamp), None)
         assert _place(found) == expected
         end = data.draw(st.integers(self.start, self.end))
-        newest = self.log.max_timestamp_offset(end)
+        newest = finish(search_newest(self.log, end))
         records = [record for record in records if record.offset < end]
         best = max((r.timestamp for r in records), default=None)
         first = next(((r.timestamp, r.offset) for r in records if r.timestamp == best), None)
@@ -208,7 +210,7 @@ class LogMachine(RuleBasedStateMachine):
     @rule()
     def checkpoint(self) -> None:
         """New recovery points: after a crash, what is before them is taken as it is."""
-        self.storage.dirs.dirs[0].save_recovery_points()
+        do_now(self.storage.dirs.dirs[0].save_recovery_points())
 
     @rule()
     def restart(self) -> None:
@@ -275,7 +277,7 @@ class LogMachine(RuleBasedStateMachine):
     @invariant()
     def producers_are_known(self) -> None:
         self.log.load()
-        state = self.log._producers.state
+        state = self.log.producers.state
         for producer in PRODUCERS:
             known = [kept for kept in self.batches if kept.producer and kept.producer[0] == producer]
             entry = state.entry(producer)

@@ -114,8 +114,8 @@ class Broker:
             retention_check_interval_ms=config.log_retention_check_interval_ms,
             producer_expiration_ms=config.producer_id_expiration_ms,
         )
-        self._maintenance = Maintenance(self._log_dirs, self._ports.wall_ms, self._new_alarm)
-        self._log_dirs.on_deadline = self._maintenance.announce
+        self._maintenance = Maintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_alarm)
+        self._log_dirs.schedule.on_deadline = self._maintenance.announce
         self._quorum = Quorum(
             config,
             self._ports,
@@ -146,6 +146,7 @@ class Broker:
         except BaseException:
             for listener in self._listeners:
                 listener.stop_accepting()
+            self._services.replication.assignments.stop()
             self._services.stop()
             self._maintenance.stop()
             await self._quorum.stop()
@@ -231,7 +232,7 @@ class Broker:
             services.lease,
             registration_request(cluster_id, broker, shortened),
             services.obstacles,
-            lambda: services.controller.image.applied_index,
+            services.replication.assignments.applied_index,
             self._ports.elapsed_ms,
         )
         try:
@@ -306,6 +307,8 @@ class Broker:
                 "shutting down, although the disk did not complete all writes within %d s", DRAIN_TIMEOUT_S
             )
         await self._services.log_moves.stop()
+        self._services.produce.stop()
+        self._services.replication.assignments.stop()
         self._services.stop()
         for listener in self._listeners:
             listener.close_connections()

@@ -85,9 +85,9 @@ from odradek.proto.slices import Steps, finish
 from odradek.storage.log_config import LogConfig
 from odradek.storage.record_checks import AUDIT_MASK, MAX_DECOMPRESSED_BYTES, has_larger_record, inspect
 
-LARGE_BYTES: Final = 2 << 20
+LARGE_BYTES: Final = 1280 * 1024
 """A larger batch is checked and written in steps."""
-_LONG_SCAN_BYTES: Final = 16 * 1024
+_LONG_SCAN_BYTES: Final = 32 * 1024
 _LONG_SNAPPY_BYTES: Final = 256 * 1024
 MAX_RECORD_ERRORS: Final = 1000
 """Record errors reported for one batch; the batch is refused whole in any case."""

@@ -17,10 +17,13 @@ from __future__ import annotations
 
 import base64
 import binascii
-from collections.abc import Mapping
+from collections.abc import Iterator, MutableMapping
+from functools import partial
 from typing import Final
 
-from odradek.storage.disk import Disk, MissingFileError, replace_file
+from odradek.storage.chores import Chores, beside, do_now
+from odradek.storage.disk import Disk, MissingFileError, write_file
+from odradek.storage.flusher import NameSync
 
 RECOVERY_POINTS: Final = "recovery-point-offset-checkpoint"
 LOG_START_OFFSETS: Final = "log-start-offset-checkpoint"
@@ -38,17 +41,6 @@ def _lines(text: str) -> list[str] | None:
         return None
     entries = [line for line in lines[2:] if line.strip()]
     return entries if len(entries) == int(lines[1]) else None
-
-
-def _file(lines: list[str]) -> bytes:
-    return "\n".join([_VERSION, str(len(lines)), *lines, ""]).encode()
-
-
-def encode_offsets(offsets: Mapping[str, int]) -> bytes:
-    """File content for offsets by partition name (`topic-3`)."""
-    return _file(
-        [f"{name[: name.rindex('-')]} {name[name.rindex('-') + 1 :]} {offsets[name]}" for name in offsets]
-    )
 
 
 def decode_offsets(data: bytes) -> dict[str, int] | None:
@@ -93,6 +85,50 @@ def read_offsets(disk: Disk, path: str) -> dict[str, int] | None:
         return None
 
 
-def write_offsets(disk: Disk, path: str, offsets: Mapping[str, int]) -> None:
-    """Replace a checkpoint file, durably. Raises DiskError."""
-    replace_file(disk, path, encode_offsets(offsets))
+class OffsetFile(MutableMapping[str, int]):
+    """An offset checkpoint of a log directory, by partition name (`topic-3`).
+
+    It keeps each entry as its line, because 50,000 lines take 30 ms to format and 1 ms to join.
+    """
+
+    def __init__(self, disk: Disk, directory: str, name: str) -> None:
+        self._disk = disk
+        self._directory = directory
+        self._path = f"{directory}/{name}"
+        self._lines: dict[str, str] = {}
+        self._writes = 0
+
+    def __getitem__(self, name: str) -> int:
+        return int(self._lines[name].rpartition(" ")[2])
+
+    def __setitem__(self, name: str, offset: int) -> None:
+        topic, _, partition = name.rpartition("-")
+        self._lines[name] = f"{topic} {partition} {offset}"
+
+    def __delitem__(self, name: str) -> None:
+        del self._lines[name]
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._lines)
+
+    def __len__(self) -> int:
+        return len(self._lines)
+
+    def read(self) -> bool:
+        """False if the file is missing or damaged. Raises DiskError."""
+        offsets = read_offsets(self._disk, self._path)
+        self.update(offsets or {})
+        return offsets is not None
+
+    def write(self) -> Chores:
+        """Replace the file, durably. Only `do_now` may run another write meanwhile. Raises DiskError."""
+        disk, temporary = self._disk, f"{self._path}.tmp"
+        self._writes = number = self._writes + 1
+        text = "\n".join([_VERSION, str(len(self)), *self._lines.values(), ""])
+        write_file(disk, temporary, text.encode())
+        yield from beside(self._directory, NameSync(disk, temporary).sync)
+        if number != self._writes:  # the other write has taken the temporary file, and may have failed
+            do_now(self.write())
+            return
+        disk.rename(temporary, self._path)
+        yield from beside(self._directory, partial(disk.sync_dir, self._directory))

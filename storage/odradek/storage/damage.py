@@ -38,6 +38,7 @@ from odradek.proto.kafka.record_batch import (
     compute_crc,
     parse_header,
 )
+from odradek.proto.slices import Steps, finish
 from odradek.storage.segment import Segment
 from odradek.storage.segments import Segments
 
@@ -50,16 +51,19 @@ _SCAN_BYTES: Final = 1 << 20
 _MIN_BATCH_LENGTH: Final = HEADER_SIZE - LOG_OVERHEAD
 
 
-def find_gaps(segments: Sequence[Segment], strays: Collection[int]) -> list[int]:
+def find_gaps(segments: Sequence[Segment], strays: Collection[int]) -> Steps[list[int]]:
     """Where a data file is missing between two others. `strays`: offsets that other files are named by. DiskError."""
     gaps = []
     for before, after in pairwise(segments):
         if any(before.base_offset < stray < after.base_offset for stray in strays):
-            end = end_of_whole_batches(before, 0 if before.size <= _SCAN_BYTES else _last_entry(before))
+            end = yield from end_of_whole_batches(
+                before, 0 if before.size <= _SCAN_BYTES else _last_entry(before)
+            )
             if end in strays:
                 log.error("%s: the file that begins at offset %d is missing", before.log_path, end)
                 gaps.append(end)
             before.unload()
+        yield
     return gaps
 
 
@@ -69,7 +73,7 @@ def _last_entry(segment: Segment) -> int:
     return 0 if entry is None else entry[1]
 
 
-def find_rot(home: LogDir, segments: Sequence[Segment], recovery_point: int) -> int:
+def find_rot(home: LogDir, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
     """The base offset of the first batch before the recovery point that is not whole, among the youngest bytes.
 
     -1 for none. Raises DiskError.
@@ -87,7 +91,7 @@ def find_rot(home: LogDir, segments: Sequence[Segment], recovery_point: int) -> 
             segment.load()
             position = segment.offsets.position_before(position)
         home.unchecked_bytes -= segment.size - position
-        end = end_of_whole_batches(segment, position)
+        end = yield from end_of_whole_batches(segment, position)
         # Where the index itself is wrong, no batch begins at that position, and nothing can be said.
         if end < limit and (end > segment.base_offset or not position):
             found = end
@@ -102,17 +106,17 @@ def find_loss(segments: Segments, offset: int) -> int:
     """Where the loss begins that a read at `offset` came upon; -1 if the index led it astray. Raises DiskError."""
     segment = segments[segments.number_of(offset)]
     position = segment.offsets.lookup(offset)
-    end = end_of_whole_batches(segment, position, offset)
+    end = finish(end_of_whole_batches(segment, position, offset))
     if end > offset or (position and end == segment.base_offset):
         segment.rebuild()
-        end = end_of_whole_batches(segment, segment.offsets.lookup(offset), offset)
+        end = finish(end_of_whole_batches(segment, segment.offsets.lookup(offset), offset))
     if end > offset:
         return -1
     log.error("%s: the records from offset %d on are damaged", segment.log_path, end)
     return end
 
 
-def end_of_whole_batches(segment: Segment, position: int, last_offset: int = sys.maxsize) -> int:
+def end_of_whole_batches(segment: Segment, position: int, last_offset: int = sys.maxsize) -> Steps[int]:
     """The offset after the last batch from the position on that is whole and intact, or after that of `last_offset`.
 
     The checksum does not cover a batch's offset, but each begins where the one before ends, as in `_scan`.
@@ -124,6 +128,7 @@ def end_of_whole_batches(segment: Segment, position: int, last_offset: int = sys
         end = header.last_offset + 1
         if end > last_offset:
             break
+        yield
     return end
 
 

@@ -10,7 +10,8 @@ Promises that the callers build on:
 * After a failed sync nothing is known about what was written before it; a second sync that succeeds proves
   nothing (the kernel marks the pages clean). Whoever sees `DiskSyncError` gives the directory up.
 * One thread uses a disk, except for `File.sync`, `Disk.sync_file`, `Disk.sync_dir` and `Disk.warm`, which any thread
-  may call at any time, also on a file that is being closed or whose directory is gone.
+  may call at any time, also on a file that is being closed or whose directory is gone. Any thread may also
+  `remove` and `remove_tree` what no log uses any more.
 """
 
 from __future__ import annotations
@@ -206,6 +207,18 @@ def make_directory(disk: Disk, path: str) -> None:
         disk.sync_dir(holder)
 
 
+def write_file(disk: Disk, path: str, data: bytes, *, sync: bool = False) -> None:
+    """Make a new file at `path`. A crash may leave a part of the content. Raises DiskError."""
+    disk.remove(path)
+    file = disk.open(path, create=True)
+    try:
+        file.append([data])
+        if sync:
+            file.sync()
+    finally:
+        file.close()
+
+
 def replace_file(disk: Disk, path: str, data: bytes, *, sync: bool = True) -> None:
     """Give `path` new content such that a crash leaves the old or the new. With `sync` it is durable on
     return.
@@ -213,14 +226,7 @@ def replace_file(disk: Disk, path: str, data: bytes, *, sync: bool = True) -> No
     Without `sync`, a power cut can also leave the file missing or with any content. Raises DiskError.
     """
     temporary = f"{path}.tmp"
-    disk.remove(temporary)
-    file = disk.open(temporary, create=True)
-    try:
-        file.append([data])
-        if sync:
-            file.sync()
-    finally:
-        file.close()
+    write_file(disk, temporary, data, sync=sync)
     disk.rename(temporary, path)
     if sync:
         disk.sync_dir(path.rpartition("/")[0] or ".")

@@ -69,6 +69,12 @@ class Flusher(ABC):
         """Files and directories synced since the start."""
         self.durations: Durations = new_durations()
         """How long the rounds took from their first sync to the last."""
+        self._ended_syncs = 0
+
+    @property
+    def progress(self) -> int:
+        """Changes whenever a sync ends, also inside a long round."""
+        return self.synced_targets + self._ended_syncs
 
     @abstractmethod
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
@@ -254,7 +260,9 @@ class ThreadFlusher(Flusher):
 
         def sync_some(some: list[Syncable]) -> None:
             try:
-                sync_each(some)
+                for target in some:
+                    target.sync()
+                    self._ended_syncs += 1
             except DiskError as error:
                 failures.append(error)
 

@@ -12,13 +12,16 @@ one are ignored. Source: Kafka's LocalLog.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Hashable, Iterable
+from typing import Final, TypeVar
 
+from odradek.proto.kafka.compression import pieces
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import BatchHeader
+from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader
+from odradek.proto.slices import Steps
 from odradek.storage.checkpoints import PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.damage import find_loss
-from odradek.storage.disk import Buffer, DiskError, NotCachedError, Syncable, replace_file
+from odradek.storage.disk import Buffer, DiskError, NotCachedError, Syncable, replace_file, write_file
 from odradek.storage.flusher import NameSync
 from odradek.storage.log_config import LogConfig
 from odradek.storage.log_dir import LogDir
@@ -26,6 +29,11 @@ from odradek.storage.partition_offsets import PartitionOffsets
 from odradek.storage.recovery import SEGMENT_FILES, LoadedLog
 from odradek.storage.retention import NEVER, SegmentSummary
 from odradek.storage.segment import CorruptSegmentError, Segment, segment_name
+
+T = TypeVar("T")
+
+_PIECE_BYTES: Final = 256 * 1024
+_REMOVED_AT_ONCE_BYTES: Final = 4 << 20
 
 
 class LocalLog:
@@ -36,6 +44,7 @@ class LocalLog:
         "_submitted",
         "_unsynced",
         "active",
+        "ahead",
         "damaged_offset",
         "flush_due_ms",
         "has_directory",
@@ -69,7 +78,9 @@ class LocalLog:
         self.flush_due_ms = NEVER
         """When records that are not submitted yet have to be (`flush.ms`)."""
         self._generation = 0
-        self._unsynced: list[Syncable] = []
+        self._unsynced: dict[Syncable, None] = {}
+        self.ahead: Buffer | None = None
+        """The batch whose beginning is in the active file, behind the log end."""
         if not found.names_are_synced:
             self.sync_names()
 
@@ -83,13 +94,49 @@ class LocalLog:
         self, records: Buffer, base_offset: int, last_offset: int, max_timestamp: int, interval: int
     ) -> None:
         """Write one batch into the active segment, which has a file."""
+        if self.ahead is not None:
+            records = self._rest_of(records)
         self.active.append(records, base_offset, last_offset, max_timestamp, interval)
-        self.offsets.log_end = last_offset + 1
+        self.offsets.log_end, self.ahead = last_offset + 1, None
 
     def append_all(self, records: Buffer, headers: list[BatchHeader], interval: int) -> None:
         """Write several batches into the active segment, which has a file."""
+        if self.ahead is not None:
+            records = self._rest_of(records)
         self.active.append_all(records, headers, interval)
-        self.offsets.log_end = headers[-1].last_offset + 1
+        self.offsets.log_end, self.ahead = headers[-1].last_offset + 1, None
+
+    def write_ahead(self, batch: Buffer) -> Steps[None]:
+        """Write a batch behind the log end, so that its `append` is short. Any other change drops these bytes.
+
+        The last byte is left out, so recovery cuts the batch off as a torn tail.
+        """
+        self.drop_ahead()
+        self.ahead, file = batch, self.active.open()
+        for piece in pieces(memoryview(batch)[:-1], _PIECE_BYTES):
+            file.append((piece,))
+            self.submit()  # one sync of all the bytes would be a long round for the other logs
+            yield
+            if self.ahead is not batch or self.home.error is not None:
+                return
+
+    def _rest_of(self, records: Buffer) -> Buffer:
+        """What an append of `records` still has to write."""
+        file, view = self.active.open(), memoryview(records)
+        written = file.size - self.active.size
+        if records is not self.ahead or not written:
+            self.drop_ahead()
+            return records
+        file.pwrite(self.active.size, view[:HEADER_SIZE])  # offset and leader epoch are final only here
+        return view[written:]
+
+    def drop_ahead(self) -> None:
+        """Cut off what `write_ahead` has written."""
+        if self.ahead is not None:
+            file = self.active.open()
+            file.truncate(self.active.size)
+            self._unsynced[file] = None  # a clean start trusts the size of the file
+            self.ahead = None
 
     def open_active(self) -> None:
         """Give the active segment its file, and the log its directory, if they are missing."""
@@ -110,43 +157,51 @@ class LocalLog:
         disk = self.home.disk
         name = self.path.rpartition("/")[2]
         self.home.before_directory(name)
-        self._unsynced.extend(self.home.note(name, self.topic_id))
+        self._unsynced |= dict.fromkeys(self.home.note(name, self.topic_id))
         disk.makedirs(self.path)
         metadata = f"{self.path}/{PARTITION_METADATA}"
-        replace_file(disk, metadata, encode_partition_metadata(self.topic_id), sync=False)
+        write_file(disk, metadata, encode_partition_metadata(self.topic_id))
         # Synced with the first records: a power cut may undo a deletion, and then it tells whose records these are.
-        self._unsynced.append(NameSync(disk, metadata))
-        self._unsynced.append(NameSync(disk, self.home.path, is_directory=True))
+        self._unsynced[NameSync(disk, metadata)] = None
+        self._unsynced[NameSync(disk, self.home.path, is_directory=True)] = None
         self.home.names.add(name)
         self.has_directory = True
 
     def write_file(self, name: str, data: bytes, *, durable: bool = True) -> None:
         """Replace a small file; durable before the next offset counts as flushed, unless it can be rebuilt."""
         self.create_directory()
-        path = f"{self.path}/{name}"
-        replace_file(self.home.disk, path, data, sync=False)
+        replace_file(self.home.disk, f"{self.path}/{name}", data, sync=False)
         if durable:
-            self._unsynced.append(NameSync(self.home.disk, path))
-            self.sync_names()
+            self.sync_file(name)
+
+    def sync_file(self, name: str) -> None:
+        """A small file and its name are durable before the next offset counts as flushed."""
+        self._unsynced[NameSync(self.home.disk, f"{self.path}/{name}")] = None
+        self.sync_names()
 
     def sync_names(self) -> None:
         """The names of the log's files are durable before the next offset counts as flushed."""
-        self._unsynced.append(NameSync(self.home.disk, self.path, is_directory=True))
+        self._unsynced[NameSync(self.home.disk, self.path, is_directory=True)] = None
 
     def finish_active(self) -> None:
         """Complete the index files of the active segment, to be closed or rolled."""
+        self.drop_ahead()
         active = self.active
         active.finish_indexes()
         active.write_indexes()
-        self._unsynced += [NameSync(self.home.disk, path) for path in active.index_paths]
+        self._unsynced |= {NameSync(self.home.disk, path): None for path in active.index_paths}
 
-    def begin_segment(self, now_ms: int) -> None:
+    def begin_segment(self, now_ms: int, bulk: Hashable) -> None:
         """Roll: the finished active segment is submitted, and a new one begins at the end.
 
         Its file is made at once: when the older segments go, its name is what tells where the log ends.
         """
-        self.active.open()
-        self.submit()
+        file = self.active.open()
+        if bulk is None or self._submitted < self.offsets.log_end:
+            self.submit()
+        else:
+            self._unsynced[file] = None
+            self.home.backlog.add(bulk, self)
         self.active = self.segments.roll(self.offsets.log_end, now_ms)
         self.open_active()
 
@@ -181,6 +236,10 @@ class LocalLog:
         return self._generation
 
     @property
+    def unsubmitted_syncs(self) -> int:
+        return len(self._unsynced) + (self._submitted < self.offsets.log_end)
+
+    @property
     def needs_flush(self) -> bool:
         return bool(self._unsynced) or self.offsets.durable_end < self.offsets.log_end
 
@@ -196,6 +255,23 @@ class LocalLog:
         self.offsets.durable_end = min(self.offsets.durable_end, end)
 
     # reading
+
+    def unless_changed(self, steps: Steps[T], otherwise: T) -> Steps[T]:
+        """Do work on the segments, but give it up if the log loses records or goes offline during a pause."""
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            generation, oldest = self._generation, self.segments[0]
+            yield
+            if (
+                generation != self._generation
+                or oldest is not self.segments[0]
+                or self.home.error is not None
+            ):
+                return otherwise
 
     def read(
         self,
@@ -235,6 +311,7 @@ class LocalLog:
 
     def truncate_to(self, offset: int) -> None:
         """Drop every batch that reaches `offset` or beyond; `end_offset` is where the rest ends."""
+        self.drop_ahead()
         self._remove_now(self.segments.take_from(offset))
         active = self.active = self.segments.active
         if active.size:
@@ -245,6 +322,7 @@ class LocalLog:
 
     def truncate_fully_to(self, offset: int) -> None:
         """Drop everything; the next record gets `offset`."""
+        self.drop_ahead()
         self.damaged_offset = -1
         self._remove_now(self.segments.replace_all(offset, 0))
         self.active = self.segments.active
@@ -254,6 +332,8 @@ class LocalLog:
     def _remove_now(self, segments: list[Segment]) -> None:
         # The newest first: a crash in between must not leave a hole.
         for segment in reversed(segments):
+            if self.home.disk.exists(segment.log_path) and segment.size > _REMOVED_AT_ONCE_BYTES:
+                self._remove_later(segment.log_path, 0)
             for suffix in SEGMENT_FILES:
                 self.home.disk.remove(f"{segment.path}{suffix}")
         if segments and self.has_directory:
@@ -266,9 +346,12 @@ class LocalLog:
             for suffix in (*SEGMENT_FILES, ".snapshot"):
                 path = f"{segment.path}{suffix}"
                 if disk.exists(path):
-                    disk.rename(path, f"{path}.deleted")
-                    self.home.remove_later(due_ms, f"{path}.deleted")
+                    self._remove_later(path, due_ms)
         self.sync_names()
+
+    def _remove_later(self, path: str, due_ms: int) -> None:
+        self.home.disk.rename(path, f"{path}.deleted")
+        self.home.remove_later(due_ms, f"{path}.deleted")
 
     def remove_snapshots(self, offsets: Iterable[int]) -> None:
         """Remove producer snapshots by their offsets."""
@@ -276,24 +359,16 @@ class LocalLog:
             self.home.disk.remove(f"{self.path}/{segment_name(offset)}.snapshot")
             self.sync_names()
 
-    def snapshots(self) -> list[int]:
-        """Offsets of the producer snapshots on disk, ascending."""
-        names = self.home.disk.listdir(self.path) if self.has_directory else []
-        stems = [name.removesuffix(".snapshot") for name in names if name.endswith(".snapshot")]
-        return sorted(int(stem) for stem in stems if stem.isdecimal())
-
-    def summaries(self) -> list[SegmentSummary]:
+    def summary(self, segment: Segment) -> SegmentSummary:
         """What retention looks at; a segment without timestamps counts as old as its file."""
-        summaries = []
-        for segment in self.segments:
-            newest = segment.max_timestamp
-            if newest < 0 and segment.size:
-                newest = self.home.disk.stat(segment.log_path).modified_ms
-            summaries.append(SegmentSummary(segment.base_offset, segment.next_offset, segment.size, newest))
-        return summaries
+        newest = segment.max_timestamp
+        if newest < 0 and segment.size:
+            newest = self.home.disk.stat(segment.log_path).modified_ms
+        return SegmentSummary(segment.base_offset, segment.next_offset, segment.size, newest)
 
     def close(self, *, submit: bool) -> None:
         """Submit what is left, if asked, and give the descriptors back; a closed file is synced all the same."""
+        self.drop_ahead()
         if submit and self.needs_flush:
             self.submit()
         self.segments.close()
@@ -301,4 +376,5 @@ class LocalLog:
     def abandon(self) -> None:
         """Give the descriptors back of a log that is being deleted; nothing of it is reported any more."""
         self._generation += 1
+        self.ahead = None
         self.segments.close()

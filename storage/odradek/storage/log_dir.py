@@ -18,19 +18,24 @@ it syncs.
 from __future__ import annotations
 
 import logging
+from bisect import insort
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, finish
+from odradek.storage.backlog import Backlog
 from odradek.storage.checkpoints import (
     CLEAN_SHUTDOWN,
     HIGH_WATERMARKS,
     LOG_START_OFFSETS,
     RECOVERY_POINTS,
-    read_offsets,
-    write_offsets,
+    OffsetFile,
 )
+from odradek.storage.chores import Chores, beside, do_now
 from odradek.storage.disk import (
     Disk,
     DiskError,
@@ -41,13 +46,11 @@ from odradek.storage.disk import (
     NotCachedError,
     Syncable,
     make_directory,
-    replace_file,
     warming,
 )
-from odradek.storage.failed_sync import is_warned, leave_warning, lift_warning
-from odradek.storage.flusher import FlusherFactory
+from odradek.storage.failed_sync import is_warned, leave_warning
+from odradek.storage.flusher import FlusherFactory, NameSync
 from odradek.storage.limits import StorageLimits
-from odradek.storage.log_config import LogConfig
 from odradek.storage.lost_cache import is_cache_lost, note_boot
 from odradek.storage.repeats import Repeats
 from odradek.storage.segment import CorruptSegmentError
@@ -71,7 +74,7 @@ CHECKPOINT_BYTES: Final = 64 * 1024 * 1024
 RETRY_MS: Final = 1000
 """After which a checkpoint that found the disk full is tried again."""
 MANY_LOGS: Final = 64
-"""Loaded logs from which on a clean end syncs the volume once instead of each file."""
+"""With more changed logs, checkpoints and a clean end write no files for those that are quick to recover."""
 _MAX_NAME: Final = 255
 
 
@@ -92,9 +95,10 @@ class LogDir:
         self.path = path
         self.limits = limits
         self.schedule = schedule
-        """Asks for `log.run_maintenance` at a time (ms)."""
+        """Asks for `upkeep.look_after` at a time (ms)."""
         self.flusher = flusher(path, post, self.fail)
-        self._worker = disk.worker(path, post)
+        self.backlog = Backlog(self.flusher, NameSync(disk, path, is_directory=True))
+        self.worker = disk.worker(path, post)
         self.error: DiskError | None = None
         self.refusals = Repeats(logger)
         self._on_failure = on_failure
@@ -126,9 +130,9 @@ class LogDir:
         """Whether everything that was here at the start is durable."""
         self.unchecked_bytes = CHECKED_BYTES
         """So many are still looked at for rot below the recovery points."""
-        self.recovery_points: dict[str, int] = {}
-        self.log_start_offsets: dict[str, int] = {}
-        self.high_watermarks: dict[str, int] = {}
+        self.recovery_points = OffsetFile(disk, path, RECOVERY_POINTS)
+        self.log_start_offsets = OffsetFile(disk, path, LOG_START_OFFSETS)
+        self.high_watermarks = OffsetFile(disk, path, HIGH_WATERMARKS)
         self.removals: list[tuple[int, str]] = []
         self.retention_check_interval_ms = 300_000
         self.producer_expiration_ms = 86_400_000
@@ -141,7 +145,7 @@ class LogDir:
         self._stale_names: set[str] = set()
         """Logs that are gone, and still in the checkpoint files."""
         self._checkpoint_due_ms = 0
-        self._moved_starts: dict[PartitionLog, None] = {}
+        self._moved_starts: dict[PartitionLog, int] = {}
         """Logs whose start offset is not on disk yet."""
 
     def open(self, now_ms: int) -> None:
@@ -156,15 +160,12 @@ class LogDir:
                 self.removals.append((now_ms, f"{self.path}/{name}"))
             elif name.rpartition("-")[2].isdecimal():
                 self.names.add(name)
-        self.recovery_points = read_offsets(disk, f"{self.path}/{RECOVERY_POINTS}") or {}
-        self.high_watermarks = read_offsets(disk, f"{self.path}/{HIGH_WATERMARKS}") or {}
-        starts = read_offsets(disk, f"{self.path}/{LOG_START_OFFSETS}")
-        if starts is None:
-            self.log_start_offsets = {name: self._first_offset(name) for name in self.names}
+        self.recovery_points.read()
+        self.high_watermarks.read()
+        if not self.log_start_offsets.read():
+            self.log_start_offsets.update({name: self._first_offset(name) for name in self.names})
             with suppress(DiskFullError):  # the next start looks at the files again
-                self._write_start_offsets()
-        else:
-            self.log_start_offsets = starts
+                do_now(self.write_start_offsets())
         known = self.names.union(map(moved_name, self.moved))
         # Deleted just before the process was killed, or lost: the metadata tells.
         self.lost_names = {*self.recovery_points, *self.log_start_offsets, *self.high_watermarks} - known
@@ -223,7 +224,7 @@ class LogDir:
         """Why this directory takes no writes at present, though it did not fail; None if it does."""
         if self.error is not None:
             return None
-        return self._writability.obstacle(self.flusher, monotonic_ms, self._worker.step)
+        return self._writability.obstacle(self.flusher, monotonic_ms, self.worker.step)
 
     @property
     def responds(self) -> bool:
@@ -235,7 +236,7 @@ class LogDir:
 
         The caller then reads with `pread`. That reports an error, and succeeds even if the pages were evicted again.
         """
-        self._worker.run(warming(self.disk, miss), lambda _: done())
+        self.worker.run(warming(self.disk, miss), lambda _: done())
 
     # what logs report
 
@@ -247,7 +248,7 @@ class LogDir:
     def on_log_start_offset(self, log: PartitionLog, offset: int) -> None:
         """The start of a log moved; on disk at the next maintenance, and then the log is looked after again."""
         self.log_start_offsets[log.name] = offset
-        self._moved_starts[log] = None
+        self._moved_starts[log] = offset
         if self._start_offsets_due_ms is None:
             self._start_offsets_due_ms = 0
 
@@ -264,10 +265,10 @@ class LogDir:
         if fully and name in self.names and self.log_start_offsets.get(name, 0) < offset:
             self.log_start_offsets[name] = offset
             with suppress(DiskFullError):  # what is cut makes room
-                self._write_start_offsets()
+                do_now(self.write_start_offsets())
         if self.recovery_points.get(name, 0) > offset:
             self.recovery_points[name] = end_min
-            write_offsets(self.disk, f"{self.path}/{RECOVERY_POINTS}", self.recovery_points)
+            do_now(self.recovery_points.write())
 
     def before_mending(self, name: str, offset: int) -> None:
         """A damaged log is about to be loaded again and to end at `offset`, where its first loss begins."""
@@ -295,12 +296,16 @@ class LogDir:
         """A log is about to get its directory: no older one of that name is in the checkpoints. DiskError."""
         self.lost_names.discard(name)
         if name in self._stale_names:
-            self._drop_stale()
+            do_now(self.write_checkpoints())
 
-    def _drop_stale(self) -> None:
-        self._write_all()
-        self._write_start_offsets()
-        self._stale_names.clear()
+    def write_checkpoints(self) -> Chores:
+        """Write all three files. Raises DiskError."""
+        stale, written = self._stale_names, self._stale_names.copy()
+        yield from self.recovery_points.write()
+        yield from self.high_watermarks.write()
+        yield from self.write_start_offsets()
+        if stale is self._stale_names:  # otherwise another write came between, and a name may be stale again
+            self._stale_names = stale - written
 
     def expect(self, name: str, end_offset: int, log_start_offset: int, high_watermark: int) -> None:
         """The log `name` is about to come here, durable up to its end; the checkpoints know it. Raises DiskError."""
@@ -308,7 +313,7 @@ class LogDir:
         self.log_start_offsets[name] = log_start_offset
         if high_watermark >= 0:
             self.high_watermarks[name] = high_watermark
-        self._drop_stale()
+        do_now(self.write_checkpoints())
 
     def adopt(self, directory: str) -> None:
         """A complete copy becomes the log, durably. Raises DiskError."""
@@ -340,6 +345,8 @@ class LogDir:
         keep = _MAX_NAME - len(ending) - len(partition) - 1
         moved = f"{self.path}/{topic[:keep]}-{partition}{ending}"
         if self.disk.exists(moved):
+            if suffix == DELETE_SUFFIX:  # the worker may be removing it
+                return self.move_away(name, f"{int(unique, 16) + 1:032x}", suffix)
             self.disk.remove_tree(moved)
         self.disk.rename(f"{self.path}/{name}", moved)
         return moved
@@ -353,7 +360,7 @@ class LogDir:
             self.forget(name, log)
 
     def next_deadline_ms(self, never: int) -> int:
-        """When `run_maintenance` has something to do."""
+        """When `chores` has something to do."""
         due = self.removals[0][0] if self.removals else never
         if self._start_offsets_due_ms is not None:
             due = min(due, self._start_offsets_due_ms)
@@ -361,60 +368,73 @@ class LogDir:
             due = min(due, self._checkpoint_due_ms)
         return due
 
-    def run_maintenance(self, now_ms: int, budget: int) -> None:
+    def chores(self, now_ms: int, budget: int) -> Chores:
         """Remove up to `budget` files or directories, and write the checkpoints that are due. DiskError."""
         # Removals first: where the disk is full, they make the room that the checkpoints need.
         while self.removals and self.removals[0][0] <= now_ms and budget:
             _, path = self.removals.pop(0)
             budget -= 1
+            remove = (
+                self.disk.remove_tree if path.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)) else self.disk.remove
+            )
             try:
-                if path.rpartition("/")[2].endswith((DELETE_SUFFIX, FUTURE_SUFFIX)):
-                    self.disk.remove_tree(path)
-                else:
-                    self.disk.remove(path)
+                yield from beside(self.path, partial(remove, path))
             except DiskFullError:  # no descriptor to list its files
                 self.remove_later(now_ms + RETRY_MS, path)
                 raise
         if self._start_offsets_due_ms is not None and self._start_offsets_due_ms <= now_ms:
             # A full disk must neither lose this nor make it spin.
             self._start_offsets_due_ms = now_ms + RETRY_MS
-            self._write_start_offsets()
+            yield from self.write_start_offsets()
         if self._stale_names:
-            self._drop_stale()
+            yield from self.write_checkpoints()
         if self._changed_bytes > self._remembered_bytes and now_ms >= self._checkpoint_due_ms:
             self._checkpoint_due_ms = now_ms + self.limits.checkpoint_interval_ms
-            self.save_recovery_points(with_indexes=self._changed_bytes >= CHECKPOINT_BYTES)
+            yield from self.save_recovery_points(with_indexes=self._changed_bytes >= CHECKPOINT_BYTES)
 
     def remove_later(self, due_ms: int, path: str) -> None:
         """Remove a file or directory that nothing uses any more."""
-        self.removals.append((due_ms, path))
-        if len(self.removals) > 1 and self.removals[-2][0] > due_ms:
-            self.removals.sort()
+        insort(self.removals, (due_ms, path), key=itemgetter(0))
 
-    def save_recovery_points(self, *, with_indexes: bool = True) -> None:
+    def save_recovery_points(self, *, with_indexes: bool = True) -> Chores:
         """Recovery points and high watermarks of the logs that changed, and the files. Raises DiskError."""
-        for log in self._changed:
-            if with_indexes:
-                log.checkpoint()
-            self._remember(log, log.flushed_offset)
-        self._write_all()
-        self._remembered_bytes = self._changed_bytes
+        changed, changed_bytes = list(self._changed), self._changed_bytes
+        for log in changed:
+            if log in self._changed:
+                self.remember(log, log.flushed_offset)
+                if with_indexes:
+                    if len(changed) <= MANY_LOGS or not log.is_quick_to_recover:
+                        log.checkpoint()
+                    self._changed.pop(log, None)
+            yield None
+        yield from self.recovery_points.write()
+        yield from self.high_watermarks.write()
+        self._remembered_bytes = 0 if with_indexes else changed_bytes
         if with_indexes:
-            self._changed.clear()
-            self._changed_bytes = self._remembered_bytes = 0
+            self._changed_bytes -= changed_bytes
 
-    def _remember(self, log: PartitionLog, flushed_offset: int) -> None:
+    def remember(self, log: PartitionLog, flushed_offset: int) -> None:
+        """Put the offsets of a log into the next checkpoints."""
         self.recovery_points[log.name] = flushed_offset
         self.log_start_offsets[log.name] = log.log_start_offset
         if log.high_watermark >= 0:
             self.high_watermarks[log.name] = log.high_watermark
 
-    def _write_start_offsets(self) -> None:
-        moved, self._moved_starts = self._moved_starts, {}
-        for log in moved:  # even where the disk is full: what they drop makes room
-            self.schedule(log, 0)
-        write_offsets(self.disk, f"{self.path}/{LOG_START_OFFSETS}", self.log_start_offsets)
-        self._start_offsets_due_ms = None
+    def write_start_offsets(self) -> Chores:
+        """Write the log start offsets, and let the logs drop the files below them. Raises DiskError."""
+        moved, full = self._moved_starts.copy(), None
+        try:
+            yield from self.log_start_offsets.write()
+        except DiskFullError as error:  # what the logs drop makes room
+            full = error
+        for log, offset in moved.items():
+            if self._moved_starts.get(log) == offset:
+                del self._moved_starts[log]
+                self.schedule(log, 0)
+            yield None
+        if full is not None:
+            raise full
+        self._start_offsets_due_ms = 0 if self._moved_starts else None
 
     def _first_offset(self, name: str) -> int:
         """Where the oldest file of a log begins."""
@@ -422,76 +442,28 @@ class LogDir:
         stems = [file.removesuffix(".log") for file in files if file.endswith(".log")]
         return min((int(stem) for stem in stems if stem.isdecimal()), default=0)
 
-    def _write_all(self) -> None:
-        write_offsets(self.disk, f"{self.path}/{RECOVERY_POINTS}", self.recovery_points)
-        write_offsets(self.disk, f"{self.path}/{HIGH_WATERMARKS}", self.high_watermarks)
-
-    def close(self, logs: Sequence[PartitionLog]) -> None:
-        """Flush and close the logs, write the checkpoints and the mark of a clean end. Raises DiskError.
-
-        DiskFullError: all logs are closed and flushed, but the end is not a clean one.
-        """
-        self._worker.close()
-        is_many = False
-        full: DiskFullError | None = None
-        try:
-            if self.error is None:
-                loaded = sum(log.is_loaded for log in logs)
-                # Many logs are made durable together: most of it now, while their last files are still to come.
-                is_many = loaded > MANY_LOGS and self.disk.sync_volume(self.path)
-                for log in logs:
-                    try:
-                        log.close(submit=not is_many)
-                    except DiskFullError as error:
-                        full = full or error
-        finally:
-            self.flusher.close()
-        if self.error is None and not self.flusher.failed:
-            if is_many:
-                self.disk.sync_volume(self.path)
-            if full is not None:
-                raise full
-            for log in logs:
-                if log.is_loaded:
-                    self._remember(log, log.log_end_offset)
-            self._write_all()
-            self._moved_starts.clear()
-            self._write_start_offsets()
-            if not self.suspects:
-                lift_warning(self.disk, self.path)
-                # A log that was not loaded since its process was killed may still have a torn tail.
-                unchecked = self.names - self.clean_names - {log.name for log in logs if log.is_loaded}
-                names = "\n".join(sorted(unchecked))
-                replace_file(self.disk, f"{self.path}/{CLEAN_SHUTDOWN}", names.encode())
-        self.release_lock()
-
     def release_lock(self) -> None:
         """Let other processes have the directory. Idempotent."""
         if self._lock is not None:
             self._lock.release()
             self._lock = None
 
-    def partition_size(self, name: str) -> int:
-        """Bytes in the data files of a log that need not be loaded. Raises DiskError."""
-        return self.partition_age(name)[1]
-
-    def may_have_expired(self, name: str, config: LogConfig, now_ms: int) -> bool:
-        """Whether retention may want something of a log that is not loaded, by its files. DiskError."""
-        if not config.is_deleted or (config.retention_ms < 0 and config.retention_bytes < 0):
-            return False
-        oldest_ms, size = self.partition_age(name)
-        is_old = 0 <= config.retention_ms < now_ms - oldest_ms
-        return size > 0 and (is_old or 0 <= config.retention_bytes < size)
-
-    def partition_age(self, name: str) -> tuple[int, int]:
-        """(ms of the oldest segment's last write, bytes of all) of a log that is not loaded. DiskError."""
-        path = f"{self.path}/{name}"
+    def partition_age(self, name: str) -> Steps[tuple[int, int]]:
+        """(ms of the oldest segment's last write, bytes of all) of a log that need not be loaded. DiskError."""
+        path, found = f"{self.path}/{name}", []
         try:
             files = self.disk.listdir(path) if name in self.names else []
         except MissingFileError:
             return 0, 0
-        found = [self.disk.stat(f"{path}/{file}") for file in sorted(files) if file.endswith(".log")]
+        for file in sorted(file for file in files if file.endswith(".log")):
+            with suppress(MissingFileError):  # deleted during a pause
+                found.append(self.disk.stat(f"{path}/{file}"))
+            yield
         return (found[0].modified_ms if found else 0), sum(entry.size for entry in found)
+
+    def partition_size(self, name: str) -> int:
+        """The bytes alone, without a pause. Raises DiskError."""
+        return finish(self.partition_age(name))[1]
 
 
 def moved_name(directory: str) -> str:

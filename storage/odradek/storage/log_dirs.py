@@ -1,16 +1,13 @@
 """All log directories of a node, and the logs in them.
 
-Decides: in which directory a new log goes, which log has a name now, and which logs are looked after when.
-Does not decide anything inside a log (`log`) nor when it is called: the caller owns the timer and asks
-`next_deadline_ms`.
+Decides: in which directory a new log goes, and which log has a name now. Does not decide anything inside a log (`log`)
+nor when logs are looked after (`log_schedule`).
 
 A directory that could not be opened at the start may hold any partition: while there is one, a partition that no
 other directory has is offline rather than made anew, empty, somewhere else, unless the caller knows that it is new.
 
 Nothing here grows with the number of partitions except what each one needs: opening a node lists each
-directory once, opening a log makes one object, and maintenance touches only logs that are due. Logs that
-were not used since the node started have no deadline; a cursor over the names on disk visits a few of them per
-call, so that old data also goes from partitions nobody touches.
+directory once, opening a log makes one object.
 
 Invariants: one log object per topic and partition; a log that belonged to another topic id is moved aside
 before one with the new id is loaded, so a recreated topic never sees old records. Source: Kafka's
@@ -19,12 +16,14 @@ LogManager; KIP-112.
 
 from __future__ import annotations
 
-import heapq
 import itertools
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import NamedTuple
 
+from odradek.proto.slices import Steps, in_order
+from odradek.storage.chores import do_now
+from odradek.storage.clean_stop import close_directory
 from odradek.storage.disk import Disk, DiskError, DiskFullError, DiskLockedError
 from odradek.storage.flusher import FlusherFactory, ThreadFlusher
 from odradek.storage.future_log import FutureLog
@@ -32,17 +31,11 @@ from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
 from odradek.storage.log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.log_dir import LogDir, moved_name
+from odradek.storage.log_schedule import LogSchedule
 from odradek.storage.lost_cache import note_boot
-from odradek.storage.retention import NEVER
 from odradek.storage.worker import Post
 
 log = logging.getLogger(__name__)
-
-_REMOVALS_PER_CALL: Final = 64
-_VISIT_INTERVAL_MS: Final = 1000
-_VISITS_PER_CYCLE: Final = 300
-"""All logs that are not loaded are visited in about this many intervals."""
-_MIN_VISITS: Final = 4
 
 
 class DescribedDir(NamedTuple):
@@ -76,20 +69,14 @@ class LogDirs:
         assert paths, "a node without a log directory"
         self._disk = disk
         self._on_log_dir_failure = on_log_dir_failure
-        self.on_deadline: Callable[[int], None] | None = None
-        """Hears of every deadline (ms) earlier than all before it."""
         self.find: Callable[[str, int], PartitionLog | None] | None = None
         """Opens the log of a topic and partition that is on disk, with its id and config; None for an unknown one."""
         self._logs: dict[tuple[str, int], PartitionLog] = {}
         self._futures: dict[tuple[str, int], FutureLog] = {}
-        self._due: list[tuple[int, int, PartitionLog]] = []
-        self._due_ms: dict[PartitionLog, list[int]] = {}
-        """Times at which a log is in `_due`, the earliest last."""
-        self._order = itertools.count()
-        self._next_visit_ms = NEVER
-        self._visits: Iterator[tuple[LogDir, str]] = iter(())
-        self.dirs = [
-            LogDir(disk, path, post, flusher, limits, self._schedule, self._failed) for path in paths
+        self.dirs: list[LogDir] = []
+        self.schedule = LogSchedule(self.dirs, self._find_by_name)
+        self.dirs += [
+            LogDir(disk, path, post, flusher, limits, self.schedule.add, self._failed) for path in paths
         ]
         for home in self.dirs:
             home.retention_check_interval_ms = retention_check_interval_ms
@@ -110,7 +97,7 @@ class LogDirs:
                 home.fail(error)
         for home in self.dirs:
             self._settle_moves(home, now_ms)
-        self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
+        self.schedule.start(now_ms)
 
     def _settle_moves(self, home: LogDir, now_ms: int) -> None:
         """A complete copy becomes the log where that is gone; see `finish_move`."""
@@ -138,15 +125,14 @@ class LogDirs:
         self._futures.clear()
         for home in self.dirs:
             try:
-                home.close([entry for entry in self._logs.values() if entry.home is home])
+                close_directory(home, self.logs_in(home))
             except DiskFullError as error:
                 log.warning("%s was not closed cleanly: %s", home.path, error)
             except DiskError as error:
                 home.fail(error)
             home.release_lock()
         self._logs.clear()
-        self._due.clear()
-        self._due_ms.clear()
+        self.schedule.clear()
 
     def _failed(self, home: LogDir, error: DiskError) -> None:
         log.error("log directory %s is offline: %s", home.path, error)
@@ -166,9 +152,9 @@ class LogDirs:
         """The log, if it was opened."""
         return self._logs.get((topic, partition))
 
-    def on_disk(self) -> list[tuple[str, int]]:
+    def on_disk(self) -> Iterator[tuple[str, int]]:
         """Topic and partition of every log that has a directory, opened or not."""
-        return [_key(name) for home in self.dirs if home.error is None for name in home.names]
+        return (_key(name) for home in self.dirs if home.error is None for name in list(home.names))
 
     def where(self, topic: str, partition: int) -> tuple[str, bool] | None:
         """The path of the directory of a log that was opened or is on disk, and whether it is on disk."""
@@ -290,7 +276,7 @@ class LogDirs:
         delay_ms = 60_000
         if found is not None:
             found.release()
-            self._due_ms.pop(found, None)
+            self.schedule.forget(found)
             home.log_count -= 1
             unique = found.topic_id.hex()
             delay_ms = found.config.file_delete_delay_ms
@@ -299,42 +285,38 @@ class LogDirs:
         except DiskError as error:
             home.fail(error)
 
-    def describe(self, wanted: Iterable[tuple[str, int]] | None = None) -> list[DescribedDir]:
+    def describe(self, wanted: Collection[tuple[str, int]] | None = None) -> Steps[list[DescribedDir]]:
         """Every directory, with the logs asked for (None: all); looks at the files of logs not loaded.
 
         Logs on disk are there whether they were opened or not.
         """
-        keys = set(wanted) if wanted is not None else None
         described = []
         for home in self.dirs:
             try:
-                described.append(self._describe(home, keys))
+                described.append((yield from self._describe(home, wanted)))
             except DiskError as error:
                 home.fail(error)
                 described.append(DescribedDir(home.path, False, -1, -1, []))
         return described
 
-    def _describe(self, home: LogDir, wanted: set[tuple[str, int]] | None) -> DescribedDir:
+    def _describe(self, home: LogDir, wanted: Collection[tuple[str, int]] | None) -> Steps[DescribedDir]:
         if home.error is not None:
             return DescribedDir(home.path, False, -1, -1, [])
         total, usable = self._disk.space(home.path)
-        keys = wanted
-        if keys is None:
-            opened = [key for key, entry in self._logs.items() if entry.home is home]
-            keys = {_key(name) for name in home.names}.union(opened)
-        partitions = []
-        for topic, partition in sorted(keys):
-            entry = self._logs.get((topic, partition))
-            name = f"{topic}-{partition}"
+        keys = (
+            wanted if wanted is not None else itertools.chain(map(_key, list(home.names)), list(self._logs))
+        )
+        partitions, futures = [], []
+        for key, _ in itertools.groupby((yield from in_order(keys))):
+            entry, name = self._logs.get(key), f"{key[0]}-{key[1]}"
             if entry is not None and entry.home is home:
-                partitions.append((topic, partition, entry.size_bytes))
+                partitions.append((*key, (yield from entry.size_steps())))
             elif name in home.names:
-                partitions.append((topic, partition, home.partition_size(name)))
-        futures = [
-            (topic, partition, future.size_bytes, future.offset_lag())
-            for (topic, partition), future in sorted(self._futures.items(), key=lambda item: item[0])
-            if future.target is home and (wanted is None or (topic, partition) in wanted)
-        ]
+                partitions.append((*key, (yield from home.partition_age(name))[1]))
+            future = self._futures.get(key)
+            if future is not None and future.target is home:
+                futures.append((*key, future.size_bytes, future.offset_lag()))
+            yield
         return DescribedDir(home.path, True, total, usable, partitions, futures)
 
     # moves
@@ -368,7 +350,7 @@ class LogDirs:
         return self._replace(source, target)
 
     def _replace(self, source: PartitionLog, target: LogDir) -> PartitionLog:
-        self._due_ms.pop(source, None)
+        self.schedule.forget(source)
         source.home.log_count -= 1
         target.log_count += 1
         placed = PartitionLog(target, source.topic, source.partition, source.topic_id, source.config)
@@ -423,76 +405,13 @@ class LogDirs:
 
     # maintenance
 
-    def _schedule(self, entry: PartitionLog, due_ms: int) -> None:
-        times = self._due_ms.setdefault(entry, [])
-        if times and times[-1] <= due_ms:
-            return  # it is looked after before that, and asks again then
-        times.append(due_ms)
-        if self.on_deadline is not None and (not self._due or due_ms < self._due[0][0]):
-            self.on_deadline(due_ms)
-        heapq.heappush(self._due, (due_ms, next(self._order), entry))
-
-    def next_deadline_ms(self) -> int:
-        """When `run_maintenance` has something to do; `retention.NEVER` for never."""
-        due = min(self._next_visit_ms, self._due[0][0] if self._due else NEVER)
-        for home in self.dirs:
-            if home.responds:  # one that hangs is looked at again with the next visits
-                due = min(due, home.next_deadline_ms(NEVER))
-        return due
-
     def run_maintenance(self, now_ms: int) -> None:
-        """Look after the logs that are due, the checkpoints, and a few logs that nobody uses."""
-        self._look_after_logs(now_ms)
-        if now_ms >= self._next_visit_ms:
-            self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
-            self._visit_some(now_ms)
-        for home in self.dirs:
-            if home.responds:
-                try:
-                    home.run_maintenance(now_ms, _REMOVALS_PER_CALL)
-                except DiskFullError as error:
-                    home.refusals.warn(
-                        "checkpoints", "the checkpoints of %s are delayed: %s", home.path, error
-                    )
-                except DiskError as error:
-                    home.fail(error)
-        self._look_after_logs(now_ms)  # files may go once the checkpoints tell of it
+        """`schedule.chores` without a pause, for a program that serves no requests meanwhile."""
+        do_now(self.schedule.chores(now_ms))
 
-    def _look_after_logs(self, now_ms: int) -> None:
-        due = self._due
-        while due and due[0][0] <= now_ms:
-            _, _, entry = heapq.heappop(due)
-            times = self._due_ms.get(entry)
-            if times is None:
-                continue  # deleted
-            times.pop()
-            if not times:
-                del self._due_ms[entry]
-            if self._logs.get((entry.topic, entry.partition)) is entry:
-                hangs = entry.home.error is None and not entry.home.responds
-                again_ms = now_ms + _VISIT_INTERVAL_MS if hangs else entry.run_maintenance(now_ms)
-                if again_ms < NEVER:
-                    self._schedule(entry, max(again_ms, now_ms + 1))
-
-    def _visit_some(self, now_ms: int) -> None:
-        count = max(_MIN_VISITS, sum(len(home.names) for home in self.dirs) // _VISITS_PER_CYCLE)
-        visited = list(itertools.islice(self._visits, count))
-        for home, name in visited:
-            if name not in home.names or not home.responds:
-                continue  # gone since the list was made
-            key = _key(name)
-            entry = self._logs.get(key)
-            if entry is None and self.find is not None:
-                entry = self.find(*key)
-            if entry is None or entry.home is not home or entry.is_loaded:
-                continue
-            try:
-                if home.may_have_expired(name, entry.config, now_ms):
-                    entry.check_retention(now_ms)
-            except DiskError as error:
-                home.on_error(error)
-        if len(visited) < count:
-            self._visits = iter([(home, name) for home in self.dirs for name in home.names])
+    def _find_by_name(self, name: str) -> PartitionLog | None:
+        key = _key(name)
+        return self._logs.get(key) or (self.find(*key) if self.find else None)
 
 
 def _key(name: str) -> tuple[str, int]:

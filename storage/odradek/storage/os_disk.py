@@ -41,6 +41,8 @@ from odradek.storage.worker import Post, ThreadWorker
 DEFAULT_MAX_OPEN_FILES: Final = 4096
 _FEW: Final = 16
 """Files that stay open while the process has no descriptor left."""
+_CHANCES: Final = 32
+"""Files that one eviction passes over. After a bulk write, thousands have unsynced bytes."""
 _MAX_VECTOR: Final = 1024
 """Buffers in one pwritev: IOV_MAX of Linux."""
 
@@ -326,7 +328,9 @@ class OsDisk:
                 if self.open_files < limit:
                     return
                 file = order.popleft()
-                if file.is_open and ((looked < count and file.second_chance()) or not file.evict()):
+                if file.is_open and (
+                    (looked < min(count, _CHANCES) and file.second_chance()) or not file.evict()
+                ):
                     order.append(file)
 
     def read(self, path: str) -> bytes:

@@ -14,7 +14,8 @@ from odradek.proto.kafka.record_batch import (
     InvalidBatchError,
     parse_end_txn_marker,
 )
-from odradek.storage.disk import Buffer
+from odradek.proto.slices import Steps
+from odradek.storage.disk import Buffer, MissingFileError
 from odradek.storage.limits import StorageLimits
 from odradek.storage.log_dir import LogDir
 from odradek.storage.producer_state import ProducerState
@@ -25,7 +26,7 @@ log = logging.getLogger(__name__)
 
 def load_producers(
     home: LogDir, path: str, segments: Sequence[Segment], snapshots: Sequence[int], log_start_offset: int
-) -> ProducerState:
+) -> Steps[ProducerState]:
     """Producer state at the end of `segments`: the newest good one of `snapshots` and what follows it.
 
     `snapshots` are offsets, ascending, none past the end. Raises DiskError.
@@ -34,11 +35,16 @@ def load_producers(
     replay_from = log_start_offset
     for offset in reversed(snapshots):
         file = f"{path}/{segment_name(offset)}.snapshot"
-        damage = producers.load_snapshot(home.disk.read(file), log_start_offset)
+        try:
+            damage = producers.load_snapshot(home.disk.read(file), log_start_offset)
+        except MissingFileError:
+            continue
         if damage is None:
             replay_from = offset
             if len(producers):
-                producers.refill(_headers_before(segments, offset, log_start_offset, home.limits))
+                producers.refill(
+                    (yield from _headers_before(segments, offset, log_start_offset, home.limits))
+                )
             break
         log.warning("%s: %s; the producer state is rebuilt from the batches", file, damage.reason)
     for segment in segments:
@@ -47,12 +53,13 @@ def load_producers(
             for at, header in segment.scan(position):
                 if header.producer_id >= 0 and header.last_offset >= replay_from:
                     producers.update(header, _read_marker(segment, at, header))
+                yield
     return producers
 
 
 def _headers_before(
     segments: Sequence[Segment], end: int, log_start_offset: int, limits: StorageLimits
-) -> list[BatchHeader]:
+) -> Steps[list[BatchHeader]]:
     """Headers of the last batches below `end`, oldest first, as far back as the limits allow.
 
     Raises DiskError.
@@ -69,6 +76,7 @@ def _headers_before(
                 break
             if header.producer_id >= 0 and header.base_offset >= log_start_offset:
                 headers.append(header)
+            yield
         found = headers + found
         budget -= stop
         if budget <= 0:

@@ -9,15 +9,18 @@ at most one more lies inside the active segment. Source: Kafka's ProducerStateMa
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from typing import Final
 
 from odradek.proto.kafka.record_batch import BatchHeader
+from odradek.proto.slices import finish
 from odradek.storage.disk import Buffer
 from odradek.storage.local_log import LocalLog
 from odradek.storage.producer_replay import load_producers, parse_marker
-from odradek.storage.producer_state import ProducerState
+from odradek.storage.recovery import LoadedLog
 from odradek.storage.retention import NEVER
 from odradek.storage.segment import segment_name
+from odradek.storage.segments import Segments
 
 _EXPIRY_CHECK_MS: Final = 600_000
 SNAPSHOT_BYTES: Final = 64 * 1024 * 1024
@@ -25,18 +28,32 @@ SNAPSHOT_BYTES: Final = 64 * 1024 * 1024
 
 
 class StoredProducers:
-    """`state` as of the log end; `offset` of the newest snapshot, -1 for none."""
+    """`state` as of the log end. `unsaved_bytes` are those behind the newest snapshot."""
 
-    __slots__ = ("_unsaved_bytes", "offset", "state")
+    __slots__ = ("_snapshots", "state", "unsaved_bytes")
 
-    def __init__(self, state: ProducerState, offset: int) -> None:
-        self.state = state
-        self.offset = offset
-        self._unsaved_bytes = 0
+    def __init__(self, found: LoadedLog) -> None:
+        self.state = found.producers
+        self._snapshots = found.snapshots
+        self._measure(found.segments)
+
+    @property
+    def offset(self) -> int:
+        """Of the newest snapshot, -1 for none."""
+        return self._snapshots[-1] if self._snapshots else -1
+
+    def _measure(self, segments: Segments) -> None:
+        active = segments.active
+        if self.offset < active.base_offset and len(segments) > 1:
+            self.unsaved_bytes = SNAPSHOT_BYTES
+        elif self.offset == active.next_offset or not active.size:
+            self.unsaved_bytes = 0
+        else:
+            self.unsaved_bytes = active.size - active.offsets.lookup(max(self.offset, active.base_offset))
 
     def on_appended(self, size: int) -> None:
         """The log grew by `size` bytes."""
-        self._unsaved_bytes += size
+        self.unsaved_bytes += size
 
     def expire(self, now_ms: int, expiration_ms: int) -> int:
         """Forget who has sent nothing for so long; when to look again (ms)."""
@@ -53,16 +70,22 @@ class StoredProducers:
     @property
     def is_due(self) -> bool:
         """Whether enough was appended since the last snapshot."""
-        return self._unsaved_bytes >= SNAPSHOT_BYTES
+        return self.unsaved_bytes >= SNAPSHOT_BYTES
 
     def save(self, local: LocalLog) -> None:
         """Write a snapshot as of the log end. Raises DiskError."""
         end, old = local.end_offset, self.offset
         local.write_file(f"{segment_name(end)}.snapshot", self.state.snapshot())
-        self.offset = end
-        self._unsaved_bytes = 0
-        if old >= 0 and old != end and all(segment.base_offset != old for segment in local.segments):
-            local.remove_snapshots([old])
+        self.unsaved_bytes = 0
+        if old != end:
+            self._snapshots.append(end)
+            if old >= 0 and local.segments[local.segments.number_of(old)].base_offset != old:
+                local.remove_snapshots([self._snapshots.pop(-2)])
+
+    def on_dropped(self, base_offset: int) -> None:
+        """The oldest segment is gone, and with it the snapshot of its name."""
+        if base_offset in self._snapshots:
+            self._snapshots.remove(base_offset)
 
     def on_truncated(self, local: LocalLog, log_start_offset: int, *, fully: bool) -> None:
         """The log ends earlier: later snapshots go, a state that has seen more is replayed. DiskError.
@@ -70,12 +93,13 @@ class StoredProducers:
         `fully`: nothing of the log is left, so no snapshot is of its history.
         """
         end = local.end_offset
-        snapshots = local.snapshots()
-        kept = [offset for offset in snapshots if offset <= end and not fully]
-        local.remove_snapshots(offset for offset in snapshots if offset not in kept)
+        kept = self._snapshots
+        count = 0 if fully else bisect_right(kept, end)
+        local.remove_snapshots(kept[count:])
+        del kept[count:]
         if fully:
             self.state.clear()
         elif not self.state.truncate_to(end):
             segments = local.segments.all()
-            self.state = load_producers(local.home, local.path, segments, kept, log_start_offset)
-        self.offset = kept[-1] if kept else -1
+            self.state = finish(load_producers(local.home, local.path, segments, kept, log_start_offset))
+        self._measure(local.segments)

@@ -22,11 +22,13 @@ Source: Kafka's LogLoader and LogSegment.recover; "Protocol-Aware Recovery" (Ala
 from __future__ import annotations
 
 import logging
+from collections import defaultdict
 from collections.abc import Collection
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, parse_header
+from odradek.proto.slices import Steps, collect
 from odradek.storage.checkpoints import (
     LEADER_EPOCHS,
     PARTITION_METADATA,
@@ -57,14 +59,15 @@ class LoadedLog(NamedTuple):
     log_start_offset: int
     epochs_are_saved: bool
     """Whether the epoch file says the same as `epochs`."""
-    snapshot_offset: int
-    """Offset of the newest producer snapshot, -1 for none."""
+    snapshots: list[int]
+    """Offsets of the producer snapshots, ascending."""
     is_new: bool
     cut_bytes: int
     names_are_synced: bool = True
     """False after a kill: files may be there whose names a power cut would still take."""
     damaged_offset: int = -1
     """Where the first loss begins, -1 for none that was found; see `damage`."""
+    was_clean: bool = False
 
 
 class _Listing(NamedTuple):
@@ -77,13 +80,13 @@ class _Listing(NamedTuple):
 
 def load_log(
     home: LogDir, name: str, topic_id: bytes, interval: int, now_ms: int, *, is_mending: bool = False
-) -> LoadedLog:
+) -> Steps[LoadedLog]:
     """Load the log in `home`'s directory `name`; an empty one if there is none. Raises DiskError.
 
     `is_mending`: it is to end at the first loss, which lies at the recovery point.
     """
     path = f"{home.path}/{name}"
-    listing = _list(home, name, topic_id)
+    listing = yield from _list(home, name, topic_id)
     start = home.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:
         end = start if listing is None else max(start, home.recovery_points.get(name, 0))
@@ -95,20 +98,22 @@ def load_log(
                 start,
                 end,
             )
+        for offset in listing.snapshots if listing else ():
+            home.disk.remove(f"{path}/{segment_name(offset)}.snapshot")
         segment = Segment.create(home.disk, path, end, now_ms)
         segments = Segments(home.disk, path, [segment])
         epochs, producers, damaged_offset = LeaderEpochCache(), ProducerState(), start if is_damaged else -1
         return LoadedLog(
-            segments, epochs, producers, start, True, -1, listing is None, 0, damaged_offset=damaged_offset
+            segments, epochs, producers, start, True, [], listing is None, 0, damaged_offset=damaged_offset
         )
     loader = _Loader(home, name, listing, interval, now_ms, is_mending=is_mending)
     home.clean_names.discard(name)
-    loaded = loader.load(start)
+    loaded = yield from loader.load(start)
     home.suspects.discard(name)
     return loaded
 
 
-def _list(home: LogDir, name: str, topic_id: bytes) -> _Listing | None:
+def _list(home: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
     """What is in the directory; None if there is none, or if it belonged to another topic of that name."""
     if name not in home.names:
         return None
@@ -133,24 +138,21 @@ def _list(home: LogDir, name: str, topic_id: bytes) -> _Listing | None:
         )
         home.forget(name, None)
         return None
+    numbers: defaultdict[str, set[int]] = defaultdict(set)  # by suffix
     for file in files:
+        stem, dot, suffix = file.partition(".")
         if file.endswith(_LEFTOVERS):
             home.disk.remove(f"{path}/{file}")
-    bases = {number for file in files if (number := _number(file, ".log")) is not None}
-    snapshots = {number for file in files if (number := _number(file, ".snapshot")) is not None}
-    indexes = set()
-    for file in files:
-        stem = file.partition(".")[0]
-        if file.endswith(SEGMENT_FILES) and stem.isdecimal() and int(stem) not in bases:
-            indexes.add(int(stem))
-            home.disk.remove(f"{path}/{file}")
-    strays = indexes | (snapshots - bases)
+        elif stem.isdecimal():
+            numbers[dot + suffix].add(int(stem))
+        yield
+    bases, snapshots = numbers[".log"], numbers[".snapshot"]
+    strays = snapshots - bases
+    for suffix in SEGMENT_FILES:
+        for number in sorted(numbers[suffix] - bases):
+            strays.add(number)
+            home.disk.remove(f"{path}/{segment_name(number)}{suffix}")
     return _Listing(sorted(bases), sorted(snapshots), LEADER_EPOCHS in files, strays)
-
-
-def _number(file: str, suffix: str) -> int | None:
-    stem = file.removesuffix(suffix)
-    return int(stem) if stem != file and stem.isdecimal() else None
 
 
 class _Loader:
@@ -178,14 +180,16 @@ class _Loader:
         self._epochs = LeaderEpochCache()
         self._segments: list[Segment] = []
 
-    def load(self, log_start_offset: int) -> LoadedLog:
+    def load(self, log_start_offset: int) -> Steps[LoadedLog]:
         bases = self._listing.bases
         ends = [*bases[1:], bases[-1]]
-        self._segments = [Segment(self._disk, self._path, base, end) for base, end in zip(bases, ends)]
+        self._segments = yield from collect(
+            Segment(self._disk, self._path, base, end) for base, end in zip(bases, ends)
+        )
         file = self._read_epochs()
         if not self._is_mending:
-            self._find_damage(log_start_offset)
-        self._recover_segments()
+            yield from self._find_damage(log_start_offset)
+        yield from self._recover_segments()
         if self._must_sync_names:
             self._disk.sync_dir(self._path)
         end = self._segments[-1].next_offset
@@ -195,41 +199,44 @@ class _Loader:
             file is None
             or self._epochs_are_stale
             or self._epochs.epoch_for(max(start, bases[0])) < 0
-            or not self._epochs_fit(end)
+            or not (yield from self._epochs_fit(end))
         ):
-            self._rebuild_epochs()
+            yield from self._rebuild_epochs()
         snapshots = self._usable_snapshots(end)
-        producers = load_producers(self._home, self._path, self._segments, snapshots, start)
-        newest = snapshots[-1] if snapshots else -1
+        producers = yield from load_producers(self._home, self._path, self._segments, snapshots, start)
         for segment in self._segments[:-1]:
             segment.unload()
+            yield
         return LoadedLog(
             Segments(self._disk, self._path, self._segments),
             self._epochs,
             producers,
             start,
             file == self._epochs.encode(),
-            newest,
+            snapshots,
             False,
             self._cut_bytes,
             self._clean or self._is_synced or self._must_sync_names,
             -1 if self._is_mending else min(self._damages, default=-1),
+            self._clean,
         )
 
-    def _find_damage(self, log_start_offset: int) -> None:
+    def _find_damage(self, log_start_offset: int) -> Steps[None]:
         first = self._segments[0].base_offset
         if first > log_start_offset:  # no file goes before the log start offset is on disk
             log.error("%s: the files from offset %d to %d are missing", self._path, log_start_offset, first)
             self._damages.append(log_start_offset)
-        self._gaps = find_gaps(self._segments, self._listing.strays)
+        self._gaps = yield from find_gaps(self._segments, self._listing.strays)
         self._damages += self._gaps
-        rotten = -1 if self._clean else find_rot(self._home, self._segments, self._recovery_point)
+        rotten = (
+            -1 if self._clean else (yield from find_rot(self._home, self._segments, self._recovery_point))
+        )
         if rotten >= 0:
             self._damages.append(rotten)
 
     # segments
 
-    def _recover_segments(self) -> None:
+    def _recover_segments(self) -> Steps[None]:
         segments = self._segments
         active = segments[-1]
         if self._clean:
@@ -242,7 +249,7 @@ class _Loader:
             if segment is not active and segment.next_offset <= self._recovery_point:
                 continue
             limit = segment.next_offset
-            start, cut = self._recover(segment)
+            start, cut = yield from self._recover(segment)
             if segment.next_offset > self._recovery_point or cut:
                 if self._is_suspect:
                     segment.rewrite(start)
@@ -253,7 +260,7 @@ class _Loader:
                 return
             if cut or (segment.next_offset != limit and segment.next_offset not in self._gaps):
                 self._must_sync_names = True  # or the segments dropped here come back behind new records
-                self._drop_after(number)
+                yield from self._drop_after(number)
                 return
             segment.next_offset = limit
             segment.finish_indexes()
@@ -278,13 +285,13 @@ class _Loader:
         self._must_sync_names = True
         self._segments.append(active)
 
-    def _recover(self, segment: Segment) -> tuple[int, int]:
+    def _recover(self, segment: Segment) -> Steps[tuple[int, int]]:
         """Check the segment behind the recovery point and cut what is not whole: (from where, bytes cut off)."""
         position = segment.start_recovery(self._recovery_point)
-        end = self._scan(segment, position)
+        end = yield from self._scan(segment, position)
         if end == position and position:  # what the index says of this place is wrong, or it has rotted
             position = segment.start_recovery(0)
-            end = self._scan(segment, 0)
+            end = yield from self._scan(segment, 0)
         cut = segment.size - end
         if segment is self._segments[-1] and segment.next_offset < self._recovery_point:
             if self._is_mending:
@@ -301,7 +308,7 @@ class _Loader:
             self._cut_bytes += cut
         return position, cut
 
-    def _scan(self, segment: Segment, position: int) -> int:
+    def _scan(self, segment: Segment, position: int) -> Steps[int]:
         """Take in all whole batches from `position` on; where they end."""
         is_first, start = True, position
         # Beside what is damaged there may be more: what is kept of this segment is fetched by nothing else.
@@ -317,9 +324,10 @@ class _Loader:
             is_first = False
             self._assign_epoch(header)
             position = at + header.size
+            yield
         return position
 
-    def _drop_after(self, number: int) -> None:
+    def _drop_after(self, number: int) -> Steps[None]:
         end = self._segments[number].next_offset
         for segment in self._segments[number + 1 :]:
             log.warning("%s: removed, because the segment before it ends at offset %d", segment.log_path, end)
@@ -327,6 +335,7 @@ class _Loader:
             segment.unload()
             for suffix in SEGMENT_FILES:
                 self._disk.remove(f"{segment.path}{suffix}")
+            yield
         del self._segments[number + 1 :]
         self._damages.append(end)
 
@@ -348,13 +357,14 @@ class _Loader:
         if header.partition_leader_epoch > self._epochs.latest_epoch:
             self._epochs.assign(header.partition_leader_epoch, header.base_offset)
 
-    def _rebuild_epochs(self) -> None:
+    def _rebuild_epochs(self) -> Steps[None]:
         self._epochs.clear()
         for segment in self._segments:
             for _, header in segment.scan(0):
                 self._assign_epoch(header)
+                yield
 
-    def _epochs_fit(self, end: int) -> bool:
+    def _epochs_fit(self, end: int) -> Steps[bool]:
         """Whether every entry begins and ends with batches of its epoch. A file that was cut off may still be text.
 
         A clean end has synced the file. What lies between two batches of one epoch has that epoch too.
@@ -371,6 +381,7 @@ class _Loader:
             except CorruptSegmentError as error:
                 # Batches that cannot be walked through say nothing of their epochs, and would make a worse file.
                 log.warning("%s: %s", self._path, error)
+            yield
         return True
 
     def _epoch_at(self, offset: int) -> int:

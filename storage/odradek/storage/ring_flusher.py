@@ -53,6 +53,11 @@ class RingFlusher(Flusher):
         self._started_ns = 0
         loop.add_reader(self._ring.event, self._on_completed)
 
+    @property
+    def progress(self) -> int:
+        """See `Flusher.progress`."""
+        return super().progress + self._thread.progress
+
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
         """See `Flusher.submit`."""
         next_round = self._next
@@ -147,6 +152,7 @@ class RingFlusher(Flusher):
             target, descriptor = self._held[number]
             target.let_go(descriptor)
             self._left -= 1
+            self._ended_syncs += 1
             if result < 0:
                 failure = DiskSyncError(target.path, os.strerror(-result))
         if failure is not None:

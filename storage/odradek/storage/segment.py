@@ -363,11 +363,10 @@ class Segment:
 
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
         """Position and header of each batch from `position` on, up to the first that is not whole or out of place."""
-        file = self.open()
         size = self.size
         lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
         while size - position >= HEADER_SIZE:
-            chunk = file.pread(position, min(_SCAN_BYTES, size - position))
+            chunk = self.open().pread(position, min(_SCAN_BYTES, size - position))
             at = 0
             while len(chunk) - at >= HEADER_SIZE:
                 header = parse_header(chunk, at)

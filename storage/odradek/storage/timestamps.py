@@ -10,12 +10,18 @@ Kafka's LogSegment.findOffsetByTimestamp and UnifiedLog.fetchOffsetByTimestamp.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
 
-from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, Record, iter_records
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, Record, record_runs
+from odradek.proto.slices import Steps
+from odradek.storage.disk import DiskError
+from odradek.storage.log import PartitionLog
 from odradek.storage.segment import CorruptSegmentError, Segment
 from odradek.storage.segments import Segments
+
+_READ_BYTES: Final = 1 << 20
 
 
 class TimestampOffset(NamedTuple):
@@ -26,31 +32,59 @@ class TimestampOffset(NamedTuple):
     leader_epoch: int
 
 
-Search = Callable[[Segments], TimestampOffset | None]
+Found = TimestampOffset | ErrorCode | None
 
 
-def find_timestamp(segments: Segments, timestamp: int, start_offset: int) -> TimestampOffset | None:
+def search_timestamp(log: PartitionLog, timestamp: int) -> Steps[Found]:
+    """The first record whose timestamp is `timestamp` (ms) or later; None if there is none."""
+    return _search(log, lambda segments, start: _find_timestamp(segments, timestamp, start))
+
+
+def search_newest(log: PartitionLog, end_offset: int) -> Steps[Found]:
+    """The first record with the largest timestamp before `end_offset`; None if there is no record."""
+    return _search(log, lambda segments, start: _find_newest(segments, start, end_offset))
+
+
+def _search(log: PartitionLog, find: Callable[[Segments, int], Steps[Found]]) -> Steps[Found]:
+    if log.is_blank and not log.is_offline:
+        return None
+    while (local := log.load()) is not None:
+        start = log.offsets.log_start
+        try:
+            found = yield from local.unless_changed(
+                find(local.segments, start), ErrorCode.OFFSET_NOT_AVAILABLE
+            )
+        except DiskError as error:
+            return log.home.on_error(error)
+        if found is not ErrorCode.OFFSET_NOT_AVAILABLE and start == log.offsets.log_start:
+            return found
+    return ErrorCode.KAFKA_STORAGE_ERROR
+
+
+def _find_timestamp(segments: Segments, timestamp: int, start_offset: int) -> Steps[TimestampOffset | None]:
     """The first record at or after `start_offset` with `timestamp` or a later one. Raises DiskError."""
     for segment in segments:
         if segment.size and segment.max_timestamp >= timestamp and segment.next_offset > start_offset:
             segments.use(segment)
-            found = _find_in(segment, timestamp, start_offset)
+            found = yield from _find_in(segment, timestamp, start_offset)
             if found is not None:
                 return found
+        yield
     return None
 
 
-def _find_in(segment: Segment, timestamp: int, start_offset: int) -> TimestampOffset | None:
+def _find_in(segment: Segment, timestamp: int, start_offset: int) -> Steps[TimestampOffset | None]:
     first = max(start_offset, segment.times.lookup(timestamp))
     for position, header in segment.scan(segment.locate(first)):
         if header.max_timestamp >= timestamp and header.last_offset >= start_offset:
-            found = _find_record(segment, position, header, timestamp, start_offset)
+            found = yield from _find_record(segment, position, header, timestamp, start_offset)
             if found is not None:
                 return found
+        yield
     return None
 
 
-def find_newest(segments: Segments, start_offset: int, end_offset: int) -> TimestampOffset | None:
+def _find_newest(segments: Segments, start_offset: int, end_offset: int) -> Steps[TimestampOffset | None]:
     """The first record with the largest timestamp of those from `start_offset` to before `end_offset`. DiskError."""
     newest: Segment | None = None
     timestamp = -2
@@ -59,13 +93,14 @@ def find_newest(segments: Segments, start_offset: int, end_offset: int) -> Times
             break
         if segment.size and segment.next_offset > start_offset and segment.max_timestamp > timestamp:
             segments.use(segment)
-            found = _newest_in(segment, start_offset, end_offset)
+            found = yield from _newest_in(segment, start_offset, end_offset)
             if found > timestamp:
                 newest, timestamp = segment, found
-    return None if newest is None else _find_in(newest, timestamp, start_offset)
+        yield
+    return None if newest is None else (yield from _find_in(newest, timestamp, start_offset))
 
 
-def _newest_in(segment: Segment, start_offset: int, end_offset: int) -> int:
+def _newest_in(segment: Segment, start_offset: int, end_offset: int) -> Steps[int]:
     """The largest timestamp between the offsets, which may both lie inside the segment."""
     if segment.base_offset >= start_offset:
         if segment.next_offset <= end_offset:
@@ -81,23 +116,34 @@ def _newest_in(segment: Segment, start_offset: int, end_offset: int) -> int:
         if header.base_offset >= start_offset and header.last_offset < end_offset:
             newest = max(newest, header.max_timestamp)
         else:
-            records = _records(segment, at, header)
-            times = (r.timestamp for r in records if start_offset <= r.offset < end_offset)
-            newest = max(newest, max(times, default=newest))
+            for run in _records(segment, at, header):
+                newest = max([newest, *(r.timestamp for r in run if start_offset <= r.offset < end_offset)])
+                yield
+        yield
     return newest
 
 
 def _find_record(
     segment: Segment, position: int, header: BatchHeader, timestamp: int, start_offset: int
-) -> TimestampOffset | None:
-    for record in _records(segment, position, header):
-        if record.timestamp >= timestamp and record.offset >= start_offset:
-            return TimestampOffset(record.timestamp, record.offset, header.partition_leader_epoch)
+) -> Steps[TimestampOffset | None]:
+    for run in _records(segment, position, header):
+        for record in run:
+            if record.timestamp >= timestamp and record.offset >= start_offset:
+                return TimestampOffset(record.timestamp, record.offset, header.partition_leader_epoch)
+        yield
     return None
 
 
-def _records(segment: Segment, position: int, header: BatchHeader) -> list[Record]:
+def _records(segment: Segment, position: int, header: BatchHeader) -> Iterator[list[Record]]:
+    """As `record_runs`. Only offsets and timestamps count."""
+    if header.record_count == 1 and header.size > _READ_BYTES:
+        yield [Record(header.base_offset, header.max_timestamp, None, None)]
+        return
+    batch = bytearray()
+    for at in range(0, header.size, _READ_BYTES):
+        batch += segment.open().pread(position + at, min(_READ_BYTES, header.size - at))
+        yield []
     try:
-        return iter_records(segment.read_batch(position, header))
+        yield from record_runs(batch)
     except InvalidBatchError as error:
         raise CorruptSegmentError(segment.log_path, str(error)) from error

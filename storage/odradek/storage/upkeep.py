@@ -1,28 +1,36 @@
 """What changes the segments of a loaded log without changing its records: roll, and deletion of old segments.
 
 Decides: the order of the steps, such that a failure or a crash between any two leaves a whole log. Does not
-decide when (`log`), what is full (`segments.must_roll`) or what is old (`retention`). Everything raises
-DiskError.
+decide when (`log_schedule`), what is full (`segments.must_roll`) or what is old (`retention`). Everything but
+`look_after` raises DiskError.
 """
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Hashable
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
+from odradek.proto.slices import Steps
+from odradek.storage.disk import DiskError
 from odradek.storage.local_log import LocalLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producer_snapshots import StoredProducers
-from odradek.storage.retention import plan_retention
+from odradek.storage.retention import NEVER, SegmentSummary, plan_retention
 
-log = logging.getLogger(__name__)
+if TYPE_CHECKING:
+    from odradek.storage.log import PartitionLog
+
+logger = logging.getLogger(__name__)
 
 
-def roll(local: LocalLog, producers: StoredProducers, now_ms: int) -> None:
+def roll(local: LocalLog, producers: StoredProducers, now_ms: int, bulk: Hashable = None) -> None:
     """Begin a new segment at the log end, unless the active one is empty. DiskFullError: nothing changed."""
     if local.active.size:
         local.finish_active()
         producers.save(local)
-        local.begin_segment(now_ms)
+        local.begin_segment(now_ms, bulk)
 
 
 def roll_jitter_ms(topic: str, partition: int, config: LogConfig) -> int:
@@ -35,32 +43,63 @@ def roll_jitter_ms(topic: str, partition: int, config: LogConfig) -> int:
     return (partition * 0x9E3779B1 + len(topic)) % jitter if jitter > 0 else 0
 
 
-def find_start(
-    local: LocalLog,
-    producers: StoredProducers,
-    config: LogConfig,
-    high_watermark: int,
-    now_ms: int,
-) -> tuple[int, int]:
-    """(log start offset without the segments that are no longer wanted, when there may be more of them).
-
-    `high_watermark`: nothing from there on is deleted; -1 for the log end.
-    """
-    log_start_offset, end = local.offsets.log_start, local.offsets.log_end
-    limit = end if high_watermark < 0 else min(high_watermark, end)
-    plan = plan_retention(local.summaries(), config, log_start_offset, limit, now_ms)
-    if plan.delete_count:
-        if plan.delete_count == len(local.segments):
-            roll(local, producers, now_ms)
-        start = local.segments[plan.delete_count].base_offset
-        if start > log_start_offset:
-            log.info("%s: records below offset %d are deleted", local.path, start)
-            return start, plan.next_check_ms
-    return log_start_offset, plan.next_check_ms
+def look_after(log: PartitionLog, now_ms: int) -> Steps[int]:
+    """Do what is due: flush, retention, producers that expired. When to come again (ms)."""
+    log.is_scheduled = False
+    local, home = log.load() if log.is_loaded else None, log.home
+    if local is None:
+        return NEVER
+    if local.flush_due_ms <= now_ms:
+        local.flush_due_ms = NEVER
+        home.backlog.add("flush.ms", local)
+    expiry_ms = log.producers.expire(now_ms, home.producer_expiration_ms)
+    try:
+        due = yield from local.unless_changed(_run_retention(log, local, now_ms), now_ms)
+    except DiskError as error:
+        home.on_error(error)
+        due = now_ms + home.retention_check_interval_ms
+    due = min(due, expiry_ms, local.flush_due_ms)
+    log.is_scheduled = due < NEVER
+    return due
 
 
-def drop_segments_below(local: LocalLog, log_start_offset: int, due_ms: int) -> None:
-    """Take out the segments that end at or below the log start offset; their files are removed at `due_ms`."""
-    count = sum(segment.base_offset <= log_start_offset for segment in local.segments) - 1
-    if count > 0:
-        local.drop_oldest(count, due_ms)
+def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[int]:
+    """Delete what is no longer wanted; when to look again."""
+    interval = log.home.retention_check_interval_ms
+    next_check_ms = log.retention_checked_ms + interval
+    if now_ms >= next_check_ms:
+        config = None
+    elif log.offsets.log_start <= local.segments[0].base_offset:
+        return next_check_ms
+    else:  # records were deleted by offset: only what lies below goes now, age and size have their own time
+        config = replace(log.config, retention_ms=-1, retention_bytes=-1)
+    summaries: list[SegmentSummary] = []
+    while len(summaries) < len(local.segments) - 1:  # the log may roll during a pause
+        summaries.append(local.summary(local.segments[len(summaries)]))
+        yield
+    summaries.append(local.summary(local.active))
+    limit = local.end_offset if log.high_watermark < 0 else min(log.high_watermark, local.end_offset)
+    plan = plan_retention(summaries, config or log.config, log.offsets.log_start, limit, now_ms)
+    if config is None:
+        log.retention_checked_ms = now_ms
+        next_check_ms = max(plan.next_check_ms, now_ms + interval)
+    if plan.delete_count == len(local.segments):
+        roll(local, log.producers, now_ms, "retention")
+    start = local.segments[plan.delete_count].base_offset
+    if plan.delete_count and start > log.offsets.log_start:
+        logger.info("%s: records below offset %d are deleted", local.path, start)
+        log.set_start(local, start)
+    start = log.offsets.log_start
+    if log.home.may_drop_files(log):
+        while drop_oldest(log, local, start, now_ms + log.config.file_delete_delay_ms):
+            yield
+    return NEVER if local.end_offset <= start else next_check_ms
+
+
+def drop_oldest(log: PartitionLog, local: LocalLog, start: int, due_ms: int) -> bool:
+    """Take out the oldest segment if it ends at or below `start`; its files are removed at `due_ms`."""
+    if len(local.segments) < 2 or local.segments[1].base_offset > start:
+        return False
+    log.producers.on_dropped(local.segments[0].base_offset)
+    local.drop_oldest(1, due_ms)
+    return True

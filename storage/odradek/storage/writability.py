@@ -40,7 +40,7 @@ class Writability:
         self._is_full = False
         self._synced = -1
         self._waited_ms = 0
-        """How long a sync is under way without any more files than `_synced` being synced."""
+        """How long a sync is under way while `Flusher.progress` stays at `_synced`."""
         self._step: object = None
         self._step_ms = 0
         self._asked_ms = 0
@@ -73,10 +73,10 @@ class Writability:
 
     def _hanging(self, flusher: Flusher, now_ms: int, step: object) -> str | None:
         passed_ms = min(now_ms - self._asked_ms, COUNTED_MS_MAX)
-        is_same_sync = flusher.is_syncing and flusher.synced_targets == self._synced
+        is_same_sync = flusher.is_syncing and flusher.progress == self._synced
         self._waited_ms = self._waited_ms + passed_ms if is_same_sync else 0
         self._step_ms = self._step_ms + passed_ms if step is not None and step is self._step else 0
-        self._synced, self._step, self._asked_ms = flusher.synced_targets, step, now_ms
+        self._synced, self._step, self._asked_ms = flusher.progress, step, now_ms
         return "its disk hangs" if self.hangs else None
 
     def _shortage(self) -> str | None:

@@ -5,6 +5,7 @@ from tests.unit.storage.kit import Storage, append, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.batch_places import follow, measure
+from odradek.storage.chores import do_now
 
 COUNT = 30
 
@@ -103,7 +104,7 @@ def test_a_process_that_ends_during_a_truncation_leaves_no_damage():
         for _ in range(COUNT):
             append(log, 2, value=b"v" * 20)
         storage.flush()
-        storage.dirs.dirs[0].save_recovery_points()
+        do_now(storage.dirs.dirs[0].save_recovery_points())
         storage.memory.fail_call(call, sticky=True)
         is_over = log.truncate_to(35) is ErrorCode.NONE
         storage.memory.heal()

@@ -5,21 +5,29 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from odradek.storage.checkpoints import (
+    OffsetFile,
     decode_offsets,
     decode_partition_metadata,
-    encode_offsets,
     encode_partition_metadata,
     read_offsets,
-    write_offsets,
 )
+from odradek.storage.chores import do_now
 from odradek.storage.memory_disk import MemoryDisk
 
 
+def write_offsets(disk, offsets):
+    disk.makedirs("d")
+    file = OffsetFile(disk, "d", "f")
+    file.update(offsets)
+    do_now(file.write())
+    return disk.read("d/f")
+
+
 def test_offsets_are_kafkas_text():
-    data = encode_offsets({"a-b-0": 7, "t-12": 3})
+    data = write_offsets(MemoryDisk(), {"a-b-0": 7, "t-12": 3})
     assert data == b"0\n2\na-b 0 7\nt 12 3\n"
     assert decode_offsets(data) == {"a-b-0": 7, "t-12": 3}
-    assert encode_offsets({}) == b"0\n0\n"
+    assert write_offsets(MemoryDisk(), {}) == b"0\n0\n"
 
 
 @pytest.mark.parametrize(
@@ -41,8 +49,8 @@ def test_files_survive_a_power_cut():
     disk.makedirs("d")
     disk.sync_dir("")
     assert read_offsets(disk, "d/f") is None
-    write_offsets(disk, "d/f", {"t-0": 1})
-    write_offsets(disk, "d/f", {"t-0": 2})
+    write_offsets(disk, {"t-0": 1})
+    write_offsets(disk, {"t-0": 2})
     disk.crash()
     assert read_offsets(disk, "d/f") == {"t-0": 2}
     disk.open("d/f").truncate(1)

@@ -4,6 +4,7 @@ import pytest
 from tests.unit.storage.kit import NOW_MS, SMALL, Storage, append, batch, read_all
 
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.chores import do_now
 
 FOLDER = "data/t-0"
 BASES = [0, 16, 32, 48]
@@ -101,7 +102,7 @@ def _end(storage, how, lose):
     if how == "stop":
         storage.dirs.close()
     else:
-        storage.dirs.dirs[0].save_recovery_points()
+        do_now(storage.dirs.dirs[0].save_recovery_points())
         if how == "cut":
             storage.memory.crash()
     lose(storage.memory)
@@ -136,7 +137,7 @@ def test_what_retention_deletes_is_no_loss_however_the_process_ends():
         call += 1
         for end in (Storage.kill, Storage.crash):
             storage = _filled()
-            storage.dirs.dirs[0].save_recovery_points()
+            do_now(storage.dirs.dirs[0].save_recovery_points())
             log = storage.open()
             storage.memory.fail_call(call, sticky=True)
             log.advance_log_start_offset(40)

@@ -25,10 +25,10 @@ def test_an_epoch_without_its_file_is_not_known(storage, log):
     assert local is not None
     storage.memory.capacity = storage.memory.used_bytes
     with pytest.raises(DiskFullError):
-        log._epochs.assign(local, 5, 2)
+        log.epochs.assign(local, 5, 2)
     assert log.latest_epoch == 0
     storage.memory.capacity = None
-    log._epochs.assign(local, 5, 2)
+    log.epochs.assign(local, 5, 2)
     assert log.latest_epoch == 5
 
 

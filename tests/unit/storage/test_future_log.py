@@ -8,6 +8,7 @@ import pytest
 from tests.unit.storage.kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch, read_all
 
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 from odradek.storage.disk import DiskError, DiskFullError
 from odradek.storage.flusher import NameSync
 from odradek.storage.future_log import TAIL_BYTES_MAX, SourceGoneError, future_name
@@ -161,7 +162,7 @@ def test_it_is_ready_when_little_is_missing_and_the_rest_is_durable():
 async def test_a_cold_log_is_read_beside_the_loop(is_deleted):
     storage, log = filled()
     batches, steps = read_all(log), []
-    log.home._worker = Worker(steps.append)
+    log.home.worker = Worker(steps.append)
     storage.memory.evict()
     future = begin(storage, log)
     copying = asyncio.create_task(future.catch_up(700, lambda: float("inf")))
@@ -185,12 +186,12 @@ def test_the_copy_is_described_in_its_directory():
     storage, log = filled()
     future = begin(storage, log)
     future.step(log.size_bytes // 2)
-    here, there = storage.dirs.describe()
+    here, there = finish(storage.dirs.describe())
     assert [(topic, partition) for topic, partition, _ in here.partitions] == [("t", 0)]
     ((topic, partition, size, lag),) = there.futures
     assert (topic, partition, size) == ("t", 0, future.size_bytes)
     assert 0 < lag < 24
-    assert not storage.dirs.describe([("t", 1)])[1].futures
+    assert not finish(storage.dirs.describe([("t", 1)]))[1].futures
 
 
 def test_a_move_that_is_given_up_leaves_the_log_where_it_is():

@@ -2,6 +2,8 @@
 
 from tests.unit.storage.kit import NOW_MS, SMALL, append
 
+from odradek.storage.chores import do_now
+
 
 def _local(log):
     local = log.load(NOW_MS)
@@ -49,7 +51,7 @@ def test_dropped_segments_are_renamed_and_go_later(storage, log):
     names = storage.disk.listdir("data/t-0")
     assert "00000000000000000000.log.deleted" in names and "00000000000000000000.log" not in names
     assert local.segments[0].base_offset == base
-    storage.dirs.dirs[0].run_maintenance(NOW_MS + 500, 100)
+    do_now(storage.dirs.dirs[0].chores(NOW_MS + 500, 100))
     assert not [name for name in storage.disk.listdir("data/t-0") if name.endswith(".deleted")]
 
 
@@ -68,6 +70,6 @@ def test_summaries_for_retention(storage):
     log = storage.open(SMALL)
     append(log, timestamp=-1, value=b"v" * 900)
     append(log, timestamp=NOW_MS)
-    first, second = _local(log).summaries()
+    first, second = map(_local(log).summary, _local(log).segments)
     assert (first.base_offset, first.end_offset, first.max_timestamp) == (0, 1, 777), "the file's time"
     assert (second.base_offset, second.end_offset, second.max_timestamp) == (1, 2, NOW_MS)

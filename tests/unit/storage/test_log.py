@@ -6,9 +6,12 @@ from tests.unit.storage.kit import NOW_MS, SMALL, Storage, append, batch, read_a
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
+from odradek.proto.slices import finish
 from odradek.storage.log_config import LogConfig
 from odradek.storage.memory_disk import MemoryDisk
 from odradek.storage.retention import NEVER
+from odradek.storage.timestamps import search_newest, search_timestamp
+from odradek.storage.upkeep import look_after
 
 
 def test_offsets_and_epochs_are_stamped(log):
@@ -73,7 +76,7 @@ def test_flush_messages(storage):
 def test_flush_ms(storage):
     log = storage.open(LogConfig(flush_messages=1000, flush_ms=50))
     append(log)
-    assert storage.dirs.next_deadline_ms() == NOW_MS + 50
+    assert storage.dirs.schedule.next_deadline_ms() == NOW_MS + 50
     storage.dirs.run_maintenance(NOW_MS + 49)
     storage.flush()
     assert log.flushed_offset == 0
@@ -111,7 +114,7 @@ def test_a_follower_takes_the_leaders_batches(storage):
     assert read_all(follower) == read_all(leader)
     assert follower.active_producers() == leader.active_producers()
     assert [follower.end_offset_for_epoch(e) for e in range(3)] == [(0, 21), (1, 42), (2, 60)]
-    assert follower.max_timestamp_offset(99) == leader.max_timestamp_offset(99)
+    assert finish(search_newest(follower, 99)) == finish(search_newest(leader, 99))
     storage.flush()
     assert follower.flushed_offset == 60
 
@@ -285,8 +288,8 @@ def test_a_broken_disk_takes_the_directory_offline_for_good(storage):
         assert each.read(0, 100, 1) == ErrorCode.KAFKA_STORAGE_ERROR
         assert each.truncate_to(0) == ErrorCode.KAFKA_STORAGE_ERROR
         assert each.advance_log_start_offset(1) == ErrorCode.KAFKA_STORAGE_ERROR
-        assert each.offset_for_timestamp(0) == ErrorCode.KAFKA_STORAGE_ERROR
-        assert each.run_maintenance(NOW_MS) == NEVER
+        assert finish(search_timestamp(each, 0)) == ErrorCode.KAFKA_STORAGE_ERROR
+        assert finish(look_after(each, NOW_MS)) == NEVER
 
 
 def test_a_failed_sync_acknowledges_nothing(storage, log):

@@ -4,6 +4,7 @@ import pytest
 from tests.unit.storage.kit import NOW_MS, SMALL, Storage, append
 
 from odradek.storage.checkpoints import CLEAN_SHUTDOWN, LOG_START_OFFSETS, RECOVERY_POINTS
+from odradek.storage.chores import do_now
 from odradek.storage.disk import DiskError, DiskFullError, DiskSyncError
 from odradek.storage.failed_sync import FAILED_SYNC
 from odradek.storage.limits import DEFAULT_LIMITS
@@ -36,14 +37,14 @@ def test_recovery_points_follow_what_was_appended():
     append(log, 2)
     now_ms = NOW_MS + DEFAULT_LIMITS.checkpoint_interval_ms
     assert home.next_deadline_ms(NEVER) == now_ms
-    home.run_maintenance(now_ms, 1)
+    do_now(home.chores(now_ms, 1))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 3\n", "only what is flushed"
     assert home.next_deadline_ms(NEVER) == NEVER
     home.on_appended(log, 64 << 20)
     now_ms += DEFAULT_LIMITS.checkpoint_interval_ms
     assert home.next_deadline_ms(NEVER) == now_ms
     storage.flush()
-    home.run_maintenance(now_ms, 1)
+    do_now(home.chores(now_ms, 1))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 5\n"
 
 
@@ -73,12 +74,12 @@ def test_removals_have_a_budget_and_an_order():
         storage.disk.open(f"data/{number}.deleted", create=True)
         home.remove_later(due, f"data/{number}.deleted")
     assert home.next_deadline_ms(NEVER) == 10
-    home.run_maintenance(25, 1)
+    do_now(home.chores(25, 1))
     assert sorted(name for name in storage.disk.listdir("data") if name.endswith(".deleted")) == [
         "0.deleted",
         "2.deleted",
     ]
-    home.run_maintenance(25, 5)
+    do_now(home.chores(25, 5))
     assert home.next_deadline_ms(NEVER) == 30
 
 
@@ -132,7 +133,7 @@ def test_a_clean_end_of_many_logs_is_as_durable_as_that_of_few(count):
     syncs = [call for call in storage.memory.log if call == "sync_volume data"]
     assert len(syncs) == (2 if count > MANY_LOGS else 0)
     storage.crash()
-    assert len(storage.dirs.dirs[0].clean_names) == count
+    assert len(storage.dirs.dirs[0].clean_names) == (0 if count > MANY_LOGS else count)
     for partition in range(count):
         log = storage.open(partition=partition)
         assert (log.log_end_offset, log.latest_epoch) == (2, 0)
@@ -221,12 +222,12 @@ def test_what_a_full_disk_refused_is_written_later():
     storage.memory.capacity = storage.memory.used_bytes
     now = NOW_MS + DEFAULT_LIMITS.checkpoint_interval_ms
     with pytest.raises(DiskFullError):
-        home.run_maintenance(now, 1)
+        do_now(home.chores(now, 1))
     assert home.next_deadline_ms(NEVER) > NOW_MS, "no spinning"
     storage.memory.capacity = None
-    home.run_maintenance(now + RETRY_MS, 1)
+    do_now(home.chores(now + RETRY_MS, 1))
     assert storage.disk.read(f"data/{LOG_START_OFFSETS}") == b"0\n1\nt 0 3\n"
-    home.run_maintenance(now + DEFAULT_LIMITS.checkpoint_interval_ms, 1)
+    do_now(home.chores(now + DEFAULT_LIMITS.checkpoint_interval_ms, 1))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 4\n"
 
 

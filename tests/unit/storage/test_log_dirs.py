@@ -4,6 +4,7 @@ import pytest
 from tests.unit.storage.kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch
 
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 from odradek.storage.checkpoints import LOG_START_OFFSETS
 from odradek.storage.disk import DiskError, DiskLockedError
 from odradek.storage.log_config import LogConfig
@@ -71,7 +72,7 @@ def test_a_broken_directory_leaves_the_other_alone():
     assert storage.dirs.logs_in(first.home) == [first]
     assert append(second).base_offset == 1
     assert [storage.open(partition=p).home.path for p in range(2, 5)] == ["b"] * 3
-    described = storage.dirs.describe()
+    described = finish(storage.dirs.describe())
     assert [entry.online for entry in described] == [False, True]
     storage.dirs.close()
     assert not storage.disk.exists("a/.kafka_cleanshutdown")
@@ -137,10 +138,10 @@ def test_sizes_are_told_of_logs_that_were_never_opened():
     size = storage.open().size_bytes
     storage.kill()
     storage.open(topic="unwritten")
-    first, second = storage.dirs.describe()
+    first, second = finish(storage.dirs.describe())
     assert first.partitions == [("t", 0, size), ("t", 2, size), ("unwritten", 0, 0)]
     assert second.partitions == [("t", 1, size), ("t", 3, size)]
-    first, second = storage.dirs.describe([("t", 3), ("t", 9)])
+    first, second = finish(storage.dirs.describe([("t", 3), ("t", 9)]))
     assert (first.partitions, second.partitions) == ([], [("t", 3, size)])
     assert len(storage.dirs) == 1
 
@@ -234,10 +235,10 @@ def test_what_is_due_is_remembered_once_per_log():
         storage.dirs.run_maintenance(now)
         storage.flush()
         assert log.flushed_offset == log.log_end_offset
-    assert len(storage.dirs._due) < 5
+    assert len(storage.dirs.schedule._due) < 5
     storage.dirs.delete("t", 0, now)
     storage.dirs.run_maintenance(now + 600_000)
-    assert not storage.dirs._due and not storage.dirs._due_ms
+    assert not storage.dirs.schedule._due and not storage.dirs.schedule._due_ms
 
 
 def test_young_logs_nobody_uses_stay_unloaded():
@@ -279,14 +280,14 @@ def test_deadlines_are_announced():
     heard = []
     disk = MemoryDisk()
     dirs = LogDirs(disk, ["data"], lambda step: None)
-    dirs.on_deadline = heard.append
+    dirs.schedule.on_deadline = heard.append
     dirs.start(NOW_MS)
     log = dirs.open("t", 0, TOPIC_ID, LogConfig(flush_messages=100, flush_ms=20))
     append(log)
     assert NOW_MS + 20 in heard
-    assert dirs.next_deadline_ms() == NOW_MS + 20
+    assert dirs.schedule.next_deadline_ms() == NOW_MS + 20
     log.advance_log_start_offset(1)
-    assert heard[-1] == 0 == dirs.next_deadline_ms()
+    assert heard[-1] == 0 == dirs.schedule.next_deadline_ms()
     dirs.release_locks()
 
 
@@ -352,7 +353,7 @@ def test_a_disk_that_hangs_is_left_alone_by_upkeep():
     storage.memory.log = []
     for now_ms in range(NOW_MS, NOW_MS + 10_000, 1_000):
         storage.dirs.run_maintenance(now_ms)
-        assert storage.dirs.next_deadline_ms() > now_ms, "upkeep is busy with nothing"
+        assert storage.dirs.schedule.next_deadline_ms() > now_ms, "upkeep is busy with nothing"
     assert not [line for line in storage.memory.log if " data" in line]
     hanging.flusher.is_syncing = False
     hanging.obstacle(10_000)

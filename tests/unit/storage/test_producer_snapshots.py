@@ -3,6 +3,7 @@
 from tests.unit.storage.kit import NOW_MS, Storage, batch
 
 from odradek.storage import log_dir
+from odradek.storage.chores import do_now
 from odradek.storage.producer_snapshots import SNAPSHOT_BYTES
 
 
@@ -35,11 +36,11 @@ def test_a_new_one_inside_the_active_segment_replaces_the_one_before(storage, lo
     log = storage.open()
     assert _snapshots(storage)[-2:] == [active, 5]
     _append(log, 1)
-    log._producers.on_appended(SNAPSHOT_BYTES)
+    log.producers.on_appended(SNAPSHOT_BYTES)
     log.checkpoint()
     assert _snapshots(storage)[-2:] == [active, 6]
     log.checkpoint()
-    assert not log._producers.is_due
+    assert not log.producers.is_due
 
 
 def test_a_replay_begins_at_the_newest(monkeypatch):
@@ -47,7 +48,7 @@ def test_a_replay_begins_at_the_newest(monkeypatch):
     storage = Storage()
     _append(storage.open(), 20)
     storage.flush()
-    storage.dirs.dirs[0].save_recovery_points()
+    do_now(storage.dirs.dirs[0].save_recovery_points())
     storage.kill()
     log = storage.open()
     storage.memory.log = []

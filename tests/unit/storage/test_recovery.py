@@ -5,6 +5,7 @@ from tests.unit.storage.kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, bat
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage import log_dir
+from odradek.storage.chores import do_now
 
 LOG = "data/t-0/00000000000000000000.log"
 
@@ -73,7 +74,7 @@ def _rotten(batch_number, byte=80):
     storage = Storage()
     _fill(storage)
     storage.flush()
-    storage.dirs.dirs[0].save_recovery_points()
+    do_now(storage.dirs.dirs[0].save_recovery_points())
     segments = sorted(name for name in storage.disk.listdir("data/t-0") if name.endswith(".log"))
     assert len(segments) > 2
     position = batch_number * _size() + byte
@@ -221,11 +222,12 @@ def test_an_old_epoch_file_is_not_believed(storage):
     """The file is replaced without a sync: a power cut may bring back the one before."""
     _fill(storage, 3)
     storage.flush()
+    storage.open().checkpoint()
     old = storage.disk.read("data/t-0/leader-epoch-checkpoint")
     log = _fill(storage, 5, epoch=1)
     log = _fill(storage, 5, epoch=2)
     storage.flush()
-    storage.dirs.dirs[0].save_recovery_points()
+    do_now(storage.dirs.dirs[0].save_recovery_points())
     assert log.end_offset_for_epoch(1) == (1, 16)
     file = storage.memory.open("data/t-0/leader-epoch-checkpoint")
     file.truncate(0)
@@ -244,7 +246,7 @@ def test_an_epoch_file_that_contradicts_the_batches_is_not_believed(storage, ent
     _fill(storage, 5, epoch=1)
     _fill(storage, 5, epoch=2)
     storage.flush()
-    storage.dirs.dirs[0].save_recovery_points()
+    do_now(storage.dirs.dirs[0].save_recovery_points())
     file = storage.memory.open("data/t-0/leader-epoch-checkpoint")
     file.truncate(0)
     file.append([entries])

@@ -4,7 +4,8 @@ import pytest
 from tests.unit.storage.kit import NOW_MS, SMALL, Storage, append, batch
 
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.timestamps import TimestampOffset
+from odradek.proto.slices import finish
+from odradek.storage.timestamps import TimestampOffset, search_newest, search_timestamp
 
 
 def _log(times):
@@ -20,26 +21,26 @@ def _at(time, offset):
 
 def test_the_first_in_offset_order_counts():
     log = _log([0, 100, 50, 200, 10] * 6)
-    assert log.offset_for_timestamp(NOW_MS - 5) == _at(0, 0)
-    assert log.offset_for_timestamp(NOW_MS + 1) == _at(1, 1)
-    assert log.offset_for_timestamp(NOW_MS + 3) == _at(100, 3)
-    assert log.offset_for_timestamp(NOW_MS + 102) == _at(102, 5)
-    assert log.offset_for_timestamp(NOW_MS + 103) == _at(200, 9)
-    assert log.offset_for_timestamp(NOW_MS + 203) is None
-    assert log.max_timestamp_offset(log.log_end_offset) == _at(202, 11)
+    assert finish(search_timestamp(log, NOW_MS - 5)) == _at(0, 0)
+    assert finish(search_timestamp(log, NOW_MS + 1)) == _at(1, 1)
+    assert finish(search_timestamp(log, NOW_MS + 3)) == _at(100, 3)
+    assert finish(search_timestamp(log, NOW_MS + 102)) == _at(102, 5)
+    assert finish(search_timestamp(log, NOW_MS + 103)) == _at(200, 9)
+    assert finish(search_timestamp(log, NOW_MS + 203)) is None
+    assert finish(search_newest(log, log.log_end_offset)) == _at(202, 11)
 
 
 def test_deleted_records_do_not_count():
     log = _log([900, 100, 50])
-    assert log.max_timestamp_offset(log.log_end_offset) == _at(902, 2)
+    assert finish(search_newest(log, log.log_end_offset)) == _at(902, 2)
     log.advance_log_start_offset(2)
-    assert log.offset_for_timestamp(NOW_MS) == _at(902, 2)
+    assert finish(search_timestamp(log, NOW_MS)) == _at(902, 2)
     log.advance_log_start_offset(4)
-    assert log.offset_for_timestamp(NOW_MS) == _at(101, 4)
-    assert log.max_timestamp_offset(log.log_end_offset) == _at(102, 5)
+    assert finish(search_timestamp(log, NOW_MS)) == _at(101, 4)
+    assert finish(search_newest(log, log.log_end_offset)) == _at(102, 5)
     log.advance_log_start_offset(9)
-    assert log.max_timestamp_offset(log.log_end_offset) is None
-    assert log.offset_for_timestamp(0) is None
+    assert finish(search_newest(log, log.log_end_offset)) is None
+    assert finish(search_timestamp(log, 0)) is None
 
 
 def test_the_newest_before_an_offset_is_found_in_every_segment():
@@ -50,21 +51,21 @@ def test_the_newest_before_an_offset_is_found_in_every_segment():
         stamps = [time + index for time in times for index in range(3)][:end]
         newest = max(stamps, default=None)
         expected = None if newest is None else _at(newest, stamps.index(newest))
-        assert log.max_timestamp_offset(end) == expected, end
+        assert finish(search_newest(log, end)) == expected, end
 
 
 @pytest.mark.parametrize("codec", [1, 2, 3, 4])
 def test_compressed_batches_are_looked_into(codec):
     log = Storage().open(SMALL)
     log.append_as_leader(batch(50, codec=codec), 3, NOW_MS)
-    assert log.offset_for_timestamp(NOW_MS + 33) == TimestampOffset(NOW_MS + 33, 33, 3)
+    assert finish(search_timestamp(log, NOW_MS + 33)) == TimestampOffset(NOW_MS + 33, 33, 3)
 
 
 def test_an_empty_log_and_damage(storage, log):
-    assert log.max_timestamp_offset(log.log_end_offset) is None
-    assert log.offset_for_timestamp(0) is None
+    assert finish(search_newest(log, log.log_end_offset)) is None
+    assert finish(search_timestamp(log, 0)) is None
     append(log, 3)
     file = storage.memory.open(f"{log.path}/00000000000000000000.log")
     file.pwrite(61, b"\xff\xff\xff")
-    assert log.offset_for_timestamp(0) == ErrorCode.CORRUPT_MESSAGE
+    assert finish(search_timestamp(log, 0)) == ErrorCode.CORRUPT_MESSAGE
     assert not log.is_offline

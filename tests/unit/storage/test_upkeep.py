@@ -2,10 +2,10 @@
 
 from tests.unit.storage.kit import NOW_MS, SMALL, Storage, append
 
-from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.disk import DiskError
 from odradek.storage.log_config import LogConfig
-from odradek.storage.upkeep import drop_segments_below, find_start, roll
+from odradek.storage.upkeep import roll
+
+LATER_MS = NOW_MS + 600_000
 
 
 def _log(storage, count):
@@ -20,7 +20,7 @@ def test_roll(storage):
     local = log.load(NOW_MS)
     assert local is not None
     for _ in range(2):  # the second finds an empty segment and does nothing
-        roll(local, log._producers, NOW_MS)
+        roll(local, log.producers, NOW_MS)
         assert [segment.base_offset for segment in local.segments] == [0, 2]
     assert storage.disk.exists("data/t-0/00000000000000000000.timeindex")
     assert storage.disk.exists("data/t-0/00000000000000000002.log")
@@ -32,10 +32,9 @@ def test_everything_old_goes_and_the_end_stays(storage):
     local = log.load(NOW_MS)
     assert local is not None
     config = LogConfig(retention_ms=10, file_delete_delay_ms=5)
-    start, _ = find_start(local, log._producers, config, 20, NOW_MS + 1000)
-    assert log.advance_log_start_offset(start) is ErrorCode.NONE
-    storage.dirs.run_maintenance(NOW_MS)
-    assert (start, len(local.segments), local.active.base_offset) == (20, 1, 20)
+    log.update_config(config)
+    storage.dirs.run_maintenance(LATER_MS)
+    assert (len(local.segments), local.active.base_offset) == (1, 20)
     storage.kill()
     log = storage.open()
     assert (log.log_start_offset, log.log_end_offset) == (20, 20)
@@ -46,15 +45,10 @@ def test_a_crash_between_any_two_steps_leaves_a_whole_log():
         storage = Storage()
         log = _log(storage, 12)
         storage.flush()
-        local = log.load(NOW_MS)
-        assert local is not None
+        log.update_config(LogConfig(retention_ms=10))
         storage.memory.fail_call(n)
-        try:
-            start, _ = find_start(local, log._producers, LogConfig(retention_ms=10), 12, NOW_MS + 1000)
-            drop_segments_below(local, start, NOW_MS + 1000)
-        except DiskError:
-            pass
-        else:
+        storage.dirs.run_maintenance(LATER_MS)
+        if not storage.failures:
             break
         for crash in (storage.kill, storage.crash):
             storage.memory.heal()

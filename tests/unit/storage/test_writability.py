@@ -72,7 +72,7 @@ def test_a_read_that_hangs_beside_the_loop_is_an_obstacle(tmp_path):
     dirs = LogDirs(OsDisk(10), [str(tmp_path)], lambda call: call())
     dirs.start(0)
     (home,) = dirs.dirs
-    home._worker.run(read(), lambda _: ended.set())
+    home.worker.run(read(), lambda _: ended.set())
     began.wait(10)
     assert [home.obstacle(1000 * second) for second in range(6)] == [None] * 5 + ["its disk hangs"]
     released.set()

@@ -12,13 +12,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
 from odradek.node.controller.image import TopicImage
 from odradek.node.partition.directories import UNASSIGNED, assigned_directory
 from odradek.node.partition.replicas import Partition, Replicas
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 from odradek.storage.disk import DiskError
 from odradek.storage.future_log import NAME_MAX, FutureLog, SourceGoneError, future_name
 from odradek.storage.log import PartitionLog
@@ -60,29 +62,33 @@ class LogDirsService:
         self._moves: set[asyncio.Task[None]] = set()
         self._on_moved = on_moved
 
-    def directories(self, asked: Iterable[tuple[str, int]] | None) -> list[DescribedDir]:
+    def directories(self, wanted: Collection[tuple[str, int]] | None) -> Steps[list[DescribedDir]]:
         """Every directory, with the logs asked for (None: all of them)."""
-        wanted = None if asked is None else frozenset(asked)
-        directories = self._log_dirs.describe(wanted)
-        self._add_unwritten(directories, wanted)
+        directories = yield from self._log_dirs.describe(wanted)
+        yield from self._add_unwritten(directories, wanted)
         return [described._replace(path=os.path.abspath(described.path)) for described in directories]
 
     def _add_unwritten(
-        self, directories: Sequence[DescribedDir], wanted: frozenset[tuple[str, int]] | None
-    ) -> None:
+        self, directories: Sequence[DescribedDir], wanted: Collection[tuple[str, int]] | None
+    ) -> Steps[None]:
         """Replicas without a log, which is made when it is first written to: they are empty, where it will be."""
         by_path = {home.path: home.partitions for home in directories if home.online}
-        known = {(topic, index) for home in directories for topic, index, _ in home.partitions}
+        known: defaultdict[str, set[int]] = defaultdict(set)
+        for home in directories:
+            for name, index, _ in home.partitions:
+                known[name].add(index)
+                yield
         for topic in self._topics():
             for index, place in enumerate(topic.partitions):
                 key = (topic.name, index)
                 if (
                     self._replicas.node_id in place.replicas
-                    and key not in known
+                    and index not in known[topic.name]
                     and (wanted is None or key in wanted)
                     and (partitions := by_path.get(self._future_path(topic, index))) is not None
                 ):
                     partitions.append((*key, 0))
+                yield
 
     def _future_path(self, topic: TopicImage, index: int) -> str:
         """The directory in which a log will be made; empty where it cannot be used now."""

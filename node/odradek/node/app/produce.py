@@ -3,19 +3,26 @@
 `acks=all` waits for the high watermark, which counts only records that are fsynced on every in-sync replica. `acks=1`
 waits for the disk of this node. `acks=0` gets no answer but waits like `acks=1`, so that the next request on its
 connection finds the records of a topic without followers.
+
+A request with many partitions or a large batch is appended in slices. Later requests of its connection follow it.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
+from functools import partial
 from typing import Final, Protocol
 
 from odradek.node.partition.partition import OffsetWaiter
 from odradek.node.partition.replicas import ACKS_ALL, Partition, Replicas
+from odradek.node.partition.work_queue import WorkQueue
 from odradek.node.runtime.alarm import Alarm
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL
+from odradek.proto.slices import Steps
+from odradek.storage.batch_validator import Rejected, Validated, takes_long, validate_steps
+from odradek.storage.large_batches import write_then
 from odradek.storage.log import AppendResult
 
 Records = bytearray | memoryview
@@ -27,7 +34,7 @@ NO_TRANSACTIONS: Final = AppendResult(
 )
 SWEEP_MS_MIN: Final = 20
 """The shortest timeout, and the pause after a sweep for timeouts, which visits every request that waits."""
-_ATTRIBUTES_AT: Final = 22  # the low byte of a batch's attributes
+ATTRIBUTES_AT: Final = 22  # the low byte of a batch's attributes
 
 
 class WaitingProduce(OffsetWaiter, Protocol):
@@ -49,6 +56,63 @@ class Produces:
         self._alarm = new_alarm(self._sweep)
         self._deadlines_ms: dict[WaitingProduce, int] = {}
         self._drained: asyncio.Event | None = None
+        self.appending: dict[str, WorkQueue] = {}
+        """The requests that are not appended completely, by connection id."""
+
+    def in_order(self, connection_id: str, appends: Steps[None]) -> None:
+        """Do the appends of a request after those of the earlier requests of its connection."""
+        if connection_id not in self.appending:
+            self.appending[connection_id] = WorkQueue(0, partial(self._on_appended, connection_id))
+        self.appending[connection_id].add(appends)
+
+    def _on_appended(self, connection_id: str) -> None:
+        del self.appending[connection_id]
+        if self._drained is not None:
+            self._drained.set()
+
+    def find(self, topic: str, index: int) -> Steps[Partition | ErrorCode]:
+        """`Replicas.find`, in a step in which the partition has no long append."""
+        yield from self._replicas.prepare(topic, index)
+        while isinstance(found := self._replicas.find(topic, index), Partition) and found.long_append:
+            next(found.long_append, None)  # to wait would only take slices from it
+            yield
+        return found
+
+    def takes_long(self, partition: Partition, records: Records) -> bool:
+        """Whether the batch needs `append_long`."""
+        return takes_long(records, partition.log.config, self._clock())
+
+    def append_long(
+        self,
+        partition: Partition,
+        records: Records,
+        version: int,
+        append: Callable[[Validated | Rejected], None],
+    ) -> Steps[None]:
+        """Validate and write a batch in steps, then call `append` with the value for `checked`."""
+
+        def end(checked: Validated | Rejected) -> None:
+            partition.long_append = None
+            found = self._replicas.find(partition.topic, partition.index)
+            if found is not partition:
+                error = found if isinstance(found, ErrorCode) else ErrorCode.NOT_LEADER_OR_FOLLOWER
+                checked = Rejected(error, "this node stopped leading the partition during the append")
+            append(checked)
+
+        def steps() -> Steps[None]:
+            now_ms = self._clock()
+            checked = yield from validate_steps(records, partition.log.config, 0, 0, now_ms, version)
+            if isinstance(checked, Validated) and partition.replica.is_leader:
+                yield from write_then(partition.log, checked.records, now_ms, partial(end, checked))
+            else:
+                end(checked)
+
+        own = partition.long_append = steps()
+        try:
+            yield from own
+        finally:
+            if partition.long_append is own:
+                partition.long_append = None
 
     def append(
         self,
@@ -58,11 +122,13 @@ class Produces:
         acks: int,
         timeout_ms: int,
         version: int,
+        bulk: Hashable = None,
+        checked: Validated | Rejected | None = None,
     ) -> tuple[AppendResult, bool]:
         """The result, and whether the batch is not safe yet. Then `waiter` hears of it later and calls `finish`."""
-        if records is not None and len(records) > _ATTRIBUTES_AT and records[_ATTRIBUTES_AT] & TRANSACTIONAL:
+        if records is not None and len(records) > ATTRIBUTES_AT and records[ATTRIBUTES_AT] & TRANSACTIONAL:
             return NO_TRANSACTIONS, False
-        result = self._replicas.append(partition, records, self._clock(), version, acks)
+        result = self._replicas.append(partition, records, self._clock(), version, acks, bulk, checked)
         if acks == ACKS_ALL:
             safe_end, waiters = partition.replica.offsets.high_watermark, partition.produce_waiters
         else:
@@ -85,9 +151,14 @@ class Produces:
 
     async def drain(self) -> None:
         """Return when no request waits."""
-        while self._deadlines_ms:
+        while self._deadlines_ms or self.appending:
             self._drained = asyncio.Event()
             await self._drained.wait()
+
+    def stop(self) -> None:
+        """Append nothing more of the requests that have paused."""
+        while self.appending:
+            self.appending.popitem()[1].stop()
 
     def _sweep(self, now_ms: int) -> int | None:
         for waiter in [waiter for waiter, due_ms in self._deadlines_ms.items() if due_ms <= now_ms]:

@@ -1,8 +1,8 @@
 """Where the metadata places partitions, and what this node does about it: lead, follow, or let go. A thin shell.
 
-A delta costs what changed in it: a partition that stayed the same object is passed over. Partitions that this node
-comes to follow are opened a few at a time, so that thousands of them do not stop the loop; those it leads are opened
-when somebody uses them.
+A delta costs what changed in it: a partition that stayed the same object is passed over. Deltas are worked through in
+order and in slices, and each step places its partition as the newest image does. Partitions that this node comes to
+follow are opened in slices too; those it leads are opened at their first use.
 
 A partition that the metadata has in another log directory than it is in is not followed before that is put right
 (`directories`).
@@ -14,7 +14,9 @@ stays, and a log line names it: the next topic of its name moves it aside.
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from collections import OrderedDict, deque
 from collections.abc import Sequence
 from itertools import compress, count
 from operator import is_not
@@ -29,7 +31,9 @@ from odradek.node.partition.parked_followers import ParkedFollowers
 from odradek.node.partition.partition import Partition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replicas import Replicas
+from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 from odradek.storage.log_dirs import LogDirs
 
 log = logging.getLogger(__name__)
@@ -38,9 +42,6 @@ TOPIC: Final = 2
 BROKER: Final = 4
 """Kinds of resources that configs belong to, with the numbers of the wire."""
 
-_OPENED_PER_TURN: Final = 512
-_LOAD_COSTS: Final = 32
-"""Of a log that is on disk, in units of one that is not."""
 _WAIT_WHILE_OPENING_MS: Final = 5
 _RETRY_MS: Final = 1_000
 _NAMED_MAX: Final = 20
@@ -65,71 +66,98 @@ class Assignments:
         self._logs = logs
         self._parked_followers = parked_followers
         self._directories = directories
-        self._call_soon = ports.call_soon
+        self._image = ports.image
         self._alarm = ports.new_alarm(self._on_retry)
-        self._to_open: dict[tuple[str, int], None] = {}
+        self._to_open: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._failed_to_open: dict[tuple[str, int], None] = {}
         self._misplaced: set[Partition] = set()
         """To be followed once the metadata has it where it is."""
-        self._is_opening = False
+        self._opening: asyncio.Future[None] | None = None
         self._is_first = True
+        self._is_stopped = False
+        self._deltas: deque[MetadataDelta] = deque()  # not worked through yet
+        self._expected: set[int] = set()  # nodes that are about to follow more partitions of this one
+        replicas.on_outdated, replicas.on_closed = self._on_outdated, self._forget
+
+    def applied_index(self) -> int:
+        """Of the newest image that has reached every partition."""
+        return (self._deltas[0].before if self._deltas else self._image()).applied_index
+
+    def stop(self) -> None:
+        """Place and open nothing more."""
+        self._is_stopped = True
+        self._alarm.cancel()
+        self._replicas.stop()
+        if self._opening is not None:
+            self._opening.cancel()
 
     def on_image(self, delta: MetadataDelta, image: object) -> None:
         """Every image, in order; the first is what was there before this life of the node."""
         is_first, self._is_first = self._is_first, False
         known = delta.before.topics_by_id
         deleted = list(delta.deleted_topics.values())
-        for topic in deleted:
-            self._forget_topic(topic)
         if not is_first:
             created = [one for topic_id, one in delta.changed_topics.items() if topic_id not in known]
             self._replicas.on_topics_created(created)
         reconfigured = self._reconfigured(delta)
         if deleted or reconfigured:
             self._replicas.on_topics_changed(deleted, reconfigured)
-        expected: set[int] = set()
-        for topic_id, topic in delta.changed_topics.items():
-            before = known.get(topic_id)
-            self._place_topic(topic, () if before is None else before.partitions, expected)
-        if is_first:
-            self._sweep(delta)
-        if delta.changed_brokers:
-            self._in_sync.on_brokers_changed(delta.changed_brokers.keys())
-        expected.discard(self._node_id)
-        self._parked_followers.expect(expected, self._alarm.monotonic_ms())
+        if self._is_stopped:
+            self._replicas.stop()
+        else:
+            self._deltas.append(delta)
+            self._replicas.updates.add(self._apply(delta, is_first=is_first))
+
+    def _apply(self, delta: MetadataDelta, *, is_first: bool) -> Steps[None]:
+        try:
+            for topic_id, topic in delta.changed_topics.items():
+                before = delta.before.topics_by_id.get(topic_id)
+                yield from self._place_topic(topic, () if before is None else before.partitions)
+            if is_first:
+                yield from self._sweep(delta)
+            if delta.changed_brokers:
+                self._in_sync.on_brokers_changed(delta.changed_brokers.keys())
+            expected, self._expected = self._expected - {self._node_id}, set()
+            self._parked_followers.expect(expected, self._alarm.monotonic_ms())
+        finally:
+            self._deltas.popleft()
 
     def on_damaged(self, topic: TopicImage, index: int) -> None:
         """The log of a replica of this node lost a part, and a read has found it."""
-        place = topic.partitions[index]
-        self._place(topic, index, place, place, set())
+        self._place(topic.topic_id, index)
+
+    def _on_outdated(self, partition: Partition) -> None:
+        topic = self._image().topic(partition.topic)
+        if topic is not None and topic.partitions[partition.index] is not partition.place:
+            self._place(topic.topic_id, partition.index)
 
     def _reconfigured(self, delta: MetadataDelta) -> list[str]:
         kinds = {kind for kind, _ in delta.changed_configs}
         if BROKER in kinds:  # every default may be another
-            return list({topic for topic, _ in self._replicas.opened()})
+            return [topic.name for topic in delta.before.topics_by_id.values()]
         return [name for kind, name in delta.changed_configs if kind == TOPIC]
 
-    def _place_topic(self, topic: TopicImage, before: Sequence[PartitionImage], expected: set[int]) -> None:
+    def _place_topic(self, topic: TopicImage, before: Sequence[PartitionImage]) -> Steps[None]:
         places = topic.partitions
         # Why so: a topic may have thousands of partitions of which one has changed.
         for index in compress(count(), map(is_not, before, places)):
             if before[index] != places[index]:
-                self._place(topic, index, places[index], before[index], expected)
+                self._place(topic.topic_id, index, was_here=self._node_id in before[index].replicas)
+            yield
         for index in range(len(before), len(places)):
-            self._place(topic, index, places[index], None, expected)
+            self._place(topic.topic_id, index)
+            yield
 
-    def _place(
-        self,
-        topic: TopicImage,
-        index: int,
-        place: PartitionImage,
-        old: PartitionImage | None,
-        expected: set[int],
-    ) -> None:
-        partition = self._replicas.get(topic.name, index)
+    def _place(self, topic_id: bytes, index: int, *, was_here: bool = False) -> None:
+        topic = self._image().topics_by_id.get(topic_id)
+        if topic is None:
+            return
+        self._replicas.purge(topic.name, index)
+        place, partition = topic.partitions[index], self._replicas.get(topic.name, index)
         if self._node_id not in place.replicas:
-            if partition is not None or (old is not None and self._node_id in old.replicas):
-                self._let_go(topic.name, index, partition)
+            if partition is not None or was_here:
+                log.info("%s-%d: the replica is removed from this node", topic.name, index)
+                self._replicas.remove(topic.name, index)
         elif partition is not None:
             is_new = self._replicas.apply(partition, place)
             may_be_followed = self._directories.may_be_followed(topic, index, place)
@@ -138,12 +166,12 @@ class Assignments:
             elif is_new:
                 self._misplaced.discard(partition)
                 self._fetchers.unfollow(partition)
-                expected.update(place.replicas)
+                self._expected.update(place.replicas)
             else:
                 self._in_sync.reconsider(partition)
         elif place.leader == self._node_id:
             self._to_open.pop((topic.name, index), None)
-            expected.update(place.replicas)
+            self._expected.update(place.replicas)
             self._directories.may_be_followed(topic, index, place)
         elif place.leader >= 0:
             self._open_soon((topic.name, index))
@@ -164,36 +192,28 @@ class Assignments:
         place = topic.partitions[partition.index]
         if not self._directories.may_be_followed(topic, partition.index, place):
             self._misplaced.add(partition)
-
-    def _let_go(self, topic: str, index: int, partition: Partition | None) -> None:
-        log.info("%s-%d: the replica is removed from this node", topic, index)
-        if partition is not None:
-            self._forget(partition)
-        self._to_open.pop((topic, index), None)
-        self._replicas.remove(topic, index)
-
-    def _forget_topic(self, topic: TopicImage) -> None:
-        for index in range(len(topic.partitions)):
-            self._to_open.pop((topic.name, index), None)
-            self._failed_to_open.pop((topic.name, index), None)
-            partition = self._replicas.get(topic.name, index)
-            if partition is not None:
-                self._forget(partition)
+        if self._deltas:
+            # It is opened as the newest image places it, so its step of a delta will find nothing new.
+            if place.leader == self._node_id:
+                self._expected.update(place.replicas)
+            else:
+                self._open_soon((partition.topic, partition.index))
 
     def _forget(self, partition: Partition) -> None:
         self._fetchers.unfollow(partition)
         self._misplaced.discard(partition)
 
-    def _sweep(self, delta: MetadataDelta) -> None:
+    def _sweep(self, delta: MetadataDelta) -> Steps[None]:
         """Let go of logs that were placed elsewhere while this node was away."""
         topics = {topic.name: topic for topic in delta.changed_topics.values()}
         unknown = []
-        for name, index in list(self._logs.on_disk()):
-            topic = topics.get(name)
+        for name, index in self._logs.on_disk():
+            topic = self._image().topic(name) or topics.get(name)
             if topic is None or index >= len(topic.partitions):
                 unknown.append(f"{name}-{index}")
             elif self._node_id not in topic.partitions[index].replicas:
-                self._let_go(name, index, self._replicas.get(name, index))
+                self._place(topic.topic_id, index, was_here=True)
+            yield
         if unknown:
             log.warning(
                 "%d logs on disk belong to no partition of the cluster, for example because their topic was deleted"
@@ -206,32 +226,26 @@ class Assignments:
 
     def _open_soon(self, key: tuple[str, int]) -> None:
         self._to_open[key] = None
-        if not self._is_opening:
-            self._is_opening = True
+        if self._opening is None or self._opening.done():
             self._fetchers.hurry(_WAIT_WHILE_OPENING_MS)
-            self._call_soon(self._open_some)
+            self._opening = slices.later(self._open_all())
 
-    def _open_some(self) -> None:
-        budget = _OPENED_PER_TURN
-        while self._to_open and budget > 0:
+    def _open_all(self) -> Steps[None]:
+        while self._to_open:
             key = next(iter(self._to_open))
-            del self._to_open[key]
-            partition = self._replicas.get(*key) or self._replicas.open(*key, as_follower=True)
+            yield from self._replicas.prepare(*key)
+            partition = self._replicas.find_own(*key)
+            self._to_open.pop(key, None)
             if isinstance(partition, Partition):
-                budget -= 1 if partition.log.is_blank else _LOAD_COSTS
                 if not partition.replica.is_leader and partition not in self._misplaced:
                     self._fetchers.follow(partition)
             elif partition is ErrorCode.KAFKA_STORAGE_ERROR:
-                budget -= _LOAD_COSTS
                 found = self._replicas.find_log(*key)
                 if found is not None and not found.is_offline:  # what is in a failed directory stays closed
                     self._failed_to_open[key] = None
                     self._alarm.announce(self._alarm.monotonic_ms() + _RETRY_MS)
-        if self._to_open:
-            self._call_soon(self._open_some)
-        else:
-            self._is_opening = False
-            self._fetchers.hurry(None)
+            yield
+        self._fetchers.hurry(None)
 
     def _on_retry(self, now_ms: int) -> int | None:
         """A log that could not be loaded may be, by now (a full disk)."""

@@ -1,11 +1,20 @@
-"""When the logs are looked after: the timer that `storage.log_dirs` asks for and does not own."""
+"""When the logs are looked after: the timer that `storage.log_schedule` asks for and does not own."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from functools import partial
+from typing import Final
 
-from odradek.node.runtime.alarm import Alarm
-from odradek.storage.log_dirs import LogDirs
+from odradek.node.runtime.alarm import FAILED_MS, Alarm
+from odradek.proto import slices
+from odradek.proto.slices import Steps
+from odradek.storage.chores import Blocking, Chores
+from odradek.storage.disk import DiskSyncError
+from odradek.storage.log_schedule import LogSchedule
+
+_HANG_CHECK_S: Final = 1.0
 
 
 class Maintenance:
@@ -13,13 +22,15 @@ class Maintenance:
 
     def __init__(
         self,
-        logs: LogDirs,
+        logs: LogSchedule,
         clock: Callable[[], int],
         new_alarm: Callable[[Callable[[int], int | None]], Alarm],
     ) -> None:
         self._logs = logs
         self._clock = clock
         self._alarm = new_alarm(self._on_due)
+        self._task: asyncio.Task[None] | None = None
+        self._is_stopped = False
 
     def announce(self, due_ms: int) -> None:
         """A log wants to be looked after at `due_ms` (wall clock)."""
@@ -29,12 +40,55 @@ class Maintenance:
         self._alarm.announce(self._monotonic(self._logs.next_deadline_ms()))
 
     def stop(self) -> None:
+        self._is_stopped = True
         self._alarm.cancel()
+        if self._task is not None:
+            self._task.cancel()
 
     def _monotonic(self, due_ms: int) -> int:
         return self._alarm.monotonic_ms() + max(0, due_ms - self._clock())
 
-    def _on_due(self, now_ms: int) -> int | None:
-        self._logs.run_maintenance(self._clock())
-        # Why at least 1 ms: a deadline in the past must not become a busy loop.
-        return max(self._monotonic(self._logs.next_deadline_ms()), now_ms + 1)
+    def _on_due(self, now_ms: int) -> None:
+        if self._task is None and not self._is_stopped:
+            self._task = asyncio.get_running_loop().create_task(self._run())
+            self._task.add_done_callback(partial(self._on_done, now_ms))
+
+    def _on_done(self, began_ms: int, task: asyncio.Task[None]) -> None:
+        self._task = None
+        if not task.cancelled() and not self._is_stopped:
+            # A deadline in the past must not become a busy loop.
+            earliest_ms = began_ms + (FAILED_MS if task.exception() else 1)
+            self._alarm.announce(max(self._monotonic(self._logs.next_deadline_ms()), earliest_ms))
+            task.result()
+
+    async def _run(self) -> None:
+        chores = self._logs.chores(self._clock())
+        while (blocking := await slices.run(self._until_blocking(chores))) is not None:
+            await self._in_worker(blocking)
+
+    @staticmethod
+    def _until_blocking(chores: Chores) -> Steps[Blocking | None]:
+        for chore in chores:
+            if chore is not None:
+                return chore
+            yield
+        return None
+
+    async def _in_worker(self, blocking: Blocking) -> None:
+        """Return early if the disk hangs. The schedule then goes on with the other directories."""
+        home = next(home for home in self._logs.dirs if home.path == blocking.directory)
+        ended = asyncio.get_running_loop().create_future()
+
+        def job() -> Steps[None]:
+            blocking.call()
+            yield from ()
+
+        def on_done(error: Exception | None) -> None:
+            blocking.error = error
+            ended.set_result(None)
+            if isinstance(error, DiskSyncError):  # also if the schedule has gone on
+                home.fail(error)
+
+        home.worker.run(job(), on_done)
+        while not ended.done() and home.responds:
+            await asyncio.wait([ended], timeout=_HANG_CHECK_S)

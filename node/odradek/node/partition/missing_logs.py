@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
 from odradek.node.config.identity import METADATA_FOLDER, Identity, format_uuid, parse_uuid
@@ -55,7 +55,12 @@ def look_for_missing_logs(
     ids = identity.directory_ids
     notes = LogNotes(disk, f"{identity.metadata_dir}/{METADATA_FOLDER}")
     noted = notes.read()
-    found, missing = compare(topics, node_id, ids, log_dirs.where, noted)
+    # A node that loses the directory of the metadata loses the notes too, so its logs get none.
+    own = ids.get(identity.metadata_dir)
+    is_all_here = noted == {} and all(
+        ids.get(home.path, UNASSIGNED) == own or not home.names for home in log_dirs.dirs
+    )
+    found, missing = compare(() if is_all_here else topics, node_id, ids, log_dirs.where, noted)
     if identity.failed:
         found += missing  # they may be in the directory that cannot be read, and are offline
     elif missing:
@@ -66,8 +71,6 @@ def look_for_missing_logs(
             len(missing),
             missing[0].name,
         )
-    # Who loses the directory of the metadata loses the notes, too.
-    own = ids.get(identity.metadata_dir)
     elsewhere = [one for one in found if one.directory_id != own]
     try:
         notes.write(elsewhere)
@@ -112,8 +115,12 @@ class LogNotes:
         return [NameSync(self._disk, self._path)]
 
 
+# Neighbouring lines have the same ids.
+_format_id, _parse_id = lru_cache(format_uuid), lru_cache(parse_uuid)
+
+
 def _format(one: KnownLog) -> str:
-    return f"{format_uuid(one.directory_id)} {format_uuid(one.topic_id)} {one.name}\n"
+    return f"{_format_id(one.directory_id)} {_format_id(one.topic_id)} {one.name}\n"
 
 
 def _parse(line: str) -> KnownLog | None:
@@ -121,7 +128,7 @@ def _parse(line: str) -> KnownLog | None:
     topic_id, _, name = rest.partition(" ")
     try:
         return (
-            KnownLog(name[:-1], parse_uuid(topic_id), parse_uuid(directory_id)) if name[-1:] == "\n" else None
+            KnownLog(name[:-1], _parse_id(topic_id), _parse_id(directory_id)) if name[-1:] == "\n" else None
         )
     except ValueError:
         return None

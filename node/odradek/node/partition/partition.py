@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
+from odradek.node.controller.image import PartitionImage
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.partition.waiters import OffsetWaiters
 from odradek.node.runtime.metrics import TopicTraffic
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 from odradek.storage.log import PartitionLog
 
 
@@ -32,7 +34,9 @@ class Partition:
         "is_closed",
         "is_lag_watched",
         "log",
+        "long_append",
         "on_durable",
+        "place",
         "produce_waiters",
         "replica",
         "start_waiters",
@@ -60,6 +64,10 @@ class Partition:
         self.traffic = TopicTraffic()
         """The counters of its topic."""
         self.is_closed = False
+        self.place: PartitionImage | None = None
+        """What the replica was last told of the metadata."""
+        self.long_append: Steps[None] | None = None
+        """An append that has paused. Other batches for this partition follow it."""
         self.appended_bytes = 0
         self.visible_bytes = 0
         """Of what was appended since it was opened, at least what the high watermark has passed. What a fetch that

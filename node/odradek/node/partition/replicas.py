@@ -4,12 +4,14 @@ It opens a partition at its first use, hands records to the log, tells the pure 
 what follows from it: produces whose offset is safe, and fetches that may now have bytes. Fetches are woken once per
 turn of the loop, however many of their partitions changed in it.
 
+A new image reaches the partitions in slices. Meanwhile `find` brings a partition up to date before a request uses it.
+
 A node acknowledges and appends only while it holds its lease: one that was paused may have been replaced meanwhile.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, Protocol
 
@@ -21,14 +23,19 @@ from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED, PartitionWatchers
+from odradek.node.partition.work_queue import WorkQueue, begin
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
+from odradek.storage.batch_validator import Rejected, Validated
 from odradek.storage.log import AppendResult, PartitionLog
 from odradek.storage.log_dirs import LogDirs
 
 __all__ = ["Partition", "Replicas"]
 
 ACKS_ALL: Final = -1
+_UNPAUSED_STEPS: Final = 24
+_UNPAUSED_WAKE_STEPS: Final = 256
 _NONE: Final = ErrorCode.NONE
 _NOT_LEADER: Final = AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
@@ -62,6 +69,12 @@ class Replicas:
         self._created: set[bytes] = set()  # topics made since the node started: they have no records anywhere
         self._changed: dict[Partition, int] = {}  # -> what happened to it in this turn
         self.watchers: PartitionWatchers[Partition, FetchWaiter] = PartitionWatchers()
+        self.updates = WorkQueue(_UNPAUSED_STEPS)
+        """Changes of the image that have not reached all partitions yet."""
+        self.on_outdated: Callable[[Partition], None] = lambda partition: None
+        """Hears of a partition that a request needs before `updates` has reached it."""
+        self.on_closed: Callable[[Partition], None] = lambda partition: None
+        self._deleted: dict[str, set[int]] = {}  # partitions of deleted topics that may still have a log
         self.traffic = Traffic()
         self.isr_expands = 0
         self.isr_shrinks = 0
@@ -70,7 +83,7 @@ class Replicas:
 
     def find(self, topic: str, index: int) -> Partition | ErrorCode:
         """The partition this node leads, opened at its first use; or why there is none."""
-        partition = self._partitions.get((topic, index))
+        partition = self._updated(topic, index) if self.updates else self._partitions.get((topic, index))
         if partition is not None and partition.replica.is_leader:
             return partition
         found = self.open(topic, index, as_follower=False) if partition is None else partition
@@ -80,12 +93,27 @@ class Replicas:
 
     def find_readable(self, topic: str, index: int) -> Partition | ErrorCode:
         """The same, or a partition that this node follows."""
-        partition = self._partitions.get((topic, index))
+        partition = self._updated(topic, index) if self.updates else self._partitions.get((topic, index))
         return partition if partition is not None else self.find(topic, index)
 
     def find_own(self, topic: str, index: int) -> Partition | ErrorCode:
         """The same, or a partition that has a replica here, opened now if need be."""
-        return self._partitions.get((topic, index)) or self.open(topic, index, as_follower=True)
+        return self._updated(topic, index) or self.open(topic, index, as_follower=True)
+
+    def _updated(self, topic: str, index: int) -> Partition | None:
+        if self.updates:
+            self.purge(topic, index)
+            self._reconfigure(topic, index)
+            if (partition := self._partitions.get((topic, index))) is not None:
+                self.on_outdated(partition)
+        return self._partitions.get((topic, index))
+
+    def prepare(self, topic: str, index: int) -> Steps[None]:
+        """Load a long log in steps, so that the next `find` is short."""
+        if (topic, index) not in self._partitions and self._logs.where(topic, index) is not None:
+            log = self.find_log(topic, index)
+            if log is not None and not log.is_blank:
+                yield from log.load_steps(self._ports.clock())
 
     def get(self, topic: str, index: int) -> Partition | None:
         """The partition, if it was opened."""
@@ -99,6 +127,7 @@ class Replicas:
         return self._open_log(placement, index)
 
     def _open_log(self, placement: TopicImage, index: int) -> PartitionLog:
+        self.purge(placement.name, index)
         return self._logs.open(
             placement.name,
             index,
@@ -151,6 +180,7 @@ class Replicas:
     def apply(self, partition: Partition, place: PartitionImage) -> bool:
         """The image places it so. True when it has another role, leader or leader epoch than before."""
         replica = partition.replica
+        partition.place = place
         if replica.is_outdated(place):
             return False
         if place.leader != self.node_id or must_step_aside(place, self.node_id, partition.log.damaged_offset):
@@ -202,6 +232,8 @@ class Replicas:
         now_ms: int,
         version: int,
         acks: int = ACKS_ALL,
+        bulk: Hashable = None,
+        checked: Validated | Rejected | None = None,
     ) -> AppendResult:
         """Append one client batch; safe once the high watermark (or, with acks=1, the durable end) is past it."""
         replica = partition.replica
@@ -213,7 +245,7 @@ class Replicas:
         if acks == ACKS_ALL and not replica.has_enough_replicas:
             gaps.on_refused(records)
             return AppendResult(ErrorCode.NOT_ENOUGH_REPLICAS, log_start_offset=log.log_start_offset)
-        result = log.append_as_leader(records, replica.leader_epoch, now_ms, version, gaps)
+        result = log.append_as_leader(records, replica.leader_epoch, now_ms, version, gaps, bulk, checked)
         if result.error is _NONE and not result.duplicate:
             size = len(records or ())
             partition.appended_bytes += size
@@ -292,13 +324,18 @@ class Replicas:
 
     def _wake_fetches(self) -> None:
         changed, self._changed = self._changed, {}
+        begin(self._wake(changed), _UNPAUSED_WAKE_STEPS)
+
+    def _wake(self, changed: dict[Partition, int]) -> Steps[None]:
         woken: dict[FetchWaiter, None] = {}
         for partition, change in changed.items():
             for watcher in self.watchers.of(partition):
                 if watcher.on_change(partition, change):
                     woken[watcher] = None
+                yield
         for watcher in woken:
             watcher.wake()
+            yield
 
     # -- image and failures
 
@@ -308,6 +345,7 @@ class Replicas:
 
     def close(self, partition: Partition, error: ErrorCode) -> None:
         """The partition is no longer here; whoever waits for it gets `error`. Its log is the caller's."""
+        self.on_closed(partition)
         partition.is_closed = True
         partition.on_durable = None
         self._partitions.pop((partition.topic, partition.index), None)
@@ -315,35 +353,56 @@ class Replicas:
 
     def on_topics_changed(self, deleted: Sequence[TopicImage], reconfigured: Sequence[str]) -> None:
         """The image has changed: topics are gone, or the settings of some are different."""
-        now_ms = self._ports.clock()
         for topic in deleted:
             self._created.discard(topic.topic_id)
-            for index in range(len(topic.partitions)):
-                partition = self._partitions.get((topic.name, index))
-                self._logs.delete(topic.name, index, now_ms)
-                if partition is not None:
-                    self.close(partition, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+            self._deleted.setdefault(topic.name, set()).update(range(len(topic.partitions)))
             self.traffic.forget(topic.name)
+        self.updates.add(self._change_topics(deleted, reconfigured))
+
+    def _change_topics(self, deleted: Sequence[TopicImage], reconfigured: Sequence[str]) -> Steps[None]:
+        for topic in deleted:
+            for index in range(len(topic.partitions)):
+                self.purge(topic.name, index)
+                yield
         for name in reconfigured:
             placement = self._ports.image().topic(name)
             for index in range(len(placement.partitions) if placement is not None else 0):
-                partition = self._partitions.get((name, index))
-                if partition is not None:
-                    self._reconfigure(partition)
+                self._reconfigure(name, index)
+                yield
 
-    def _reconfigure(self, partition: Partition) -> None:
-        config = self._ports.log_config(partition.topic)
-        partition.log.update_config(config)
+    def purge(self, topic: str, index: int) -> None:
+        """Delete the partition if it is left of a deleted topic. A new topic of that name must not find it."""
+        left = self._deleted.get(topic)
+        if left is not None and index in left:
+            left.remove(index)
+            if not left:
+                del self._deleted[topic]
+            self.remove(topic, index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
+    def stop(self) -> None:
+        """Drop the updates, except deletions: the next start would keep those logs."""
+        self.updates.stop()
+        for topic, left in list(self._deleted.items()):
+            for index in list(left):
+                self.purge(topic, index)
+
+    def _reconfigure(self, topic: str, index: int) -> None:
+        log, partition = self._logs.get(topic, index), self._partitions.get((topic, index))
+        if log is None or (config := self._ports.log_config(topic)) is log.config:
+            return
+        log.update_config(config)
+        if partition is None:
+            return
         advanced = partition.replica.set_min_insync_replicas(config.min_insync_replicas)
         if partition.replica.is_leader:
             self.after_isr_change(partition, advanced=advanced)
 
-    def remove(self, topic: str, index: int) -> None:
+    def remove(self, topic: str, index: int, error: ErrorCode = ErrorCode.NOT_LEADER_OR_FOLLOWER) -> None:
         """This node is no replica of the partition any more: its log goes."""
         partition = self._partitions.get((topic, index))
         self._logs.delete(topic, index, self._ports.clock())
         if partition is not None:
-            self.close(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            self.close(partition, error)
 
     def replace_log(self, log: PartitionLog) -> None:
         """The log of a partition was moved to another directory: this one goes on where the old one ended."""

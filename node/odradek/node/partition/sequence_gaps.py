@@ -26,6 +26,8 @@ REPEATED_WITHIN_MS: Final = 2_000
 
 _FORGOTTEN_AFTER_MS: Final = 60_000
 _MOST: Final = 4_096
+_SWEEP_MS: Final = 100
+"""A full table is searched for entries that are over at most once in this time."""
 _NOBODY: Final = -1
 _NEVER: Final = -(1 << 62)
 
@@ -48,11 +50,12 @@ class _Asked:
 class SequenceGaps:
     """Of one partition. Implements `storage.producer_state.GapJudge`; `clock` gives monotonic ms."""
 
-    __slots__ = ("_asked", "_clock", "_new_below", "_was_led_elsewhere")
+    __slots__ = ("_asked", "_clock", "_new_below", "_swept_ms", "_was_led_elsewhere")
 
     def __init__(self, clock: Callable[[], int]) -> None:
         self._clock = clock
         self._new_below = _NOBODY
+        self._swept_ms = _NEVER
         self._was_led_elsewhere = False
         self._asked: dict[int, _Asked] = {}  # by producer id
 
@@ -104,9 +107,10 @@ class SequenceGaps:
     def _entry(self, producer_id: int, now: int) -> _Asked | None:
         asked = self._asked.get(producer_id)
         if asked is None:
-            if len(self._asked) >= _MOST:
+            if len(self._asked) >= _MOST and now - self._swept_ms >= _SWEEP_MS:
+                self._swept_ms = now
                 self._asked = {one: kept for one, kept in self._asked.items() if not kept.is_over(now)}
-                if len(self._asked) >= _MOST:
-                    return None
+            if len(self._asked) >= _MOST:
+                return None
             asked = self._asked[producer_id] = _Asked()
         return asked

@@ -8,6 +8,7 @@ from tests.unit.node.app.data_path import Place, Topic, World, batch
 
 from odradek.node.app.log_dirs import STEP_BYTES, LogDirsService
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 from odradek.storage.disk import DiskError
 from odradek.storage.flusher import SteppedFlusher
 
@@ -224,7 +225,7 @@ def test_replicas_that_were_never_written_are_listed_empty_where_they_will_be():
     world.replicas.wanted_path = lambda place: "d" if b"d" * 16 in place.directories else None
     found = {
         (topic, index): (home.path, size)
-        for home in world.service.directories(None)
+        for home in finish(world.service.directories(None))
         for topic, index, size in home.partitions
     }
     assert found.keys() == {("t", 0), ("t", 1), ("u", 0), ("u", 3), ("led", 0)}
@@ -233,5 +234,7 @@ def test_replicas_that_were_never_written_are_listed_empty_where_they_will_be():
     assert {size for key, (_, size) in found.items() if key != ("t", 0)} == {0}
     world.produce(("t", 1, batch()))
     assert world.home("t", 1) == found["t", 1][0]
-    (only,) = [one for home in world.service.directories([("u", 0), ("u", 2)]) for one in home.partitions]
+    (only,) = [
+        one for home in finish(world.service.directories([("u", 0), ("u", 2)])) for one in home.partitions
+    ]
     assert only == ("u", 0, 0)

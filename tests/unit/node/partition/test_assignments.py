@@ -30,7 +30,7 @@ async def test_a_partition_that_moves_away_is_deleted_here(cluster):
     begun = leader.produce(batch())
     cluster.change(replicas=(2, 3), isr=(2, 3), leader=2)
     assert (await cluster.result(begun)).error is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert leader.replicas.get("t", 0) is None and not leader.dirs.on_disk()
+    assert leader.replicas.get("t", 0) is None and not list(leader.dirs.on_disk())
     assert leader.replicas.find("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert await cluster.result(cluster.nodes[2].produce(batch()))
 
@@ -44,7 +44,7 @@ async def test_what_moved_away_while_a_node_was_down_is_deleted_when_it_comes_ba
     cluster.crash(3)
     cluster.change("moved", replicas=(1, 2), isr=(1, 2))
     node = cluster.restart(3)
-    assert node.dirs.on_disk() == [("kept", 0)]
+    assert list(node.dirs.on_disk()) == [("kept", 0)]
 
 
 async def test_what_the_metadata_does_not_know_stays_on_disk_and_is_named(cluster, caplog):
@@ -53,7 +53,7 @@ async def test_what_the_metadata_does_not_know_stays_on_disk_and_is_named(cluste
     await cluster.result(cluster.nodes[1].produce(batch()))
     cluster.crash(3)
     cluster.delete()
-    assert cluster.restart(3).dirs.on_disk() == [("t", 0)]
+    assert list(cluster.restart(3).dirs.on_disk()) == [("t", 0)]
     assert [line for line in caplog.messages if "on disk" in line and line.endswith(": t-0")]
 
 
@@ -64,7 +64,7 @@ async def test_a_deleted_topic_is_gone_and_one_of_its_name_begins_empty(cluster)
     begun = cluster.nodes[1].produce(batch())
     cluster.delete()
     assert (await cluster.result(begun)).error is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    assert all(not node.dirs.on_disk() for node in cluster.nodes.values())
+    assert all(not list(node.dirs.on_disk()) for node in cluster.nodes.values())
     assert all(len(node.replication.fetchers) == 0 for node in cluster.nodes.values())
     cluster.create()
     await cluster.until(lambda: all(node.replicas.get("t", 0) for node in list(cluster.nodes.values())[1:]))

@@ -1,3 +1,5 @@
+import asyncio
+
 from odradek.node.partition.maintenance import Maintenance
 
 
@@ -9,8 +11,9 @@ class Logs:
     def next_deadline_ms(self):
         return self.due
 
-    def run_maintenance(self, now_ms):
+    def chores(self, now_ms):
         self.ran.append(now_ms)
+        yield
 
 
 class Bell:
@@ -48,7 +51,11 @@ def test_wall_clock_deadlines_become_monotonic_ones():
     assert bell.announced == [1100, 600, 100, None]
 
 
-def test_what_is_due_runs_with_the_wall_clock_and_a_past_deadline_is_no_busy_loop():
+async def test_what_is_due_runs_with_the_wall_clock_and_a_past_deadline_is_no_busy_loop():
     _, logs, bell = made(clock_ms=9000)
-    assert bell.on_due(200) == 201
+    bell.on_due(100)
+    bell.on_due(100)
+    for _ in range(6):
+        await asyncio.sleep(0)
+    assert bell.announced == [101]
     assert logs.ran == [9000]

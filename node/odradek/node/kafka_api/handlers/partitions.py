@@ -27,6 +27,7 @@ from odradek.proto.kafka.messages.transactions import (
     InitProducerIdResponse,
 )
 from odradek.proto.slices import Steps, collect, release, run
+from odradek.storage.timestamps import search_newest, search_timestamp
 
 _CONSUMER, _DEBUGGER = -1, -2
 """In the place of a replica id. A debugger may look at any replica."""
@@ -53,7 +54,7 @@ def list_offsets(
             elif at.timestamp < _PENDING_UPLOAD or version < _FIRST_VERSION.get(at.timestamp, 0):
                 listed = _Listed(error_code=ErrorCode.UNSUPPORTED_VERSION)
             else:
-                listed = _list_offset(node, request, topic.name, at)
+                listed = yield from _list_offset(node, request, topic.name, at)
             listed.partition_index = at.partition_index
             response.topics[-1].partitions.append(listed)
             yield
@@ -63,8 +64,9 @@ def list_offsets(
 
 def _list_offset(
     node: Services, request: ListOffsetsRequest, topic: str, at: ListOffsetsRequest.ListOffsetsPartition
-) -> _Listed:
+) -> Steps[_Listed]:
     is_debugger = request.replica_id == _DEBUGGER
+    yield from node.replicas.prepare(topic, at.partition_index)
     partition = (node.replicas.find_own if is_debugger else node.replicas.find)(topic, at.partition_index)
     if isinstance(partition, ErrorCode):
         return _Listed(error_code=partition)
@@ -74,20 +76,21 @@ def _list_offset(
     if error := (replica.check_epoch if is_debugger else replica.check_leader_epoch)(at.current_leader_epoch):
         return _Listed(error_code=error)
     if request.replica_id != _CONSUMER:
-        return _look_up(partition, at.timestamp, partition.log.log_end_offset)
+        return (yield from _look_up(partition, at.timestamp, partition.log.log_end_offset))
     end = (
         partition.last_stable_offset if request.isolation_level == _READ_COMMITTED else replica.high_watermark
     )
-    found = _look_up(partition, at.timestamp, end)
+    is_catching_up = replica.high_watermark < replica.epoch_start_offset
+    found = yield from _look_up(partition, at.timestamp, end)
     depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
-    if depends_on_end and replica.high_watermark < replica.epoch_start_offset:
+    if depends_on_end and is_catching_up:
         return _Listed(
             error_code=ErrorCode.OFFSET_NOT_AVAILABLE
         )  # an earlier leader may have told a later end
     return found
 
 
-def _look_up(partition: Partition, timestamp: int, end: int) -> _Listed:
+def _look_up(partition: Partition, timestamp: int, end: int) -> Steps[_Listed]:
     """`end` is where the log ends for this client."""
     log, epoch = partition.log, partition.replica.leader_epoch
     if timestamp == _LATEST:
@@ -99,9 +102,11 @@ def _look_up(partition: Partition, timestamp: int, end: int) -> _Listed:
         )
     if timestamp in (_LATEST_TIERED, _PENDING_UPLOAD):  # there is no tiered storage
         return _Listed()
-    found = (
-        log.max_timestamp_offset(end) if timestamp == _MAX_TIMESTAMP else log.offset_for_timestamp(timestamp)
+    found = yield from (
+        search_newest(log, end) if timestamp == _MAX_TIMESTAMP else search_timestamp(log, timestamp)
     )
+    if partition.is_closed or partition.replica.leader_epoch != epoch:
+        return _Listed(error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER)
     if isinstance(found, ErrorCode):
         return _Listed(error_code=found)
     if found is None or found.offset >= end:
@@ -117,6 +122,7 @@ def offset_for_leader_epoch(
         response.topics.append(response.OffsetForLeaderTopicResult(topic=topic.topic))
         for at in topic.partitions:
             result = response.EpochEndOffset(partition=at.partition)
+            yield from node.replicas.prepare(topic.topic, at.partition)
             partition = node.replicas.find(topic.topic, at.partition)
             if isinstance(partition, ErrorCode):
                 result.error_code = partition
@@ -137,13 +143,7 @@ async def delete_records(
 ) -> DeleteRecordsResponse:
     """Answered when no live replica has the records, or at the timeout."""
     response: DeleteRecordsResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
-    deletions = await run(
-        collect(
-            _Deletion(node, topic.name, at.offset, result)
-            for topic, results in zip(request.topics, response.topics, strict=True)
-            for at, result in zip(topic.partitions, results.partitions, strict=True)
-        )
-    )
+    deletions = await run(_begin_deletions(node, request, response))
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(request.timeout_ms / 1000):
             for deletion in deletions:
@@ -151,6 +151,18 @@ async def delete_records(
                     await deletion.wait()
     await run(release(deletions))
     return response
+
+
+def _begin_deletions(
+    node: Services, request: DeleteRecordsRequest, response: DeleteRecordsResponse
+) -> Steps[list[_Deletion]]:
+    deletions = []
+    for topic, results in zip(request.topics, response.topics, strict=True):
+        for at, result in zip(topic.partitions, results.partitions, strict=True):
+            yield from node.replicas.prepare(topic.name, at.partition_index)
+            deletions.append(_Deletion(node, topic.name, at.offset, result))
+            yield
+    return deletions
 
 
 class _Deletion(Deferred[None]):
@@ -203,6 +215,7 @@ def describe_producers(
     response: DescribeProducersResponse = yield from error_response_steps(request, ErrorCode.NONE)
     for topic in response.topics:
         for result in topic.partitions:
+            yield from node.replicas.prepare(topic.name, result.partition_index)
             partition = node.replicas.find(topic.name, result.partition_index)
             if isinstance(partition, ErrorCode):
                 result.error_code = partition

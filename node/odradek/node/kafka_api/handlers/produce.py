@@ -8,6 +8,7 @@ Not implemented: transactional batches (INVALID_TXN_STATE).
 
 from __future__ import annotations
 
+import logging
 import struct
 from dataclasses import replace
 from functools import cache, partial
@@ -15,15 +16,19 @@ from typing import cast
 
 from odradek.node.app.api import CloseConnection, Outcome
 from odradek.node.app.context import RequestContext
-from odradek.node.app.produce import NO_TRANSACTIONS, VALID_ACKS, Produces, Records
+from odradek.node.app.produce import ATTRIBUTES_AT, NO_TRANSACTIONS, VALID_ACKS, Records
 from odradek.node.kafka_api.leader_hints import add_leader_hint
 from odradek.node.kafka_api.replies import Lane, Reply, SessionRoute
 from odradek.node.partition.replicas import Partition
+from odradek.node.partition.work_queue import begin
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.services import Services
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.primitives import long_uvarint
+from odradek.proto.kafka.record_batch import CODEC_MASK
+from odradek.proto.slices import Steps, finish, release
+from odradek.storage.batch_validator import Rejected, Validated
 from odradek.storage.log import AppendResult
 
 _FIRST_WITH_LOG_START = 5
@@ -32,6 +37,12 @@ _FIRST_FLEXIBLE = 9
 _FIRST_WITH_LEADER_HINTS = 10
 _FIRST_WITH_TOPIC_IDS = 13
 _NAMED_TWICE = AppendResult(ErrorCode.INVALID_REQUEST, error_message="the request names this partition twice")
+_BULK_FROM = 33
+"""The logs of a request with so many partitions are synced after those of smaller requests (`storage.backlog`)."""
+_UNPAUSED_PARTITIONS = 8
+_SMALL_BYTES = 16 * 1024
+
+log = logging.getLogger(__name__)
 
 _Topic = tuple[str, bytes, list[int]]
 """Name, id and partitions. The name is empty if the request has an id that is unknown."""
@@ -40,62 +51,117 @@ _Topic = tuple[str, bytes, list[int]]
 def produce(
     node: Services, context: RequestContext, request: ProduceRequest, version: int
 ) -> Deferred[Outcome]:
-    acks = request.acks
-    pending = _PendingProduce(node.produce)
-    topics: list[_Topic] = []
-    seen: set[Partition] = set()
-    for topic in request.topic_data:
-        name = node.topic_name(topic.topic_id) or "" if version >= _FIRST_WITH_TOPIC_IDS else topic.name
-        topics.append((name, topic.topic_id, [asked.index for asked in topic.partition_data]))
-        for asked in topic.partition_data:
-            if acks not in VALID_ACKS:
-                message = f"acks={acks} is invalid: use -1 (all), 0 or 1"
-                result = AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message)
-            elif not isinstance(partition := node.replicas.find(name, asked.index), Partition):
-                result = AppendResult(partition)
-            elif partition in seen:
-                result = _NAMED_TWICE
-            elif request.transactional_id is not None:
-                result = NO_TRANSACTIONS
-            else:
-                seen.add(partition)
-                records = cast("Records | None", asked.records)
-                result, waits = node.produce.append(
-                    pending, partition, records, acks, request.timeout_ms, version
-                )
-                if waits:
-                    pending.waiting[partition] = len(pending.results)
-            pending.results.append(result)
-    if not pending.waiting:
-        pending.resolve(pending.results)
-    return pending.map(partial(_outcome, node, context, version, acks, topics))
+    """The buffers of the batches must stay valid until the response."""
+    for topic in request.topic_data[:256]:  # the session copies a frame with more elements
+        for asked in topic.partition_data[:256]:
+            if isinstance(asked.records, memoryview) and len(memoryview(asked.records.obj)) <= 2 << 20:
+                asked.records = bytearray(asked.records)
+    pending = _PendingProduce(node, context, request, version)
+    node.produce.in_order(context.connection_id, pending.guarded(pending.append_all(request)))
+    return pending
 
 
-class _PendingProduce(Deferred[list[AppendResult]]):
+class _PendingProduce(Deferred[Outcome]):
     """The `WaitingProduce` of a request with any number of partitions."""
 
-    __slots__ = ("_produces", "results", "waiting")
-
-    def __init__(self, produces: Produces) -> None:
+    def __init__(
+        self, node: Services, context: RequestContext, request: ProduceRequest, version: int
+    ) -> None:
         super().__init__()
-        self._produces = produces
-        self.results: list[AppendResult] = []
-        self.waiting: dict[Partition, int] = {}  # -> its place among the results
+        self._node, self.context, self._version = node, context, version
+        self._acks, self._timeout_ms = request.acks, request.timeout_ms
+        count = sum(len(topic.partition_data) for topic in request.topic_data[:_BULK_FROM])
+        self._bulk = context.connection_id if count >= _BULK_FROM else None
+        self._is_small = max(count, len(request.topic_data)) <= _UNPAUSED_PARTITIONS
+        self._is_appended = False
+        self._topics: list[_Topic] = []
+        self._results: list[AppendResult] = []
+        self._waiting: dict[Partition, int] = {}  # -> its place among the results
+        self._timed_out: list[int] = []
+
+    def guarded(self, steps: Steps[None]) -> Steps[None]:
+        """After a pause the session would not hear of an exception, and the client would wait for ever."""
+        try:
+            yield from steps
+        except Exception:
+            log.exception("bug: PRODUCE request of version %d failed", self._version)
+            self.resolve(CloseConnection("its Produce request failed"))
+
+    def append_all(self, request: ProduceRequest) -> Steps[None]:
+        produces, by_id = self._node.produce, self._version >= _FIRST_WITH_TOPIC_IDS
+        seen: set[Partition] = set()
+        for topic in request.topic_data:
+            name = self._node.topic_name(topic.topic_id) or "" if by_id else topic.name
+            self._topics.append((name, topic.topic_id, []))
+            for asked in topic.partition_data:
+                self._topics[-1][2].append(asked.index)
+                records = cast("Records | None", asked.records)
+                if self._acks not in VALID_ACKS:
+                    message = f"acks={self._acks} is invalid: use -1 (all), 0 or 1"
+                    self._results.append(AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message))
+                elif not isinstance(partition := (yield from produces.find(name, asked.index)), Partition):
+                    self._results.append(AppendResult(partition))
+                elif by_id and partition.topic_id != topic.topic_id:  # created again during a pause
+                    self._results.append(AppendResult(ErrorCode.UNKNOWN_TOPIC_ID))
+                elif partition in seen or request.transactional_id is not None:
+                    self._results.append(_NAMED_TWICE if partition in seen else NO_TRANSACTIONS)
+                else:
+                    seen.add(partition)
+                    if records and produces.takes_long(partition, records):
+                        append = partial(self._append, partition, records)
+                        yield from produces.append_long(partition, records, self._version, append)
+                    else:
+                        self._append(partition, records, None)
+                if not self._is_small or len(records or ()) > 8 * _SMALL_BYTES:
+                    yield
+            if not self._is_small:
+                yield
+        self._is_appended = True
+        if not self._waiting:
+            self._end()
+
+    def _append(
+        self, partition: Partition, records: Records | None, checked: Validated | Rejected | None
+    ) -> None:
+        if partition.is_closed and isinstance(checked, Rejected):
+            self._results.append(AppendResult(checked.error))
+            return
+        result, waits = self._node.produce.append(
+            self, partition, records, self._acks, self._timeout_ms, self._version, self._bulk, checked
+        )
+        if waits:
+            self._waiting[partition] = len(self._results)
+        self._results.append(result)
 
     def on_passed(self, partition: Partition) -> None:
-        self.waiting.pop(partition, None)
-        if not self.waiting and self._produces.finish(self):
-            self.resolve(self.results)
+        if self._waiting.pop(partition, None) is not None and not self._waiting:
+            self._end()
 
     def on_failed(self, partition: Partition, error: ErrorCode) -> None:
-        place = self.waiting.get(partition)
+        place = self._waiting.get(partition)
         if place is not None:
-            self.results[place] = replace(self.results[place], error=error)
+            self._results[place] = replace(self._results[place], error=error)
             self.on_passed(partition)
 
     def expire(self) -> None:
-        for partition in list(self.waiting):
-            self.on_failed(partition, ErrorCode.REQUEST_TIMED_OUT)
+        self._timed_out += self._waiting.values()
+        self._waiting.clear()
+        self._end()
+
+    def _end(self) -> None:
+        self._node.produce.finish(self)
+        if self._is_appended:
+            begin(self.guarded(self._respond()), 4 * _UNPAUSED_PARTITIONS)
+
+    def _respond(self) -> Steps[None]:
+        results = self._results
+        for place in self._timed_out:
+            results[place] = replace(results[place], error=ErrorCode.REQUEST_TIMED_OUT)
+            yield
+        self.resolve(
+            (yield from _outcome(self._node, self.context, self._version, self._acks, self._topics, results))
+        )
+        yield from release(results)
 
 
 def _outcome(
@@ -105,7 +171,7 @@ def _outcome(
     acks: int,
     topics: list[_Topic],
     results: list[AppendResult],
-) -> Outcome:
+) -> Steps[Outcome]:
     response = ProduceResponse(responses=[])
     remaining = iter(results)
     for name, topic_id, indexes in topics:
@@ -113,6 +179,7 @@ def _outcome(
         for index, result in zip(indexes, remaining):
             answer = _answer(index, result)
             answers.append(answer)
+            yield
             if not result.error:
                 continue
             if acks == 0:
@@ -125,6 +192,7 @@ def _outcome(
         response.responses.append(
             ProduceResponse.TopicProduceResponse(name=name, topic_id=topic_id, partition_responses=answers)
         )
+        yield
     return response if acks else None
 
 
@@ -172,13 +240,14 @@ def lane(node: Services, route: SessionRoute) -> Lane | None:
     null, one, tags = (0, 2, 3) if is_flexible else (-1, 1, 0)
     length_at = body_at + (8 if is_flexible else 13)
     produces, find, topic_name = node.produce, node.replicas.find, node.topic_name
+    appending, opened, connection_id = produces.appending, node.replicas.opened(), route.context.connection_id
     last_topic: bytes | None = None
     name: str | None = None
 
     def take(frame: memoryview, correlation_id: int) -> Reply | None:
         nonlocal last_topic, name
         try:
-            request, answer, answer_end = _layouts(version, 0 if by_id else frame[length_at])
+            request, answer, ending = _layouts(version, 0 if by_id else frame[length_at])
             fields = request.unpack_from(frame, body_at)
             transactional_id, acks, timeout_ms, topics, length, topic, partitions, index, size = fields
             at = body_at + request.size
@@ -199,32 +268,26 @@ def lane(node: Services, route: SessionRoute) -> Lane | None:
         end = at + size
         if size < 0 or end + tags != len(frame) or (tags and (frame[-3] or frame[-2] or frame[-1])):
             return None
-        partition = find(name or "", index)
+        partition = find(name, index) if name and (name, index) in opened else None
         if not isinstance(partition, Partition) or (by_id and partition.topic_id != topic):
-            last_topic = (
-                None  # the id may be of a topic that was deleted, or that this node does not know yet
-            )
+            last_topic = None  # the id may be of a deleted topic, or of one that is not known yet
+            return None
+        if appending and (connection_id in appending or partition.long_append):
+            return None
+        records = frame[at:end]
+        is_plain = ATTRIBUTES_AT < size <= _SMALL_BYTES and not records[ATTRIBUTES_AT] & CODEC_MASK
+        if not is_plain and produces.takes_long(partition, records):
             return None
         reply = _ProduceReply(route, correlation_id)
-        result, waits = produces.append(reply, partition, frame[at:end], acks, timeout_ms, version)
+        result, waits = produces.append(reply, partition, records, acks, timeout_ms, version)
         reply.node, reply.partition, reply.acks, reply.result = node, partition, acks, result
         if result.error:
             reply.outcome = reply.failure(result.error)
             reply.buffers = reply.encode()
             return reply
-        packed = answer.pack(
-            answer.size - 4,
-            correlation_id,
-            one,
-            length,
-            topic,
-            one,
-            index,
-            result.base_offset,
-            result.log_append_time_ms,
-            result.log_start_offset,
-            answer_end,
-        )
+        size, base = answer.size - 4, result.base_offset
+        ms, start = result.log_append_time_ms, result.log_start_offset
+        packed = answer.pack(size, correlation_id, one, length, topic, one, index, base, ms, start, ending)
         reply.success = (packed,) if acks else ()
         if not waits:
             reply.buffers = reply.success
@@ -259,4 +322,4 @@ class _ProduceReply(Reply):
     def failure(self, error: ErrorCode) -> Outcome:
         topics = [(self.partition.topic, self.partition.topic_id, [self.partition.index])]
         results = [replace(self.result, error=error)]
-        return _outcome(self.node, self.route.context, self.route.version, self.acks, topics, results)
+        return finish(_outcome(self.node, self.route.context, self.route.version, self.acks, topics, results))

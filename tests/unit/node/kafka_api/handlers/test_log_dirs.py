@@ -1,3 +1,5 @@
+import asyncio
+
 from tests.unit.node.kafka_api.handlers.responses import error
 
 from odradek.storage.disk import DiskError
@@ -30,9 +32,11 @@ async def test_a_replica_moves_to_the_last_directory_named_and_is_a_future_repli
         {"path": path, "topics": [{"name": "t", "partitions": indexes}]}
         for path, indexes in (("/no", [0, 1]), (there, [0]))
     ]
+    kafka.node.log_moves._turns = turns = asyncio.Semaphore(0)
     (topic,) = (await kafka.ask("ALTER_REPLICA_LOG_DIRS", dirs=dirs)).results
     assert error(topic.partitions) == ["NONE", "LOG_DIR_NOT_FOUND"]
     assert await replicas(kafka, first) == {(here, 0, True, 0, False), (there, 0, False, 3, True)}
+    turns.release()
     await kafka.until(lambda: kafka.node.log_dirs.future("t", 0) is None)
     assert await replicas(kafka, first) == {(there, 0, True, 0, False)}
     kafka.node.log_dirs.dirs[1].fail(DiskError("", "broken"))

@@ -1,0 +1,55 @@
+"""Closing a log directory: every record becomes durable, then the checkpoints, then the mark of a clean end.
+
+A log that is closed cleanly needs up to four small files, which takes many seconds for thousands of logs. So when many
+have changed, those that are quick to recover get none. The mark names them, and they are recovered at their first use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from odradek.storage.checkpoints import CLEAN_SHUTDOWN
+from odradek.storage.chores import do_now
+from odradek.storage.disk import DiskFullError, replace_file
+from odradek.storage.failed_sync import lift_warning
+from odradek.storage.log import PartitionLog
+from odradek.storage.log_dir import MANY_LOGS, LogDir
+
+
+def close_directory(home: LogDir, logs: Sequence[PartitionLog]) -> None:
+    """Raises DiskError. After DiskFullError all logs are closed and flushed, but the end is not a clean one."""
+    home.worker.close()
+    home.backlog.clear()
+    loaded = {log: local for log in logs if log.is_loaded and (local := log.load()) is not None}
+    changed = {log for log in loaded if log.is_changed}
+    left = set()
+    if len(changed) > MANY_LOGS:
+        # After a reboot, a log that the mark names and that does not wait for syncs counts as shortened.
+        left = {log for log in changed if log.is_quick_to_recover and log.offsets.waits_for_sync}
+    unsynced = (changed - left).union(log for log, local in loaded.items() if local.needs_flush)
+    full: DiskFullError | None = None
+    try:
+        # Many logs are made durable together: most of it here, while their last files are still to come.
+        is_together = len(unsynced) > MANY_LOGS and home.disk.sync_volume(home.path)
+        for log in loaded:
+            try:
+                log.close(submit=not is_together, clean=log not in left)
+            except DiskFullError as error:
+                full = full or error
+    finally:
+        home.flusher.close()
+    if home.error is not None or home.flusher.failed:
+        return
+    if is_together:
+        home.disk.sync_volume(home.path)
+    if full is not None:
+        raise full
+    for log, local in loaded.items():
+        if local.has_directory or log.name in home.lost_names:
+            home.remember(log, local.end_offset)
+    do_now(home.write_checkpoints())
+    if not home.suspects:
+        lift_warning(home.disk, home.path)
+        # A log that was not loaded since its process was killed may still have a torn tail.
+        unchecked = home.names - home.clean_names - {log.name for log in loaded if log not in left}
+        replace_file(home.disk, f"{home.path}/{CLEAN_SHUTDOWN}", "\n".join(sorted(unchecked)).encode())
