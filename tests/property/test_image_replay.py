@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from random import Random
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
@@ -162,6 +163,7 @@ test_metadata = pytest.mark.filterwarnings("default")(Metadata.TestCase)
 KEYS = st.integers(0, 60).map(lambda number: f"k{number}")
 
 
+@patch("odradek.node.controller.persistent_map._LEAF_ENTRIES_MAX", 1)
 @given(st.lists(st.dictionaries(KEYS, st.none() | st.integers(1, 9), max_size=40), max_size=8))
 def test_a_persistent_map_is_a_dict_that_keeps_its_past(changes: list[dict[str, int | None]]) -> None:
     model: dict[str, int] = {}

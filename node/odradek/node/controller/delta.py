@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Any, Final
 
 from odradek.node.controller.image import (
@@ -50,6 +51,7 @@ from odradek.node.controller.partition_changes import apply_change, decode_index
 from odradek.proto.slices import Steps
 
 INTERNED_PARTITIONS_MAX: Final = 4096
+_TOPICS_PER_STEP: Final = 128
 
 Interned = dict[PartitionImage, PartitionImage]
 
@@ -95,15 +97,8 @@ class MetadataDelta:
     def build(self, index: int) -> Steps[MetadataImage]:
         """The image after the changes; `index` is the last entry in it."""
         before = self.before
-        by_name: dict[str, TopicImage | None] = {}
-        by_id: dict[bytes, TopicImage | None] = {}
-        for topic_id, topic in self.deleted_topics.items():
-            by_name[topic.name] = by_id[topic_id] = None
-            yield
-        for topic_id, topic in self.changed_topics.items():
-            by_name[topic.name] = by_id[topic_id] = topic
-            yield
-        collisions = yield from self._build_collisions(by_name)
+        by_id: dict[bytes, TopicImage | None] = {**dict.fromkeys(self.deleted_topics), **self.changed_topics}
+        by_name, collisions = yield from self._build_names()
         return MetadataImage(
             applied_index=index,
             cluster_id=self.cluster_id,
@@ -118,19 +113,23 @@ class MetadataDelta:
             layouts={layout: count for layout, count in self._layouts.items() if count},
         )
 
-    def _build_collisions(
-        self, by_name: dict[str, TopicImage | None]
-    ) -> Steps[dict[str, tuple[str, ...] | None]]:
-        changes: dict[str, tuple[str, ...] | None] = {}
-        for name, topic in by_name.items():
-            yield
-            if not may_collide(name) or (topic is not None and not self.is_new(topic)):
-                continue
-            key = collision_key(name)
-            names = changes[key] if key in changes else self.before.collisions.get(key)
-            others = tuple(other for other in names or () if other != name)
-            changes[key] = (others if topic is None else (*others, name)) or None
-        return changes
+    def _build_names(self) -> Steps[tuple[dict[str, TopicImage | None], dict[str, tuple[str, ...] | None]]]:
+        """The changes of `topics_by_name` and of `collisions`."""
+        by_name: dict[str, TopicImage | None] = {}
+        collisions: dict[str, tuple[str, ...] | None] = {}
+        for count, topic in enumerate(chain(self.deleted_topics.values(), self.changed_topics.values())):
+            if count % _TOPICS_PER_STEP == 0:
+                yield
+            name, is_deleted = topic.name, count < len(self.deleted_topics)
+            by_name[name] = None if is_deleted else topic
+            if may_collide(name):
+                key = collision_key(name)
+                names = (collisions[key] if key in collisions else self.before.collisions.get(key)) or ()
+                if is_deleted:
+                    collisions[key] = tuple(other for other in names if other != name) or None
+                elif name not in names:
+                    collisions[key] = (*names, name)
+        return by_name, collisions
 
     def _find_topic(self, topic_id: bytes) -> TopicImage:
         topic = self.changed_topics.get(topic_id)

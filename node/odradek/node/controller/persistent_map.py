@@ -1,7 +1,7 @@
 """An immutable mapping whose changed copies share everything that did not change.
 
 A trie over a stable hash of the key, with small dicts as leaves. A change copies one leaf and the few
-branches above it (2 µs among ten thousand entries, 4 µs among a million), never the whole mapping.
+branches above it, never the whole mapping.
 Iteration order depends only on the keys and on nothing random, so that a simulated run repeats; sort where
 a client sees it.
 
@@ -26,7 +26,8 @@ _BITS: Final = 4
 _FAN_OUT: Final = 1 << _BITS
 _MASK: Final = _FAN_OUT - 1
 _SUBTREES: Final = _FAN_OUT * _FAN_OUT
-_LEAF_ENTRIES_MAX: Final = 32
+_KEYS_PER_STEP: Final = 256
+_LEAF_ENTRIES_MAX: Final = 128
 _DEPTH_MAX: Final = 32 // _BITS
 
 Node: TypeAlias = Any
@@ -100,16 +101,19 @@ class PersistentMap(Mapping[K, V], Generic[K, V]):
         """A step edits one subtree, so a leaf of a large map is copied once however many changes fall into it."""
         if not changes:
             return self
+        edited: PersistentMap[K, V] = PersistentMap.__new__(PersistentMap)
+        if not self._size and len(changes) > _FAN_OUT * _LEAF_ENTRIES_MAX:
+            edited._root, edited._size = yield from _filled(changes)
+            return edited
         subtrees: dict[int, list[tuple[int, K, V | None]]] = {}
         for count, (key, value) in enumerate(changes.items(), 1):
             bits = _stable_hash(key)
             subtrees.setdefault(bits % _SUBTREES, []).append((bits, key, value))
-            if count % _SUBTREES == 0:
+            if count % _KEYS_PER_STEP == 0:
                 yield
-        edited: PersistentMap[K, V] = PersistentMap.__new__(PersistentMap)
         edited._root, edited._size = self._root, self._size
-        while subtrees:
-            edited._root, grown = _edit(edited._root, subtrees.popitem()[1], 0)
+        for subtree in list(subtrees):
+            edited._root, grown = _edit(edited._root, subtrees.pop(subtree), 0)
             edited._size += grown
             yield
         return edited
@@ -122,6 +126,17 @@ class _Values(ValuesView[V]):
 
     def __iter__(self) -> Iterator[V]:
         return chain.from_iterable(map(dict.values, _leaves(self._mapping._root)))
+
+
+def _filled(entries: Mapping[K, V | None]) -> Steps[tuple[Node, int]]:
+    """A trie of two levels and its size, in one pass. A leaf that is too large splits at its first change."""
+    leaves: list[dict[K, V]] = [{} for _ in range(_SUBTREES)]
+    for count, (key, value) in enumerate(entries.items(), 1):
+        if value is not None:
+            leaves[_stable_hash(key) % _SUBTREES][key] = value
+        if count % _KEYS_PER_STEP == 0:
+            yield
+    return tuple(tuple(leaves[child::_FAN_OUT]) for child in range(_FAN_OUT)), sum(map(len, leaves))
 
 
 def _edit(node: Node, changes: list[tuple[int, K, V | None]], depth: int) -> tuple[Node, int]:
