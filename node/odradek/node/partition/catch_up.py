@@ -4,13 +4,13 @@ Records come with the leader's offsets and are appended as they are. Where the h
 (`truncation`); where the leader's log begins after this one ends, it starts over there. A cut below the high watermark
 loses what was acknowledged: that happens only after an unclean election, and is said loudly.
 
-Does not decide when to ask again (`follower`).
+The caller (`follower`) decides when to ask again. It ends the work at a pause if the partition has another leader.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from enum import Enum
 from typing import Final
 
@@ -19,15 +19,19 @@ from odradek.node.partition.replicas import Replicas
 from odradek.node.partition.truncation import truncation_offset
 from odradek.node.partition.waiters import STARTED
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import LOG_OVERHEAD
+from odradek.proto.kafka.record_batch import LOG_OVERHEAD, InvalidBatchError, parse_header
 from odradek.proto.kafka.schema import Buffer
+from odradek.proto.slices import Steps
+from odradek.storage import large_batches
+from odradek.storage.batch_validator import LARGE_BYTES
 from odradek.storage.leader_epoch_cache import EpochEndOffset
 from odradek.storage.repeats import Repeats
+from odradek.storage.truncation import shed
 
 log = logging.getLogger(__name__)
 
 PIECE_BATCHES_MAX: Final = 128
-PIECE_BYTES_ENOUGH: Final = 256 * 1024
+PIECE_BYTES_MAX: Final = 256 * 1024
 
 
 class Step(Enum):
@@ -52,27 +56,33 @@ class CatchUp:
     def take(
         self,
         partition: Partition,
-        records: bytes | bytearray | memoryview | None,
+        records: Buffer | None,
         high_watermark: int,
         log_start_offset: int,
-    ) -> Step:
-        """An answer without error, from the leader whose epoch the replica knows."""
-        store = partition.log
+        bulk: Hashable = None,
+    ) -> Steps[Step]:
+        """An answer without error, from the leader whose epoch the replica knows. `bulk`: see `Backlog.add`."""
         moved = False
-        if records is not None and len(records):
-            result = store.append_as_follower(records, self._clock())
+        for piece in _pieces(records) if records else ():
+            if moved:
+                yield
+            if len(piece) > LARGE_BYTES and _is_one_batch(piece):
+                result = yield from large_batches.append_as_follower(partition.log, piece, self._clock())
+            else:
+                result = partition.log.append_as_follower(piece, self._clock(), bulk)
             if result.error is not ErrorCode.NONE:
                 text = "%s: the records from the leader could not be appended: %s"
                 reason = ": ".join(filter(None, (result.error.name, result.error_message)))
                 self._refusals.warn(result.error.name, text, partition, reason)
-                return self._failure(partition)
-            moved = result.base_offset >= 0
-            partition.appended_bytes += len(records)
-            partition.traffic.replication_bytes_in += len(records)
+                return self._failure(partition, has_moved=moved)
+            moved |= result.base_offset >= 0
+            partition.appended_bytes += len(piece)
+            partition.traffic.replication_bytes_in += len(piece)
+        store = partition.log
         end = store.log_end_offset
         if log_start_offset > store.log_start_offset and log_start_offset <= end:
             if store.advance_log_start_offset(log_start_offset) is not ErrorCode.NONE:
-                return self._failure(partition)
+                return self._failure(partition, has_moved=moved)
             partition.replica.on_log_start_moved()
             self._replicas.note_change(partition, STARTED)
             moved = True
@@ -112,23 +122,24 @@ class CatchUp:
         )
         partition.replica.on_truncated(end)
 
-    def truncate(self, partition: Partition, diverging: EpochEndOffset) -> Step:
+    def truncate(self, partition: Partition, diverging: EpochEndOffset) -> Steps[Step]:
         """The leader's last epoch that both may share ends so."""
         own = partition.log.end_offset_for_epoch(diverging.epoch)
         end = partition.log.log_end_offset
         return self.truncate_to(partition, truncation_offset(diverging, own, end))
 
-    def truncate_to(self, partition: Partition, offset: int) -> Step:
+    def truncate_to(self, partition: Partition, offset: int) -> Steps[Step]:
         """Drop everything from `offset` on."""
-        store = partition.log
-        before = store.log_end_offset
-        if store.truncate_to(offset) is not ErrorCode.NONE:
+        before, high_watermark = partition.log.log_end_offset, partition.replica.high_watermark
+        yield from _shed(partition, offset, fully=False)
+        if partition.log.truncate_to(offset) is not ErrorCode.NONE:
             return self._failure(partition)
-        self._after_truncation(partition, before)
+        self._after_truncation(partition, before, high_watermark)
         return Step.MOVED
 
-    def start_at(self, partition: Partition, offset: int) -> Step:
+    def start_at(self, partition: Partition, offset: int) -> Steps[Step]:
         """The leader has nothing before `offset`, and this log ends before it."""
+        yield from _shed(partition, offset, fully=True)
         store = partition.log
         before = store.log_end_offset
         if store.truncate_fully_to(offset) is not ErrorCode.NONE:
@@ -141,11 +152,9 @@ class CatchUp:
         self._replicas.note_change(partition, STARTED)
         return Step.MOVED
 
-    def _after_truncation(self, partition: Partition, before: int) -> None:
-        replica = partition.replica
-        high_watermark = replica.high_watermark
+    def _after_truncation(self, partition: Partition, before: int, high_watermark: int) -> None:
         end = partition.log.log_end_offset
-        if replica.on_truncated(end):
+        if partition.replica.on_truncated(end) or end < high_watermark:
             log.error(
                 "%s: truncated from %d to %d, below its high watermark %d: acknowledged records are lost",
                 partition,
@@ -157,24 +166,37 @@ class CatchUp:
             log.info("%s: truncated from %d to %d", partition, before, end)
 
     @staticmethod
-    def _failure(partition: Partition) -> Step:
+    def _failure(partition: Partition, *, has_moved: bool = False) -> Step:
         """A full disk and a bad batch are tried again; a log that is offline stays so."""
         if partition.log.is_offline:
             return Step.FAILED
         partition.replica.on_truncated(partition.log.log_end_offset)  # what failed may have shortened the log
-        return Step.RETRY
+        return Step.MOVED if has_moved else Step.RETRY
 
 
-def pieces(records: Buffer) -> Iterator[Buffer]:
-    """Fetched records, cut between batches into what one step appends. At least one piece. The log validates them."""
+def _shed(partition: Partition, offset: int, *, fully: bool) -> Steps[None]:
+    while shed(partition.log, offset, fully=fully):
+        partition.replica.on_truncated(partition.log.log_end_offset)
+        partition.replica.on_log_start_moved()
+        yield
+
+
+def _pieces(records: Buffer) -> Iterator[Buffer]:
+    """Fetched records, cut between batches into what one append takes. The log validates them."""
     view = memoryview(records)
     start = end = batches = 0
-    while True:
-        end += LOG_OVERHEAD + int.from_bytes(view[end + 8 : end + LOG_OVERHEAD])
-        if end >= len(view):
-            yield view[start:]
-            return
-        batches += 1
-        if batches == PIECE_BATCHES_MAX or end - start >= PIECE_BYTES_ENOUGH:
+    while end < len(view):
+        size = LOG_OVERHEAD + int.from_bytes(view[end + 8 : end + LOG_OVERHEAD])
+        if batches == PIECE_BATCHES_MAX or (batches and end + size - start > PIECE_BYTES_MAX):
             yield view[start:end]
             start, batches = end, 0
+        end += size
+        batches += 1
+    yield view[start:]
+
+
+def _is_one_batch(records: Buffer) -> bool:
+    try:
+        return parse_header(records).size == len(records)
+    except InvalidBatchError:
+        return False

@@ -13,8 +13,6 @@ from typing import Final
 
 NEW_LOGS_MAX: Final = 4
 """The logs that one round of the main track creates."""
-UNSYNCED_LOGS_MAX: Final = 32
-"""A side track waits for the disk when it has appended to so many logs."""
 HAND_OVER_MS: Final = 10
 """`max_wait_ms` of the main track while a side track has partitions. They can only join it between two requests."""
 LAGGING_BYTES_MIN: Final = 1024 * 1024

@@ -17,17 +17,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Final
 
 from odradek.node.net.peer import Peers
-from odradek.node.partition.catch_up import CatchUp, Step, pieces
+from odradek.node.partition.catch_up import CatchUp, Step
 from odradek.node.partition.fetch_schedule import Ask, FetchSchedule, Followed
 from odradek.node.partition.fetch_tracks import (
     HAND_OVER_MS,
     NEW_LOGS_MAX,
-    UNSYNCED_LOGS_MAX,
     LaggingPace,
     Track,
 )
@@ -56,6 +56,8 @@ from odradek.storage.repeats import Repeats
 log = logging.getLogger(__name__)
 
 _RETRY_MS_MIN: Final = 20
+_BULK_FROM: Final = 32
+"""After so many logs of a response, the others let small writes overtake them in group commit."""
 _SESSION_ERRORS: Final = frozenset(
     (
         ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
@@ -284,88 +286,70 @@ class SourceFetcher:
         if error is not ErrorCode.NONE and error not in _SESSION_ERRORS:
             log.warning("node %d rejected a replica fetch: %s", self.source_id, error.name)
             return False
-        out_of_range: list[Followed] = []
-        answers = ((topic.topic_id, one) for topic in response.responses for one in topic.partitions)
-        while not await slices.run(self._take_some(answers, out_of_range)):
-            await self._wait_for_syncs()
-        for followed in out_of_range:
+        for followed in await slices.run(self._take_all(response)):
             await self._find_range(followed)
         return True
 
-    def _take_some(
-        self, answers: Iterator[tuple[bytes, FetchResponse.PartitionData]], out_of_range: list[Followed]
-    ) -> Steps[bool]:
-        """False if the other answers have to wait for the disk."""
-        is_main, new_logs = self._track is Track.MAIN, 0
-        for topic_id, answer in answers:
-            yield
-            followed = self.schedule.get((topic_id, answer.partition_index))
-            if followed is None or not followed.is_told:
-                continue  # asked for when it followed otherwise
-            partition = self._partitions[followed]
-            if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
-                out_of_range.append(followed)
-            elif answer.error_code or answer.diverging_epoch.epoch >= 0:
-                self._take_refusal(partition, followed, answer)
-            elif (
-                is_main
-                and answer.records
-                and partition.log.is_blank
-                and (new_logs := new_logs + 1) > NEW_LOGS_MAX
-            ):
-                followed.track = Track.NEW_LOGS  # which fetches these records again
-                self._tell_when_durable(partition, followed)
-            else:
-                yield from self._take(partition, followed, answer)
-            if not is_main and len(self._unsynced) >= UNSYNCED_LOGS_MAX:
-                return False
-        return True
+    def _take_all(self, response: FetchResponse) -> Steps[list[Followed]]:
+        """Returns the partitions that are out of range."""
+        out_of_range = []
+        written = new_logs = 0
+        for topic in response.responses:
+            for answer in topic.partitions:
+                yield
+                followed = self.schedule.get((topic.topic_id, answer.partition_index))
+                if followed is None or not followed.is_told:
+                    continue  # asked for when it followed otherwise
+                partition = self._partitions[followed]
+                is_new_log = bool(answer.records) and partition.log.is_blank
+                new_logs += is_new_log
+                if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+                    out_of_range.append(followed)
+                elif answer.error_code:
+                    self._on_error(partition, followed, ErrorCode(answer.error_code))
+                elif answer.diverging_epoch.epoch >= 0:
+                    diverging = EpochEndOffset(
+                        answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset
+                    )
+                    yield from self._cut(
+                        partition, followed, self._ports.catch_up.truncate(partition, diverging)
+                    )
+                elif is_new_log and new_logs > NEW_LOGS_MAX and self._track is Track.MAIN:
+                    followed.track = Track.NEW_LOGS  # which fetches these records again
+                    self._tell_when_durable(partition, followed)
+                else:
+                    written += bool(answer.records)
+                    is_bulk = written > _BULK_FROM or self._track is not Track.MAIN
+                    yield from self._take(partition, followed, answer, is_bulk)
+        return out_of_range
 
     def _take(
-        self, partition: Partition, followed: Followed, answer: FetchResponse.PartitionData
+        self, partition: Partition, followed: Followed, answer: FetchResponse.PartitionData, is_bulk: bool
     ) -> Steps[None]:
-        records, high_watermark = answer.records or b"", answer.high_watermark
+        records, high_watermark, bulk = answer.records, answer.high_watermark, self if is_bulk else None
         if records:
             self._ports.throttle.on_received(partition, len(records))
-        has_moved = False
-        for piece in pieces(records):
-            if has_moved:
-                yield
-                if not followed.is_told:
-                    return
-            step = self._ports.catch_up.take(partition, piece, high_watermark, answer.log_start_offset)
-            if step is not Step.MOVED:
-                break
-            has_moved = True
-        if step is Step.FAILED or (step is Step.RETRY and not has_moved):
-            self._settle(partition, followed, step)
-            return
-        end = partition.log.log_end_offset
-        if self._pace is not None and followed.high_watermark >= 0:
-            self._pace.note(end - followed.fetch_offset, high_watermark - followed.high_watermark)
-        followed.high_watermark = high_watermark
-        followed.track = Track.LAGGING if end < high_watermark else Track.MAIN
-        if has_moved or followed.track is not self._track:
-            self._tell_when_durable(partition, followed)
+        work = self._ports.catch_up.take(partition, records, high_watermark, answer.log_start_offset, bulk)
+        step = yield from _while_told(followed, work)
+        if step is Step.MOVED or step is Step.STAYED:
+            end = partition.log.log_end_offset
+            if self._pace is not None and followed.high_watermark >= 0:
+                self._pace.note(end - followed.fetch_offset, high_watermark - followed.high_watermark)
+            followed.high_watermark = high_watermark
+            followed.track = Track.LAGGING if end < high_watermark else Track.MAIN
+            if followed.track is not self._track:
+                step = Step.MOVED
+        self._settle(partition, followed, step)
 
-    def _take_refusal(
-        self, partition: Partition, followed: Followed, answer: FetchResponse.PartitionData
-    ) -> None:
-        if answer.error_code != ErrorCode.NONE:
-            error = ErrorCode(answer.error_code)
-            if error in _OF_A_MOVE:
-                log.debug("%s: node %d: %s", partition, self.source_id, error.name)
-            else:
-                self._source.refusals.warn(
-                    error.name, "%s is not replicated from node %d: %s", partition, self.source_id, error.name
-                )
-            self._settle(partition, followed, Step.RETRY)
+    def _on_error(self, partition: Partition, followed: Followed, error: ErrorCode) -> None:
+        if error in _OF_A_MOVE:
+            log.debug("%s: node %d: %s", partition, self.source_id, error.name)
         else:
-            diverging = EpochEndOffset(answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset)
-            before = partition.log.log_end_offset
-            self._settle_cut(partition, followed, self._ports.catch_up.truncate(partition, diverging), before)
+            text = "%s is not replicated from node %d: %s"
+            self._source.refusals.warn(error.name, text, partition, self.source_id, error.name)
+        self._settle(partition, followed, Step.RETRY)
 
-    def _settle(self, partition: Partition, followed: Followed, step: Step) -> None:
+    def _settle(self, partition: Partition, followed: Followed, step: Step | None) -> None:
         if step is Step.MOVED:
             self._tell_when_durable(partition, followed)
         elif step is Step.RETRY:
@@ -373,12 +357,17 @@ class SourceFetcher:
         elif step is Step.FAILED:
             self.unfollow(partition)
 
-    def _settle_cut(self, partition: Partition, followed: Followed, step: Step, before: int) -> None:
-        """`before` is where the log ended before it was cut."""
+    def _cut(self, partition: Partition, followed: Followed, work: Steps[Step]) -> Steps[None]:
+        before = partition.log.log_end_offset
+        step = yield from _while_told(followed, work)
         if step is Step.MOVED:
             followed.rounds = followed.rounds or Rounds(self._ports.config.backoff_ms_max)
             pause_ms = followed.rounds.on_cut(before, partition.log.log_end_offset)
             followed.held_until_ms = self._ports.monotonic() + pause_ms
+        self._settle(partition, followed, step)
+
+    def _start_at(self, partition: Partition, followed: Followed, offset: int) -> Steps[None]:
+        step = yield from _while_told(followed, self._ports.catch_up.start_at(partition, offset))
         self._settle(partition, followed, step)
 
     async def _find_range(self, followed: Followed) -> None:
@@ -400,11 +389,11 @@ class SourceFetcher:
                 end,
                 own_end,
             )
-            step = self._ports.catch_up.truncate_to(partition, end)
-            self._settle_cut(partition, followed, step, own_end)
+            await slices.run(self._cut(partition, followed, self._ports.catch_up.truncate_to(partition, end)))
             return
         elif start > own_end:
-            step = self._ports.catch_up.start_at(partition, start)
+            await slices.run(self._start_at(partition, followed, start))
+            return
         else:
             step = self._ports.catch_up.mend_epochs(partition)
         self._settle(partition, followed, step)
@@ -416,3 +405,16 @@ class SourceFetcher:
         response = await ports.peers.request(self.source_id, request, LIST_OFFSETS_VERSION, timeout_ms)
         assert isinstance(response, ListOffsetsResponse), f"{response!r} to a ListOffsets"
         return listed_offset(response)
+
+
+def _while_told(followed: Followed, work: Steps[Step]) -> Steps[Step | None]:
+    """Change the log as long as the leader's answer counts. None if the partition left during a pause."""
+    with closing(work):
+        while followed.is_told:
+            try:
+                next(work)
+            except StopIteration as end:
+                step: Step = end.value
+                return step
+            yield
+    return None

@@ -17,8 +17,8 @@ from odradek.node.partition.partition import Partition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
+from odradek.node.partition.work_queue import begin
 from odradek.node.runtime.deadlines import Deadlines
-from odradek.proto import slices
 from odradek.proto.slices import Steps
 
 log = logging.getLogger(__name__)
@@ -93,8 +93,7 @@ class InSync:
                     check(partition)
                 yield
 
-        if partitions:
-            slices.spawn(steps())
+        begin(steps(), 4)
 
     def on_answer(self, partition: Partition, proposal: IsrProposal, answer: IsrAnswer) -> bool:
         """The controller's word on a proposal. True when it is to be asked again."""
