@@ -27,7 +27,7 @@ PRODUCER_NAME_BYTES_MAX: Final = 255
 RECORDS_MAX: Final = 10_000
 """In a request."""
 MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
-"""Of a request, because protobuf parses it in one turn."""
+"""Of a request, because gRPC copies it in one turn."""
 
 
 async def publish(call: Call, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:

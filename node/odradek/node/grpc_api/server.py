@@ -23,12 +23,14 @@ from grpc_reflection.v1alpha import reflection
 from odradek.node.app.cluster import GRPC_LISTENER
 from odradek.node.app.context import RequestContext
 from odradek.node.config.listeners import format_address
+from odradek.node.grpc_api.large_messages import encode
 from odradek.node.grpc_api.methods import Call, Method, Servicer, Shape
 from odradek.node.grpc_api.refusal import DETAILS_KEY, RefusalError, details, refused
 from odradek.node.grpc_api.transfers import Transfers
 from odradek.node.runtime.memory_limit import Claim
 from odradek.node.services import Services
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import run
 
 CLIENT_ID_KEY: Final = "client-id"
 FORWARDED_KEY: Final = "odradek-forwarded"
@@ -65,6 +67,7 @@ class GrpcServer:
 
     def bind(self, host: str, port: int) -> None:
         """Take the port. The server answers after `start`. Raises OSError."""
+        logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
         server = grpc.aio.server(options=self._options(), maximum_concurrent_rpcs=CALLS_MAX)
         names = [servicer.service for servicer in self._servicers]
         for servicer in self._servicers:
@@ -125,15 +128,19 @@ class GrpcServer:
             else:
                 given = _Stream(transfers, method, call, context)
             response = await method.call(call, given)
-            return None if response is None else transfers.encode(call, response, call.claim)
+            if response is None:  # the method has written its responses
+                return None
+            data = response if type(response) is bytes else await run(encode(response))
+            transfers.hold(call, data, call.claim)
+            return data
         except RefusalError as refusal:
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
             if not self._is_stopping:
                 raise  # the client has cancelled, or is gone
             await _abort(task, context, refused(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
-        except Exception:
-            if context.cancelled() or context.done():
+        except Exception as error:
+            if isinstance(error, grpc.aio.InternalError) or context.cancelled() or context.done():
                 return None  # gRPC's way of saying that the client is gone
             log.exception("/%s/%s failed", service, method.name)
             message = "a fault in the node ended this call; the log of the node has the details"
@@ -196,7 +203,8 @@ class _Stream:
     async def write(self, response: Any) -> None:
         claim = Claim(self._call.node.memory)
         try:
-            response = self._transfers.encode(self._call, response, claim)  # which frees the message
+            response = response.SerializeToString()  # which frees the message
+            self._transfers.hold(self._call, response, claim)
             await self._context.write(response)
         finally:
             claim.release()
@@ -216,6 +224,11 @@ def _drop_tracebacks(error: BaseException | None, _task: object) -> None:
     """gRPC's context and a consumer keep their errors. With the frames, that is a cycle which holds the request."""
     while error is not None:
         error.__traceback__, error.__context__, error = None, None, error.__context__
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """gRPC logs a traceback for each client that disconnects while its response is sent."""
+    return not (record.exc_info and isinstance(record.exc_info[1], grpc.aio.InternalError))
 
 
 def _host_of(peer: str) -> str:

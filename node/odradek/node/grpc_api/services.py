@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+from functools import partial
 from types import ModuleType
 
 from odradek.node.grpc_api import (
     cluster_service,
     config_service,
     group_service,
+    large_messages,
     log_service,
     record_service,
     topic_service,
@@ -30,7 +32,7 @@ def _servicer(module: ModuleType, bytes_max: int | None = None) -> Servicer:
     for rpc in service.methods:
         function = getattr(module, re.sub(r"\B(?=[A-Z])", "_", rpc.name).lower())
         request = getattr(module.pb, rpc.input_type.name)
-        parse = decode_produce if function is log_service.produce else request.FromString
+        parse = decode_produce if function is log_service.produce else partial(large_messages.parse, request)
         shape = Shape((rpc.client_streaming, rpc.server_streaming))
         methods.append(Method(rpc.name, function, shape, parse, bytes_max))
     return Servicer(service.full_name, methods)

@@ -67,16 +67,14 @@ class Transfers:
         finally:
             self._waiting_bytes -= size
 
-    def encode(self, call: Call, response: Any, claim: Claim) -> bytes:
-        """The caller releases `claim` when gRPC has sent the bytes."""
-        data: bytes = response if type(response) is bytes else response.SerializeToString()
+    def hold(self, call: Call, data: bytes, claim: Claim) -> None:
+        """Count a response. The caller releases `claim` when gRPC has sent the bytes."""
         size, client = max(RESPONSE_COPIES * len(data), claim.size), call.context
         if size > SMALL_BYTES:
             claim.hold(size)
             claim.watch(
                 lambda: self._on_stall(client.client_host, int(client.connection_id.rpartition(":")[2]))
             )
-        return data
 
     def _on_stall(self, host: str, port: int) -> None:
         if not self._stalled:  # one search for all that stall together

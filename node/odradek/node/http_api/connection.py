@@ -122,6 +122,7 @@ class HttpConnection(asyncio.Protocol):
             while self._take(self._http.next_event()):
                 pass
         except h11.RemoteProtocolError as error:
+            error.__traceback__ = None  # a frame of h11 in it refers to the error
             self._refuse(HTTPStatus(error.error_status_hint), str(error))
 
     def _take(self, event: object) -> bool:

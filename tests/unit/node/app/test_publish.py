@@ -53,6 +53,7 @@ async def test_a_batch_in_doubt_is_sent_again_only_under_a_given_or_borrowed_nam
 )
 @on_node
 async def test_the_error_at_the_deadline_says_whether_a_retry_is_safe(node, first, name, text):
+    """The second record is so large that it has a Produce request of its own."""
     node.errors["Produce"] = [first, *[E.NOT_ENOUGH_REPLICAS] * 100]
     with pytest.raises(RefusalError, match=f"^{text}"):
         await node.publish(ONE, Record(partition=1, value=bytes(1_048_550)), producer_name=name, timeout_s=1)
@@ -69,6 +70,14 @@ async def test_a_rejected_record_is_named_by_its_place_in_the_request(node):
 async def test_it_continues_as_soon_as_the_topic_is_created(node):
     soon = after(0.05)
     assert (await node.publish(ONE, topic="new")).offsets == [0] and after(0) < soon
+
+
+@on_node
+async def test_partitions_of_one_leader_share_requests(node, monkeypatch):
+    monkeypatch.setattr("odradek.node.app.publish.PARTITIONS_MAX", 3)
+    await node.create("wide", 5)
+    answer = await node.publish(*(Record(partition=at % 5) for at in range(10)), topic="wide")
+    assert answer.offsets == [0] * 5 + [1] * 5 and len(node.sent["Produce"]) == 2
 
 
 @on_node

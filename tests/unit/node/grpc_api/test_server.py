@@ -1,6 +1,8 @@
 """The server on loopback, with methods that do what a test says."""
 
 import asyncio
+import gc
+import sys
 from types import SimpleNamespace
 
 import grpc.aio
@@ -8,6 +10,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from tests.apis.grpc_api import Refused
+from tests.unit.node.grpc_api.cluster import until
 
 from odradek.node.grpc_api.methods import Method, Servicer, Shape
 from odradek.node.grpc_api.refusal import refused
@@ -24,6 +27,7 @@ class Served:
         methods = [
             Method("Unary", self.unary, Shape.UNARY, bytes, 10),
             Method("Stream", self.stream, Shape.CLIENT_STREAM, bytes, 10),
+            Method("Large", self.large, Shape.UNARY, bytes),
         ]
         self.memory = MemoryLimit(1_000_000)
         node = SimpleNamespace(config=SimpleNamespace(socket_request_max_bytes=300_000), memory=self.memory)
@@ -44,6 +48,10 @@ class Served:
 
     async def stream(self, call, stream):
         return await self.unary(call, await stream.read())
+
+    async def large(self, call, request):
+        await self.release.wait()
+        return bytes(600_000)
 
     def ask(self, request, method="Unary", **options):
         if method == "Stream":
@@ -100,6 +108,40 @@ async def test_a_client_that_cancels_ends_the_work_quietly(served, method, caplo
     call.cancel()
     await served.ended.wait()
     assert "failed" not in caplog.text
+
+
+async def test_requests_wait_for_memory_and_too_many_are_refused(served):
+    calls = [served.ask(bytes(200_000), "Large") for _ in range(2)]
+    await until(lambda: served.memory.waiters)
+    assert served.memory.used_bytes == (4 + 1) * 200_000
+    assert "THROTTLING_QUOTA_EXCEEDED" in await refusal(served.ask(bytes(200_000), "Large"))
+    assert await served.ask(b"small")
+    served.release.set()
+    await asyncio.gather(*calls)
+    await until(lambda: not served.memory.used_bytes)
+
+
+async def test_only_the_client_that_does_not_read_is_disconnected(served, monkeypatch, caplog):
+    monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", 0.02)
+    healthy = served.channel.stream_unary(f"/{SERVICE}/Stream")()
+    served.release.set()
+    # Without the probe, the client's window stays at 64 KiB.
+    async with grpc.aio.insecure_channel(served.server.address, [("grpc.http2.bdp_probe", 0)]) as channel:
+        stalled = channel.unary_stream(f"/{SERVICE}/Large")(b"")
+        await until(lambda: served.memory.stalls and not served.memory.used_bytes)
+        assert await stalled.code() is grpc.StatusCode.UNAVAILABLE
+    await healthy.write(b"a")
+    assert await healthy and "Traceback" not in caplog.text
+
+
+async def test_a_refused_call_is_freed_without_the_garbage_collector(served):
+    gc.disable()
+    try:
+        await refusal(served.ask(b"refuse"))
+        call = await served.calls.get()
+        await until(lambda: sys.getrefcount(call) == 2)
+    finally:
+        gc.enable()
 
 
 async def test_reflection_lists_the_services(served):

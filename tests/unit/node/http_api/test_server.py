@@ -143,6 +143,20 @@ async def test_a_silent_peer_is_cut_off(connect, monkeypatch, limit, data):
     assert await peer.is_closed()
 
 
+async def test_a_page_counts_as_memory_until_its_stalled_reader_is_cut_off(
+    server, node, connect, monkeypatch
+):
+    def write_all(page, sources):
+        page.gauge("large", "").chunks += [bytes(100_000)] * 200
+        yield
+
+    monkeypatch.setattr("odradek.node.http_api.server.write_all", write_all)
+    monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", 0.02)
+    node.memory.limit_bytes = 1_000_000
+    await connect(request("/metrics"))
+    await until(lambda: node.memory.stalls and not node.memory.used_bytes and not server._connections)
+
+
 async def test_bytes_that_trickle_in_win_no_time(server, connect):
     peer = await connect(request()[:1])
     await until(lambda: any(each._in_request for each in server._connections))

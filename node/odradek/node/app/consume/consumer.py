@@ -149,8 +149,12 @@ class Consumer:
 
     # -- the work
 
-    async def run(self) -> None:
-        """Until `end`. Raises ConsumeError. May be cancelled: the reader is gone; `farewell` comes next."""
+    async def run(self, waking: asyncio.Semaphore) -> None:
+        """Until `end`. Raises ConsumeError. May be cancelled: the reader is gone; `farewell` comes next.
+
+        All consumers share `waking`. Each holds it for the turn in which it wakes.
+        """
+        self._waking = waking
         if self.subscription.assigned:
             await run(self._count_assigned())
             self._raise_failure()
@@ -192,12 +196,21 @@ class Consumer:
                 self.membership.stop()
         return is_committed
 
+    def forget(self) -> Steps[None]:
+        """After the last `farewell`. To free 50,000 partitions at once would be a long turn."""
+        for partitions in (self._progress, self.subscription.assigned):
+            while partitions:
+                partitions.popitem()
+                yield
+
     async def _wait(self) -> None:
         """Until there is something to look at. Writes a waiting response instead, if there is one."""
         if self._outbox:
             await self._write(self._outbox.popleft())
         else:
             await self._awake.wait()
+            await self._waking.acquire()
+            self._loop.call_soon(self._waking.release)
             self._awake.clear()
 
     def _raise_failure(self) -> None:

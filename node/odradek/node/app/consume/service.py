@@ -14,13 +14,15 @@ from typing import TYPE_CHECKING, Any, Final
 from odradek.node.app.calls import after
 from odradek.node.app.consume.subscription import ConsumeError
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, spawn
+from odradek.proto.slices import Steps, run, spawn
 
 if TYPE_CHECKING:  # it imports protobuf, which a node without a gRPC listener does not load
     from odradek.node.app.consume.consumer import Consumer
 
 RECONNECT_GRACE_S: Final = 2.0
 STOP_TIMEOUT_S: Final = 2.0
+WOKEN_PER_TURN: Final = 12
+"""One record or image may wake thousands of consumers. They are tasks, whose time no slice counts."""
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +34,7 @@ class ConsumeService:
         self._awaited: set[asyncio.Task[Any]] = set()
         """Those of `_farewells` that wait for a member to come back."""
         self._is_stopping = False
+        self._waking = asyncio.Semaphore(WOKEN_PER_TURN)
         self._changed: set[str] = set()
         self._telling: asyncio.Future[None] | None = None
 
@@ -45,7 +48,7 @@ class ConsumeService:
             raise ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down")
         self._consumers.add(consumer)
         try:
-            await consumer.run()
+            await consumer.run(self._waking)
             if not await consumer.farewell("the consumer closed its stream", leaves=True):
                 raise ConsumeError(
                     ErrorCode.COORDINATOR_NOT_AVAILABLE,
@@ -53,17 +56,20 @@ class ConsumeService:
                 )
         except ConsumeError as error:
             if error.error is ErrorCode.NETWORK_EXCEPTION:
-                self._part(self._on_broken(consumer))
+                self._part(consumer, self._on_broken(consumer))
                 raise
             # A fenced member has lost its place to another one, which must keep it.
             is_own = error.error is not ErrorCode.FENCED_INSTANCE_ID
-            self._part(consumer.farewell("the stream failed", leaves=is_own and not self._is_stopping))
+            self._part(
+                consumer, consumer.farewell("the stream failed", leaves=is_own and not self._is_stopping)
+            )
             raise
         except BaseException:
-            self._part(self._on_broken(consumer))
+            self._part(consumer, self._on_broken(consumer))
             raise
         finally:
             self._consumers.discard(consumer)
+        await run(consumer.forget())
 
     def on_image(self, changed: Set[str]) -> None:
         """Topics of these names came, went or changed."""
@@ -105,10 +111,11 @@ class ConsumeService:
                 self._awaited.discard(task)
         await consumer.farewell("the stream broke", leaves=True)
 
-    def _part(self, work: Coroutine[Any, Any, object]) -> None:
+    def _part(self, consumer: Consumer, work: Coroutine[Any, Any, object]) -> None:
         async def part() -> None:
             try:
                 await work
+                await run(consumer.forget())
             except Exception:  # the boundary of this task: the group does without
                 log.exception("a consumer could not leave its group")
 

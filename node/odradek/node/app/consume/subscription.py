@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Set
 from re import Pattern
 from typing import Final, NamedTuple
 
@@ -36,7 +36,7 @@ class Subscription(NamedTuple):
     isolation_level: int
     topics: frozenset[str] = frozenset()
     pattern: Pattern[str] | None = None
-    assigned: Mapping[TopicPartition, Position | None] = {}
+    assigned: dict[TopicPartition, Position | None] = {}
     """A partition without a position starts at the committed offset."""
     instance_id: str | None = None
     session_timeout_ms: int = 0

@@ -1,12 +1,14 @@
 """Delivery, positions and commits of a Consume stream, when requests fail or race."""
 
-from asyncio import sleep
+from asyncio import create_task, sleep
+from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
 from tests.unit.node.app.stream_node import on_node, settle
 
 from odradek.node.app.consume import reading
+from odradek.node.app.consume.service import WOKEN_PER_TURN
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
@@ -29,6 +31,46 @@ async def test_nothing_is_fetched_without_credit_or_while_the_client_does_not_re
     client.reading.set()
     await settle()
     assert client.offsets() == [0, 1, 2]
+
+
+@on_node
+async def test_a_client_that_does_not_read_gives_its_memory_to_the_next(node):
+    memory = node.services.memory
+    memory.limit_bytes = 1_000_000
+    stalled, healthy = await node.subscribe(), await node.subscribe()
+    stalled.reading.clear()
+    await node.write(0, *[bytes(100_000)] * 3)
+    assert (stalled.offsets(), healthy.offsets(), memory.waiters) == ([0], [], 1)
+    await sleep(1)
+    assert (healthy.offsets(), memory.used_bytes) == ([0, 1, 2], 0)
+    stalled.reading.set()
+    await settle()
+    assert stalled.offsets() == [0, 1, 2]
+
+
+@on_node
+async def test_a_stream_that_pauses_at_every_step_delivers_and_commits_everything(node, monkeypatch):
+    for name in ("FIRST_SLICE_S", "SLICE_S"):
+        monkeypatch.setattr(f"odradek.proto.slices.{name}", 0)
+    await node.create("wide", 600)
+    client = await node.subscribe(["t", "wide"], group_id="g", credit=300)
+    await node.write(0, *[b"v"] * 700)
+    await client.send(credit=400)
+    await client.acknowledge(699)
+    await client.ending(None)
+    assert (client.offsets(), committed(node)) == (list(range(700)), [700])
+    assert [len(one.topics) for one in node.sent["ListOffsets"]] == [500, 102]
+
+
+@on_node
+async def test_streams_that_one_record_wakes_take_turns(node):
+    clients = [await node.subscribe() for _ in range(3 * WOKEN_PER_TURN)]
+    writing, served = create_task(node.write(0, b"a")), [0]
+    while served[-1] < len(clients):
+        await sleep(0)
+        served.append(sum(len(one.offsets()) for one in clients))
+    await writing
+    assert max(after - before for before, after in pairwise(served)) <= 2 * WOKEN_PER_TURN
 
 
 @on_node
