@@ -198,7 +198,7 @@ class Shard(RuleBasedStateMachine):
 
     @rule(topic=st.sampled_from(["t", "u"]))
     def topic_deleted(self, topic: str) -> None:
-        self.world.carry_out(self.world.shard.on_topics_deleted({topic: bytes(16)}))
+        self.world.carry_out(self.world.shard.on_topics_deleted({topic: bytes(16)}, self.world.now()))
 
     @rule(milliseconds=st.sampled_from([0, 1, 999, 5_000, 10_000, 25_000, 70_000]))
     def wait(self, milliseconds: int) -> None:

@@ -36,7 +36,7 @@ def any_record(random: Random, number: int) -> Record:
 def test_snapshots_that_overlap_hold_what_there_was_when_they_began(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stored, "_SLICE_ITEMS", 2)
+    monkeypatch.setattr(stored, "STEP_ITEMS", 2)
     random, groups = Random(seed), StoredGroups()
     # Each with what it holds by now, and the state in which it began.
     under_way = []

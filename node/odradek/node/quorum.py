@@ -47,6 +47,8 @@ _SETTLED_S: Final = 20.0
 """How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
 
 
+_LOAD_AFTER_S: Final = 3.0
+"""When large shards begin to load on a node that has not joined yet. It may have been elected to lead them."""
 _WATCH_S: Final = 3.0
 """How long a forced node listens for a leader: two election timeouts at least, and the time to connect."""
 _PATIENCE_S: Final = 30.0
@@ -111,6 +113,8 @@ class Quorum:
         self.voter_changes: VoterChanges | None = None
         """Changes the voters, once the groups are open; None where there is only one voter."""
         self._balancing: asyncio.TimerHandle | None = None
+        self._late_load: asyncio.TimerHandle | None = None
+        """Set if the shards load after the start, so that partitions are served first."""
         self._announced_id: int | None = None
         """The active controller that the log names."""
         self.balance_interval_s = _BALANCE_INTERVAL_S
@@ -213,6 +217,7 @@ class Quorum:
                     machine,
                     may_found=may_found,
                     only_here=self._known.is_forced,
+                    load=machine is metadata,
                 )
                 for number, machine in enumerate(machines)
             ]
@@ -227,6 +232,11 @@ class Quorum:
                 )
         self._metadata, self._shards = groups[0], groups[1:]
         self._compare_voters(self._metadata)
+        # With the default limit, the start waits about a third of a second at most.
+        if sum(map(_stored_bytes, self._shards)) > self._host.settings.snapshot_log_bytes // 2:
+            self._late_load = self._loop.call_later(_LOAD_AFTER_S, self._load_shards)
+        else:
+            self._load_shards()
         if not self.is_alone:
             reached = frozenset(voter.node_id for voter in self._config.quorum_voters)
             self.voter_changes = VoterChanges(self._metadata, reached | self._known.named, self._shards)
@@ -245,6 +255,11 @@ class Quorum:
     def on_joined(self) -> None:
         """This node belongs to the cluster, which has as many shards. Raises DiskError."""
         note_shard_count(self._disk, self._host.path, len(self._shards))
+        self._load_shards()
+
+    def _load_shards(self) -> None:
+        for group in self._shards:
+            group.load()
 
     def _compare_voters(self, metadata: RaftGroup) -> None:
         """The setting with the stored voters. Raises ConfigError where those can never agree to it."""
@@ -265,10 +280,10 @@ class Quorum:
     async def current(self) -> None:
         """Return when the metadata machine has applied everything that was committed before the call.
 
-        The only voter raises what stopped its groups, such as a DiskError."""
+        The only voter also waits for small shards. It raises what stopped its groups, such as a DiskError."""
         if self.is_alone:
             try:
-                for group in (self.metadata, *self._shards):
+                for group in self.groups if self._late_load is None else [self.metadata]:
                     await group.wait_until_leader()
             except RaftStoppedError as error:
                 raise error.__cause__ or error from None
@@ -324,7 +339,7 @@ class Quorum:
         transfers = [
             group.transfer_leadership(to)
             for group in (self.metadata, *self._shards)
-            if group.is_leader and (to := self._successor(group)) is not None
+            if group.leader_id == self._config.node_id and (to := self._successor(group)) is not None
         ]
         for outcome in await asyncio.gather(*transfers, return_exceptions=True):
             if isinstance(outcome, BaseException):
@@ -332,8 +347,9 @@ class Quorum:
 
     async def stop(self) -> None:
         """Make everything durable, end. Raises DiskError."""
-        if self._balancing is not None:
-            self._balancing.cancel()
+        for timer in (self._balancing, self._late_load):
+            if timer is not None:
+                timer.cancel()
         if self.voter_changes is not None:
             self.voter_changes.stop()
         try:
@@ -453,6 +469,11 @@ def _host_settings(config: NodeConfig, ports: NodePorts) -> HostSettings:
         heartbeat_interval_ms=max(1, timeout_ms // _HEARTBEATS_PER_TIMEOUT),
     )
     return replace(ports.raft_limits, raft=raft, threaded=ports.is_threaded)
+
+
+def _stored_bytes(group: RaftGroup) -> int:
+    snapshot, entries = group.raft.snapshot, group.raft.log.all_entries()
+    return (0 if snapshot is None else snapshot.size) + sum(len(entry.data) for entry in entries)
 
 
 def _addresses(voters: Iterable[Voter]) -> dict[int, Address]:

@@ -21,6 +21,7 @@ from odradek.node.coordinator.group.stored import StoredGroups, group_record
 from odradek.node.coordinator.records import encode_entry
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 WALL_MS = 1_700_000_000_000
 
@@ -57,7 +58,7 @@ class World:
         self._ids = 0
         self._generations: dict[str, int] = {}
         self.shard = GroupShard(self.config, self._new_id)
-        self._finish(self.shard.lead(self.now()))
+        self._finish(finish(self.shard.lead(self.now)))
 
     def _new_id(self, prefix: str) -> str:
         self._ids += 1
@@ -72,7 +73,8 @@ class World:
         """Carry out a command; its answer is in `answers` now, or later."""
         self._tokens += 1
         self.due[self._tokens] = type(command).__name__
-        self._finish(operation(self.shard, command, self._tokens, self.now()))
+        result = operation(self.shard, command, self._tokens, self.now())
+        self._finish(result if isinstance(result, Result) else finish(result))
         self.check()
         return self._tokens
 
@@ -137,7 +139,7 @@ class World:
         self.shard = GroupShard(self.config, self._new_id)
         self.shard.stored.apply_entry(snapshot)
         self._generations.clear()
-        self._finish(self.shard.lead(self.now()))
+        self._finish(finish(self.shard.lead(self.now)))
         return lost
 
     def _finish(self, result: Result[object]) -> None:

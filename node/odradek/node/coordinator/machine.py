@@ -5,18 +5,21 @@ The live half exists only on the leader: parked requests, deadlines, and state t
 
 A command is a further method, `name(command, token, now) -> Result`: see `CoordinatorRuntime.write`. A result may
 hold records of other machines of the shard. They commit in one entry, and the other machine sees its own in `apply`.
+A large command is a generator that returns its result. Other commands run between its steps, so it changes the live
+half only in the last one.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import ClassVar
 
 from odradek.node.controller.delta import MetadataDelta
 from odradek.node.coordinator.result import Instant, Result
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps
 
 
 class Machine(ABC):
@@ -26,23 +29,30 @@ class Machine(ABC):
     """The records that this machine applies. Each has a number in `records.TYPES`."""
 
     @abstractmethod
-    def apply(self, record: Message) -> None:
-        """Apply a committed record. The stored half must depend on nothing else, not even on the metadata image."""
+    def apply(self, record: Message) -> Steps[None] | None:
+        """Apply a committed record. The stored half must depend on nothing else, not even on the metadata image.
+
+        Long work is returned as steps. Commands run between them, and must not see a part of the record.
+        """
 
     @abstractmethod
     def snapshot(self) -> Iterator[bytes]:
         """Records that give a new machine the stored half as it is at this call, whatever is applied later.
 
-        Each piece is made by `records.encode_more`. The event loop runs between two pieces.
+        The pieces are made by `records.encode_pieces`. The event loop may run between two of them.
         """
 
+    def discard(self) -> Steps[None]:
+        """Free the stored half, after a snapshot has replaced this machine."""
+        yield from ()
+
     @abstractmethod
-    def lead(self, now: Instant) -> Result[None]:
+    def lead(self, clock: Callable[[], Instant]) -> Steps[Result[None]]:
         """Build the live half. Everything that earlier leaders committed is applied."""
 
     @abstractmethod
-    def resign(self) -> None:
-        """Drop the live half, if there is one. The runtime answers the parked requests."""
+    def resign(self) -> Iterable[None]:
+        """Drop the live half at once, and return the steps that free it. The runtime answers the parked requests."""
 
     @property
     @abstractmethod
@@ -51,7 +61,7 @@ class Machine(ABC):
 
     @abstractmethod
     def on_deadline(self, now: Instant) -> Result[None]:
-        """`next_deadline_ms` has passed."""
+        """`next_deadline_ms` has passed. Do one step: the runtime calls again while it is due."""
 
     def on_image(self, delta: MetadataDelta, now: Instant) -> Result[None]:
         """The metadata has changed. `now.image` is the image after `delta`."""

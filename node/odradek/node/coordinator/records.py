@@ -12,7 +12,7 @@ tagged field of this one. A new type or version is written only at a level of a 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from odradek.node.coordinator.group.group_records import (
@@ -21,8 +21,9 @@ from odradek.node.coordinator.group.group_records import (
     OffsetCommitRecord,
     OffsetTombstone,
 )
-from odradek.proto.kafka.codec import decode, encode
+from odradek.proto.kafka.codec import decode_steps, encode_steps
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps, finish
 from odradek.raft.ports import LaterReleaseError
 
 TYPES: Final[dict[int, type[Message]]] = {
@@ -34,6 +35,8 @@ TYPES: Final[dict[int, type[Message]]] = {
 TYPE_OF: Final = {cls: number for number, cls in TYPES.items()}
 
 LAYOUT: Final = 0
+_STEP_BYTES: Final = 1024
+"""Small records of so many bytes share a step."""
 _HEADER: Final = struct.Struct(">hhi")
 
 
@@ -42,28 +45,44 @@ class CorruptEntryError(Exception):
 
 
 def encode_entry(records: Iterable[Message]) -> bytes:
-    parts: list[bytes | bytearray | memoryview] = [bytes((LAYOUT,))]
-    for record in records:
-        version = record.INFO.versions.last
-        body = encode(record, version)
-        parts.append(_HEADER.pack(TYPE_OF[type(record)], version, sum(map(len, body))))
-        parts.extend(body)
+    return finish(encode_entry_steps(records))
+
+
+def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
+    parts = [bytes((LAYOUT,))]
+    for piece in encode_pieces(records):
+        if piece:
+            parts.append(piece)
+        else:
+            yield
     return b"".join(parts)
 
 
-def encode_more(records: Iterable[Message]) -> bytes:
-    """What comes behind an entry that has begun."""
-    return encode_entry(records)[1:]
+def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
+    """What follows the layout byte: a piece for each record. An empty piece is a step within a large record."""
+    for record in records:
+        version = record.INFO.versions.last
+        steps = encode_steps(record, version)
+        try:
+            while True:
+                next(steps)
+                yield b""
+        except StopIteration as end:
+            body = end.value
+        yield b"".join([_HEADER.pack(TYPE_OF[type(record)], version, sum(map(len, body))), *body])
 
 
-def decode_entry(data: bytes) -> Iterator[tuple[Message, int]]:
-    """Each record with its size in bytes. Raises LaterReleaseError, CorruptEntryError, or the codec's DecodeError."""
+def replay_entry(data: bytes, apply: Callable[[Message], Steps[None] | None]) -> Steps[None]:
+    """Give each record to `apply`. Raises LaterReleaseError, CorruptEntryError, or the codec's DecodeError."""
     if not data:
         raise CorruptEntryError("entry without a byte")
     if data[0] != LAYOUT:
         raise LaterReleaseError(f"layout {data[0]} of the groups' records")
-    position = 1
+    position = step_start = 1
     while position < len(data):
+        if position - step_start >= _STEP_BYTES:
+            step_start = position
+            yield
         if position + _HEADER.size > len(data):
             raise CorruptEntryError(f"entry of {len(data)} bytes ends inside a record header at {position}")
         number, version, size = _HEADER.unpack_from(data, position)
@@ -73,5 +92,6 @@ def decode_entry(data: bytes) -> Iterator[tuple[Message, int]]:
             raise LaterReleaseError(f"records of groups of type {number}, version {version}")
         if size < 0 or position + size > len(data):
             raise CorruptEntryError(f"record of {size} bytes at {position} does not fit {len(data)} bytes")
-        yield decode(cls, version, memoryview(data)[position : position + size]), size
+        record = yield from decode_steps(cls, version, memoryview(data)[position : position + size])
+        yield from apply(record) or ()
         position += size

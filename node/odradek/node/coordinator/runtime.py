@@ -11,6 +11,7 @@ Invariants:
     harmless twice.
  3. Live state that has run ahead of a log that failed is dropped, and made anew from what is committed. An
     entry that was merely refused fails only those who wait for it.
+ 4. Entries are proposed in the order in which their results were made, also if one is encoded in slices.
 
 Source: Kafka's `CoordinatorRuntime`, for the idea.
 """
@@ -19,21 +20,25 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from functools import lru_cache
-from itertools import chain
+from contextlib import suppress
+from functools import lru_cache, partial
+from itertools import chain, starmap
 from typing import Any, Final, TypeVar
 
 from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.records import decode_entry, encode_entry
+from odradek.node.coordinator.records import encode_entry, encode_entry_steps, replay_entry
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.node.coordinator.timers import Timers
-from odradek.node.runtime.alarm import Alarm
+from odradek.node.runtime.alarm import LATE_MS, Alarm
 from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.codec import EncodeError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps, finish, spawn
 from odradek.raft.group import RaftGroup
 from odradek.raft.ports import ProposalTooLargeError, RaftError
 
@@ -43,14 +48,12 @@ C = TypeVar("C")
 M = TypeVar("M", bound=Machine)
 R = TypeVar("R")
 
-Operation = Callable[[M, C, Token, Instant], Result[R]]
+Operation = Callable[[M, C, Token, Instant], Result[R] | Steps[Result[R]]]
 """A command method of a machine, unbound."""
 
 _CACHED_KEY_LENGTH_MAX: Final = 255
-_RESTORE_STEP_BYTES: Final = 18_000
-"""How much of a snapshot is applied between two turns of the event loop: about 3 ms."""
-_RECORD_COST_BYTES: Final = 180
-"""What a record counts for beside its size."""
+_ANSWERS_AT_ONCE: Final = 8
+"""More answers than these leave in slices: each is encoded and written to a socket."""
 
 
 def java_hash(text: str) -> int:
@@ -72,8 +75,9 @@ def shard_of(key: str, shards: int) -> int:
     return (0 if value == -(1 << 31) else abs(value)) % shards
 
 
-def _by_record_type(machines: Sequence[Machine]) -> dict[type[Message], Machine]:
-    return {cls: machine for machine in machines for cls in machine.RECORD_TYPES}
+def _applier(machines: Sequence[Machine]) -> Callable[[Message], Steps[None] | None]:
+    owners = {cls: machine for machine in machines for cls in machine.RECORD_TYPES}
+    return lambda record: owners[type(record)].apply(record)
 
 
 class Shard:
@@ -85,10 +89,13 @@ class Shard:
         self.log: RaftGroup | None = None
         self._runtime = runtime
         self._machines = runtime.new_machines()
-        self._owners = _by_record_type(self._machines)
+        self._apply = _applier(self._machines)
         self._next_token: Token = 0
         self._due: dict[Token, Deferred[Any]] = {}
         self._term_of_life = 0  # counts how often the live half was made or dropped: what is older is void
+        self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
+        self._missed: list[MetadataDelta] = []  # while this node is elected and loads
+        self._is_on_deadline = False
 
     def machine(self, kind: type[M]) -> M:
         """Also on a follower. Do not keep it: a snapshot replaces the machines."""
@@ -99,9 +106,8 @@ class Shard:
 
     # The log's state machine
 
-    def apply(self, index: int, data: bytes) -> None:
-        for record, _ in decode_entry(data):
-            self._owners[type(record)].apply(record)
+    def apply(self, index: int, data: bytes) -> Steps[None]:
+        return replay_entry(data, self._apply)
 
     def snapshot(self) -> Iterator[bytes]:
         # All machines begin here, so that the snapshot has either all records of an entry or none.
@@ -110,20 +116,16 @@ class Shard:
 
     def restore(self, data: bytes) -> Iterator[None]:
         machines = self._runtime.new_machines()
-        owners = _by_record_type(machines)
-        step_bytes = 0
-        for record, size in decode_entry(data):
-            owners[type(record)].apply(record)
-            step_bytes += size + _RECORD_COST_BYTES
-            if step_bytes >= _RESTORE_STEP_BYTES:
-                step_bytes = 0
-                yield
-        self._machines, self._owners = machines, owners
+        apply = _applier(machines)
+        yield from replay_entry(data, apply)
+        replaced, self._machines, self._apply = self._machines, machines, apply
+        for machine in replaced:
+            yield from machine.discard()
 
     def on_leadership(self, is_leader: bool, term: int) -> None:
         if not is_leader:
             self._drop()
-        elif self.log is not None:  # otherwise `attach` brings it to life
+        elif self.log is not None and not self._runtime.is_stopped:  # without a log, `attach` leads
             self._lead()
 
     @property
@@ -151,56 +153,110 @@ class Shard:
         answer: Deferred[R | ErrorCode] = Deferred()
         self._due[token] = answer
         machine = self.machine(kind)
-        self._carry_out(machine, operation(machine, command, token, self._runtime.now()))
+        result = operation(machine, command, token, self._runtime.now())
+        if isinstance(result, Result):
+            self._carry_out(machine, result)
+        else:
+            self._begin(self._complete(machine, result))
         return answer
+
+    def read(self, kind: type[M]) -> M | ErrorCode:
+        return self.machine(kind) if self.is_leading else self.error
 
     def on_image(self, delta: MetadataDelta) -> None:
         if self.is_leading:
             for machine in self._machines:
                 self._carry_out(machine, machine.on_image(delta, self._runtime.now()))
+        elif self.error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
+            self._missed.append(delta)
+        else:
+            self._missed.clear()
 
     async def confirm(self) -> ErrorCode:
-        """NONE once this replica is known to have led, and seen all that was committed, after the call."""
+        """Before a `read` that must not miss what another coordinator has acknowledged meanwhile: a node that was
+        paused may have been replaced without having heard of it. NONE, or the error of `read`."""
         if not self.is_leading:
             return self.error
         assert self.log is not None
         try:
-            await self.log.read_index()
+            # A leader has applied all that was acknowledged, so it need not wait for a large entry.
+            await self.log.read_index(applied=False)
         except RaftError:
             return ErrorCode.NOT_COORDINATOR
         return self.error
 
     @property
     def next_deadline_ms(self) -> int | None:
+        if not self.is_leading or self._is_on_deadline:
+            return None
         deadlines = [ms for machine in self._machines if (ms := machine.next_deadline_ms) is not None]
         return min(deadlines, default=None)
 
     def on_deadline(self, now_ms: int) -> None:
         """`now_ms` is the alarm's: it may be ahead of the clock by the fraction that a timer fires early."""
-        if self.is_leading:
-            now = self._runtime.now()._replace(monotonic_ms=now_ms)
-            for machine in self._machines:
-                deadline_ms = machine.next_deadline_ms
-                if deadline_ms is not None and deadline_ms <= now_ms:
-                    self._carry_out(machine, machine.on_deadline(now))
-            self._runtime.schedule(self)
+        if self.is_leading and not self._is_on_deadline:
+            self._begin(self._meet_deadlines(now_ms))
 
     def stop(self) -> None:
         self._drop()
 
+    def _begin(self, steps: Steps[None]) -> None:
+        """Work on the live half, which ends with it. Most work has one step, and needs no future."""
+        life = self._term_of_life
+        for _ in steps:
+            spawn(self._while_alive(steps, life))
+            break
+
+    def _while_alive(self, steps: Steps[None], life: int) -> Steps[None]:
+        with suppress(StopIteration):
+            while life == self._term_of_life:
+                next(steps)
+                yield
+
+    def _complete(self, machine: Machine, command: Steps[Result[object]]) -> Steps[None]:
+        self._carry_out(machine, (yield from command))
+
+    def _meet_deadlines(self, now_ms: int) -> Steps[None]:
+        life, self._is_on_deadline = self._term_of_life, True
+        try:
+            for machine in self._machines:
+                while (deadline_ms := machine.next_deadline_ms) is not None and deadline_ms <= now_ms:
+                    now = self._runtime.now()
+                    if now.monotonic_ms - now_ms > LATE_MS:
+                        return  # the process was stopped: the alarm lets the members be heard first
+                    now_ms = max(now_ms, now.monotonic_ms)
+                    self._carry_out(machine, machine.on_deadline(now._replace(monotonic_ms=now_ms)))
+                    yield
+        finally:
+            if life == self._term_of_life:
+                self._is_on_deadline = False
+                self._runtime.schedule(self)
+
     def _carry_out(self, machine: Machine, result: Result[object]) -> None:
         if not result.records:
             self._settle(machine, result)
-            self._runtime.schedule(self)
-            return
-        assert self.log is not None
-        life = self._term_of_life
-        committed = self.log.propose(encode_entry(result.records))
-        committed.add_done_callback(lambda future: self._on_proposed(future, machine, result, life))
+        else:
+            self._unproposed.append((machine, result))
+            if len(self._unproposed) == 1:
+                self._begin(self._propose())
         self._runtime.schedule(self)
 
+    def _propose(self) -> Steps[None]:
+        assert self.log is not None
+        while self._unproposed:
+            machine, result = self._unproposed[0]
+            try:
+                committed = self.log.propose((yield from encode_entry_steps(result.records)))
+            except EncodeError as error:
+                committed = asyncio.get_running_loop().create_future()
+                committed.set_exception(ProposalTooLargeError(str(error)))
+            committed.add_done_callback(partial(self._on_proposed, machine, result, self._term_of_life))
+            self._unproposed.popleft()
+            if self._unproposed:
+                yield
+
     def _on_proposed(
-        self, future: asyncio.Future[int], machine: Machine, result: Result[object], life: int
+        self, machine: Machine, result: Result[object], life: int, future: asyncio.Future[int]
     ) -> None:
         error = None if future.cancelled() else future.exception()
         if life != self._term_of_life:
@@ -228,35 +284,50 @@ class Shard:
         if follow_up is None:
             return False
         log.warning("coordinator shard %d: a change was rejected: %s", self.index, error)
-        self._settle_with(result, code)
+        self._answer([(self._due.pop(token), code) for token, _ in result.replies])
         self._carry_out(machine, follow_up)
         return True
-
-    def _settle_with(self, result: Result[object], code: ErrorCode) -> None:
-        for token, _ in result.replies:
-            self._due.pop(token).resolve(code)
 
     def _settle(self, machine: Machine, result: Result[object]) -> None:
         for stored in result.then:
             self._carry_out(machine, machine.on_committed(stored, self._runtime.now()))
-        for token, value in result.replies:
-            self._due.pop(token).resolve(value)
+        if result.replies:
+            self._answer([(self._due.pop(token), value) for token, value in result.replies])
+
+    def _answer(self, answers: Sequence[tuple[Deferred[Any], object]]) -> None:
+        if len(answers) > _ANSWERS_AT_ONCE and not self._runtime.is_stopped:
+            spawn(step for step in starmap(Deferred.resolve, answers))
+            return
+        for answer, value in answers:
+            answer.resolve(value)
 
     def _lead(self) -> None:
         self._drop()
-        results = [(machine, machine.lead(self._runtime.now())) for machine in self._machines]
+        if self._runtime.now().image is EMPTY_IMAGE:
+            finish(self._load())  # no client is served yet, and the first one finds the shard ready
+        else:
+            self._begin(self._load())
+
+    def _load(self) -> Steps[None]:
+        results = []
+        for machine in self._machines:
+            result = yield from machine.lead(self._runtime.now)
+            results.append((machine, result))
         self.is_leading = True
         for machine, result in results:
             self._carry_out(machine, result)
+        while self._missed:
+            self.on_image(self._missed.pop(0))
+            yield
 
     def _drop(self) -> None:
         self._term_of_life += 1
-        self.is_leading = False
+        self.is_leading = self._is_on_deadline = False
+        self._unproposed.clear()
         for machine in self._machines:
-            machine.resign()
+            spawn(step for step in machine.resign())
         due, self._due = self._due, {}
-        for answer in due.values():
-            answer.resolve(ErrorCode.NOT_COORDINATOR)
+        self._answer([(answer, ErrorCode.NOT_COORDINATOR) for answer in due.values()])
         self._runtime.schedule(self)
 
 
@@ -309,26 +380,24 @@ class CoordinatorRuntime:
         """Carry out a command on the shard of `key`. The answer is the operation's own, or, from a shard
         that is not led here, an ErrorCode: NOT_COORDINATOR or COORDINATOR_LOAD_IN_PROGRESS.
         """
-        return self._shards[shard_of(key, len(self._shards))].write(kind, operation, command)
+        return self.shard(key).write(kind, operation, command)
 
     def read(self, kind: type[M], key: str) -> M | ErrorCode:
         """The machine that owns the key, to be asked at once and not kept; or why it cannot be asked."""
         shard = self._shards[shard_of(key, len(self._shards))]
         return shard.machine(kind) if shard.is_leading else shard.error
 
-    async def confirm(self, key: str) -> ErrorCode:
-        """Before a `read` that must not miss what another coordinator has acknowledged meanwhile: a node that was
-        paused may have been replaced without having heard of it. NONE, or the error of `read`."""
-        return await self._shards[shard_of(key, len(self._shards))].confirm()
+    def shard(self, key: str) -> Shard:
+        return self._shards[shard_of(key, len(self._shards))]
 
     def read_all(self, kind: type[M]) -> Iterator[M | ErrorCode]:
         """The machine of every shard, as `read` gives it."""
         for shard in self._shards:
-            yield shard.machine(kind) if shard.is_leading else shard.error
+            yield shard.read(kind)
 
     def leader_of(self, key: str) -> int | None:
         """The node that coordinates a key, None while its shard has no known leader."""
-        log = self._shards[shard_of(key, len(self._shards))].log
+        log = self.shard(key).log
         return None if log is None else log.leader_id
 
     def leaders(self) -> list[int | None]:

@@ -12,9 +12,14 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Hashable
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
+
+from odradek.proto.slices import Steps, release
 
 K = TypeVar("K", bound=Hashable)
+
+_STALE_MAX: Final = 200
+"""Heap entries of cancelled or moved deadlines that one call passes."""
 
 
 class Timers(Generic[K]):
@@ -44,28 +49,35 @@ class Timers(Generic[K]):
         # The heap entry stays behind until its time comes; `_slot_of` keeps it usable if the key returns.
         self._deadline_of.pop(key, None)
 
-    def clear(self) -> None:
-        self._deadline_of.clear()
-        self._slot_of.clear()
-        self._heap.clear()
+    def release(self) -> Steps[None]:
+        """Free all deadlines. The object must not be used meanwhile."""
+        for by_key in (self._deadline_of, self._slot_of):
+            while by_key:
+                by_key.popitem()
+                yield
+        yield from release(self._heap)
 
     @property
     def next_deadline_ms(self) -> int | None:
         """When to look again; None when nothing is set. Drops what was cancelled from the front."""
         heap = self._heap
-        while heap:
+        for _ in range(_STALE_MAX):
+            if not heap:
+                break
             slot_ms, _, key = heap[0]
             if key in self._deadline_of and self._slot_of.get(key) == slot_ms:
                 return slot_ms
             self._drop_front()
-        return None
+        return heap[0][0] if heap else None
 
     def pop_due(self, now_ms: int) -> K | None:
         """Remove and return the earliest key whose deadline is at or before `now_ms`; None when there is
-        none.
+        none, or after many entries that were cancelled or moved. `next_deadline_ms` tells whether to ask again.
         """
         heap = self._heap
-        while heap and heap[0][0] <= now_ms:
+        for _ in range(_STALE_MAX):
+            if not heap or heap[0][0] > now_ms:
+                break
             slot_ms, _, key = self._drop_front()
             deadline_ms = self._deadline_of.get(key)
             if deadline_ms is None or self._slot_of.get(key, slot_ms) < slot_ms:

@@ -1,8 +1,15 @@
 import pytest
 
 from odradek.node.coordinator.group.group_records import GroupTombstone
-from odradek.node.coordinator.records import TYPES, CorruptEntryError, decode_entry, encode_entry
+from odradek.node.coordinator.records import TYPES, CorruptEntryError, encode_entry, replay_entry
+from odradek.proto.slices import finish
 from odradek.raft.ports import LaterReleaseError
+
+
+def decoded(data):
+    records = []
+    finish(replay_entry(data, records.append))
+    return records
 
 
 def test_record_types_keep_their_numbers():
@@ -28,7 +35,7 @@ def test_record_types_keep_their_numbers():
 )
 def test_foreign_bytes_are_refused(data):
     with pytest.raises(CorruptEntryError):
-        list(decode_entry(data))
+        decoded(data)
 
 
 @pytest.mark.parametrize(
@@ -41,10 +48,10 @@ def test_foreign_bytes_are_refused(data):
 )
 def test_what_only_a_later_release_can_read_is_named(data, what):
     with pytest.raises(LaterReleaseError, match=f"uses {what}, which needs a later release"):
-        list(decode_entry(data))
+        decoded(data)
 
 
 def test_a_tagged_field_of_a_later_release_is_read_over():
     # GroupTombstone "g" with a tagged field 7 of two bytes.
     data = bytes.fromhex("0000020000000000070267010702ffff")
-    assert list(decode_entry(data)) == [(GroupTombstone(group_id="g"), 7)]
+    assert decoded(data) == [GroupTombstone(group_id="g")]

@@ -21,12 +21,13 @@ from odradek.node.coordinator.group.commands import (
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.coordinator.group.stored import offset_tombstone
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.records import TYPE_OF, TYPES, encode_entry, encode_more
+from odradek.node.coordinator.records import TYPE_OF, TYPES, encode_entry, encode_pieces
 from odradek.node.coordinator.result import Result
 from odradek.node.coordinator.runtime import CoordinatorRuntime, java_hash, shard_of
 from odradek.node.coordinator.timers import Timers
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message, int32, string
+from odradek.proto.slices import finish
 from odradek.raft.ports import NotLeaderError, ProposalQueueFullError, ProposalTooLargeError
 
 
@@ -53,7 +54,7 @@ class MemoryLog:
             self.commit()
         return future
 
-    def read_index(self):
+    def read_index(self, applied):
         self.asked_ahead = asyncio.get_running_loop().create_future()
         if self.auto:
             self.asked_ahead.set_result(self._index)
@@ -62,7 +63,7 @@ class MemoryLog:
     def commit(self):
         for data, future in self._waiting:
             self._index += 1
-            self._machine.apply(self._index, data)
+            finish(self._machine.apply(self._index, data))
             future.set_result(self._index)
         self._waiting.clear()
 
@@ -97,15 +98,17 @@ class Locks(Machine):
             del self.held[record.topic]
 
     def snapshot(self):
-        return iter([encode_more(self.held.values())])
+        return encode_pieces(list(self.held.values()))
 
-    def lead(self, now):
+    def lead(self, clock):
         for record in self.held.values():
-            self.on_committed(record, now)
+            self.on_committed(record, clock())
+            yield
         return Result()
 
     def resign(self):
-        self.timers.clear()
+        self.timers = Timers()
+        return ()
 
     @property
     def next_deadline_ms(self):
@@ -270,7 +273,7 @@ async def test_one_entry_changes_two_machines_and_a_snapshot_has_both_changes_or
 async def test_a_large_snapshot_is_restored_in_steps_and_counts_after_the_last(start):
     runtime, _ = start(lead=False)
     data = encode_entry(LockRecord(topic=str(n), ttl_ms=1) for n in range(500))
-    assert [locked(runtime) for _ in runtime.state_machines()[0].restore(data)] == [[]] * 5
+    assert [locked(runtime) for _ in runtime.state_machines()[0].restore(data)] == [[]] * 8
     assert len(locked(runtime)) == 500
 
 
@@ -338,12 +341,13 @@ async def test_a_log_that_stopped_leading_is_not_written_to(start):
 
 
 async def test_machines_see_the_image_and_on_the_leader_its_changes(start):
-    runtime, _ = start()
+    runtime, log = start()
     await write(runtime, GroupShard.commit, commit()).wait()
     deleted = SimpleNamespace(deleted_topics={b"": SimpleNamespace(name="t", topic_id=bytes(16))})
-    runtime.state_machines()[0].on_leadership(False, 2)
+    log.lose_leadership()
     runtime.on_image(deleted, "first image")
     runtime.state_machines()[0].on_leadership(True, 3)
+    await turn()
     assert await lock(runtime, topic="u").wait() == "first image" and committed(runtime) == 5
     runtime.on_image(deleted, "second image")
     assert committed(runtime) is None
@@ -383,10 +387,10 @@ async def test_what_commits_around_a_change_of_leadership_is_settled_once(start)
 
 async def test_a_read_is_confirmed_by_the_log_and_not_by_what_this_node_believes(start):
     runtime, log = start()
-    assert await runtime.confirm("g") is ErrorCode.NONE
+    assert await runtime.shard("g").confirm() is ErrorCode.NONE
     log.auto = False
     for replaced in (False, True):
-        answer = asyncio.create_task(runtime.confirm("g"))
+        answer = asyncio.create_task(runtime.shard("g").confirm())
         await turn()
         assert not answer.done()
         if replaced:
@@ -394,9 +398,9 @@ async def test_a_read_is_confirmed_by_the_log_and_not_by_what_this_node_believes
         else:
             log.asked_ahead.set_result(0)
         assert await answer is (ErrorCode.NOT_COORDINATOR if replaced else ErrorCode.NONE)
-    answer = asyncio.create_task(runtime.confirm("g"))
+    answer = asyncio.create_task(runtime.shard("g").confirm())
     await turn()
     log.lose_leadership()
     log.asked_ahead.set_result(7)
     assert await answer is ErrorCode.NOT_COORDINATOR, "another one leads, and told how far to read"
-    assert await runtime.confirm("g") is ErrorCode.NOT_COORDINATOR
+    assert await runtime.shard("g").confirm() is ErrorCode.NOT_COORDINATOR

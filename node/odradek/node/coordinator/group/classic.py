@@ -12,9 +12,10 @@ Source: KIP-62, KIP-345; Kafka's `ClassicGroup` for the corners.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum
+from itertools import groupby
 from typing import Final, NamedTuple
 
 from odradek.node.coordinator.group.commands import (
@@ -23,9 +24,10 @@ from odradek.node.coordinator.group.commands import (
     JoinedMember,
     MemberDescription,
 )
-from odradek.node.coordinator.group.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics
+from odradek.node.coordinator.group.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
 from odradek.node.coordinator.result import Token
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 
 
 class GroupState(Enum):
@@ -75,12 +77,11 @@ class Member:
                 return protocol.metadata
         return b""
 
-    def vote(self, candidates: Iterable[str]) -> str:
-        allowed = set(candidates)
+    def vote(self, candidates: Collection[str]) -> str:
         for protocol in self.protocols:
-            if protocol.name in allowed:
+            if protocol.name in candidates:
                 return protocol.name
-        raise AssertionError(f"{self.member_id} supports none of {sorted(allowed)}")
+        raise AssertionError(f"{self.member_id} supports none of {sorted(candidates)}")
 
 
 class InitialDelay(NamedTuple):
@@ -95,8 +96,10 @@ class ClassicGroup:
 
     __slots__ = (
         "_support",
+        "_unread",
         "assignment_in_flight",
         "awaiting_joins",
+        "commits_ended",
         "commits_in_flight",
         "generation",
         "group_id",
@@ -132,8 +135,10 @@ class ClassicGroup:
         self.new_member_added = False  # since the last look during the initial rebalance: extend it
         self.assignment_in_flight = False  # the leader's assignment is proposed, not yet committed
         self.commits_in_flight = 0  # offset commits proposed, not yet committed
+        self.commits_ended = 0  # offset commits that were committed or rejected
         self.awaiting_joins = 0  # members with a join_token
-        self.subscribed_topics: frozenset[str] | None = None  # None: not known
+        self.subscribed_topics: frozenset[str] | None = None  # None: not known, or not read yet
+        self._unread: list[bytes] | None = None  # the subscriptions of this generation
         self._support: dict[str, int] = {}  # protocol name -> how many members support it
 
     # Questions
@@ -178,7 +183,7 @@ class ClassicGroup:
         candidates = self.candidate_protocols()
         votes = dict.fromkeys(candidates, 0)
         for member in self.members.values():
-            votes[member.vote(candidates)] += 1
+            votes[member.vote(votes)] += 1
         return max(candidates, key=lambda name: votes[name])
 
     def check_member(self, member_id: str, instance_id: str | None) -> ErrorCode:
@@ -327,16 +332,16 @@ class ClassicGroup:
         self.refresh_subscriptions()
 
     def refresh_subscriptions(self) -> None:
-        self.subscribed_topics = None
-        if not self.uses_consumer_protocol:
-            return
-        topics: set[str] = set()
-        for member in self.members.values():
-            found = subscribed_topics(member.metadata(self.protocol_name))
-            if found is None:
-                return
-            topics |= found
-        self.subscribed_topics = frozenset(topics)
+        self.subscribed_topics = self._unread = None
+        if self.uses_consumer_protocol:
+            self._unread = [member.metadata(self.protocol_name) for member in self.members.values()]
+
+    def read_subscriptions(self) -> Steps[None]:
+        """Set `subscribed_topics`. A rebalance does not need it, and each member may name thousands of topics."""
+        while (unread := self._unread) is not None:
+            topics = yield from _all_topics(unread)
+            if self._unread is unread:
+                self.subscribed_topics, self._unread = topics, None
 
     def _count_support(self, member: Member, change: int) -> None:
         for name in {protocol.name for protocol in member.protocols}:
@@ -345,3 +350,14 @@ class ClassicGroup:
                 self._support[name] = count
             else:
                 del self._support[name]
+
+
+def _all_topics(subscriptions: list[bytes]) -> Steps[frozenset[str] | None]:
+    topics: set[str] = set()
+    for metadata, _ in groupby(subscriptions):  # most members have the same one
+        found = yield from subscribed_topics_steps(metadata)
+        if found is None:
+            return None
+        topics |= found
+        yield
+    return frozenset(topics)

@@ -206,7 +206,7 @@ class ClassicProtocol:
         old_leader = group.leader_id or ""
         old_id = group.static_members[command.instance_id]
         old = group.members[old_id]
-        old_topics = _topics_of(group, old)
+        old_metadata = old.metadata(group.protocol_name)
         fenced = ErrorCode.FENCED_INSTANCE_ID
         self._rebalances.answer_join(group, old, JoinResult(fenced, old_id), out)
         self._rebalances.answer_sync(old, SyncResult(fenced), out)
@@ -220,7 +220,7 @@ class ClassicProtocol:
         elif group.is_in(COMPLETING) or group.select_protocol() != group.protocol_name:
             # In CompletingRebalance the leader may already be assigning to the old id.
             self._rebalances.prepare(group, now, out)
-        elif _topics_of(group, member) != old_topics:
+        elif _has_other_topics(group, member, old_metadata):
             # The stored assignment is for the old subscription.
             self._rebalances.prepare(group, now, out)
         else:
@@ -351,5 +351,8 @@ class ClassicProtocol:
         return ErrorCode.NONE
 
 
-def _topics_of(group: ClassicGroup, member: Member) -> frozenset[str] | None:
-    return subscribed_topics(member.metadata(group.protocol_name)) if group.uses_consumer_protocol else None
+def _has_other_topics(group: ClassicGroup, member: Member, old_metadata: bytes) -> bool:
+    metadata = member.metadata(group.protocol_name)
+    if not group.uses_consumer_protocol or metadata == old_metadata:
+        return False
+    return subscribed_topics(metadata) != subscribed_topics(old_metadata)

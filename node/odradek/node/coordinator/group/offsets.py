@@ -1,6 +1,6 @@
-"""Committed offsets of one shard: who may commit, what is kept, what expires.
+"""Committed offsets of one shard: who may commit or delete them. `cleanup` decides what expires.
 
-Decides the outcome of commits and deletions and which offsets have outlived their retention. Reads see
+A large command builds its record in steps, and checks the group in the last one. Reads see
 committed offsets only (`stored.py`); a commit that is proposed and not yet committed is merely counted on its
 group, which keeps the group and its offsets from expiring underneath it. Does not decide whether topics exist
 (`handlers/offsets`).
@@ -14,7 +14,7 @@ Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from copy import copy
 from typing import NamedTuple
 
 from odradek.node.coordinator.config import GroupConfig
@@ -23,11 +23,9 @@ from odradek.node.coordinator.group.commands import (
     NO_MEMBER_ID,
     CommitOffsets,
     CommitResult,
-    CommittedOffset,
     DeleteGroup,
     DeleteOffsets,
     DeleteOffsetsResult,
-    OffsetToCommit,
 )
 from odradek.node.coordinator.group.group_records import (
     MAX_TIMESTAMP,
@@ -36,11 +34,11 @@ from odradek.node.coordinator.group.group_records import (
     OffsetCommitRecord,
     OffsetTombstone,
 )
-from odradek.node.coordinator.group.rebalance import COMPLETING, EMPTY, PREPARING, STABLE, Rebalances
-from odradek.node.coordinator.group.stored import StoredGroups, offset_tombstone
+from odradek.node.coordinator.group.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
+from odradek.node.coordinator.group.stored import STEP_ITEMS
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.proto.slices import Steps
 
 
 class OffsetsStored(NamedTuple):
@@ -49,42 +47,44 @@ class OffsetsStored(NamedTuple):
     group: ClassicGroup
 
 
-class GroupOffsets:
-    """Works on the live groups of a shard and on what is stored of them."""
+class PreparedCommit(NamedTuple):
+    """The record and the answer of a commit, if its group accepts it."""
 
-    def __init__(
-        self,
-        config: GroupConfig,
-        groups: dict[str, ClassicGroup],
-        stored: StoredGroups,
-        rebalances: Rebalances,
-    ) -> None:
-        self._config = config
+    record: OffsetCommitRecord
+    result: CommitResult
+
+
+class GroupOffsets:
+    """Works on the live groups of a shard."""
+
+    def __init__(self, groups: dict[str, ClassicGroup], rebalances: Rebalances) -> None:
         self._groups = groups
-        self._stored = stored
         self._rebalances = rebalances
 
-    def commit(self, command: CommitOffsets, token: Token, now: Instant, out: Result[CommitResult]) -> None:
+    def commit(
+        self,
+        command: CommitOffsets,
+        prepared: PreparedCommit,
+        token: Token,
+        now: Instant,
+        out: Result[CommitResult],
+    ) -> None:
         group = self._groups.get(command.group_id)
         error = self._check_commit(group, command)
         if error is not ErrorCode.NONE:
             out.reply(token, CommitResult((error,) * len(command.offsets)))
             return
-        limit = self._config.offset_metadata_max_bytes
-        too_large = ErrorCode.OFFSET_METADATA_TOO_LARGE
-        errors = tuple(ErrorCode.NONE if len(o.metadata) <= limit else too_large for o in command.offsets)
-        accepted = [o for o, e in zip(command.offsets, errors, strict=True) if e is ErrorCode.NONE]
         if group is not None and command.member_id != NO_MEMBER_ID and group.is_in(STABLE, PREPARING):
-            self._rebalances.extend_session(group, group.members[command.member_id], now.monotonic_ms)
-        if accepted:
+            self._rebalances.note_activity(group, group.members[command.member_id], now.monotonic_ms)
+        if prepared.record.topics:
             if group is None:
                 group = self._rebalances.create_group(command.group_id, now)
             if command.retention_ms >= 0:
                 self._rebalances.check_expiry_in(group, command.retention_ms, now)
-            out.records.append(commit_record(command, accepted, now.wall_ms))
+            out.records.append(prepared.record)
             out.then.append(OffsetsStored(group))
             group.commits_in_flight += 1
-        out.reply(token, CommitResult(errors))
+        out.reply(token, prepared.result)
 
     def _check_commit(self, group: ClassicGroup | None, command: CommitOffsets) -> ErrorCode:
         anonymous = command.member_id == NO_MEMBER_ID and command.instance_id is None
@@ -106,33 +106,26 @@ class GroupOffsets:
 
     def on_stored(self, stored: OffsetsStored) -> None:
         stored.group.commits_in_flight -= 1
+        stored.group.commits_ended += 1
 
     # Deletion
 
-    def delete(
-        self, command: DeleteOffsets, token: Token, now: Instant, out: Result[DeleteOffsetsResult]
-    ) -> None:
-        group = self._groups.get(command.group_id)
-        if group is None:
-            out.reply(token, DeleteOffsetsResult(ErrorCode.GROUP_ID_NOT_FOUND))
-            return
-        if not group.is_in(EMPTY) and not group.uses_consumer_protocol:
-            out.reply(token, DeleteOffsetsResult(ErrorCode.NON_EMPTY_GROUP))
-            return
-        subscribed = ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC
-        errors = tuple(
-            subscribed if group.is_subscribed_to(topic) else ErrorCode.NONE for topic, _ in command.partitions
-        )
-        offsets = self._stored.offsets_of(command.group_id)
-        gone = [
-            (topic, partition)
-            for (topic, partition), error in zip(command.partitions, errors, strict=True)
-            if error is ErrorCode.NONE and (group.commits_in_flight or partition in offsets.get(topic, ()))
-        ]
-        if gone:
-            out.records.append(offset_tombstone(command.group_id, gone))
-            self._rebalances.check_expiry_soon(group, now)
-        out.reply(token, DeleteOffsetsResult(ErrorCode.NONE, errors))
+    def delete(self, command: DeleteOffsets, now: Instant, out: Result[object]) -> Steps[DeleteOffsetsResult]:
+        """Begins again if the subscriptions of the group change between two steps."""
+        while (group := self._groups.get(command.group_id)) is not None:
+            yield from group.read_subscriptions()
+            before = group.protocol_type, group.subscribed_topics
+            tombstone, errors = yield from _prepare_deletion(command, copy(group))
+            yield from group.read_subscriptions()
+            if group.is_in(DEAD) or before != (group.protocol_type, group.subscribed_topics):
+                continue
+            if not group.is_in(EMPTY) and not group.uses_consumer_protocol:
+                return DeleteOffsetsResult(ErrorCode.NON_EMPTY_GROUP)
+            if tombstone.topics:
+                out.records.append(tombstone)
+                self._rebalances.check_expiry_soon(group, now)
+            return DeleteOffsetsResult(ErrorCode.NONE, errors)
+        return DeleteOffsetsResult(ErrorCode.GROUP_ID_NOT_FOUND)
 
     def delete_group(self, command: DeleteGroup, token: Token, now: Instant, out: Result[ErrorCode]) -> None:
         group = self._groups.get(command.group_id)
@@ -145,88 +138,33 @@ class GroupOffsets:
             out.records.append(GroupTombstone(group_id=command.group_id))
             out.reply(token, ErrorCode.NONE)
 
-    def on_topics_deleted(self, topics: Mapping[str, bytes], out: Result[None]) -> None:
-        """Drop the offsets of deleted topics (name -> topic id), not those of topics created since under
-        their names.
-        """
-        for group in self._groups.values():
-            if group.commits_in_flight:
-                # What is on its way lies before this tombstone in the log.
-                everything = [OffsetTombstone.Topic(topic=topic) for topic in topics]
-                out.records.append(OffsetTombstone(group_id=group.group_id, topics=everything))
-                continue
-            offsets = self._stored.offsets_of(group.group_id)
-            gone = [
-                (topic, partition)
-                for topic in topics.keys() & offsets.keys()
-                for partition, committed in offsets[topic].items()
-                if committed.topic_id in (ZERO_UUID, topics[topic])
-            ]
-            if gone:
-                out.records.append(offset_tombstone(group.group_id, sorted(gone)))
 
-    # Expiry
-
-    def expire(self, group: ClassicGroup, now: Instant, out: Result[None]) -> None:
-        """Drop what has outlived its retention, the group included once it is Empty and holds nothing."""
-        offsets = self._stored.offsets_of(group.group_id)
-        expired: list[tuple[str, int]] = []
-        kept = 0
-        next_ms: int | None = None
-        for topic, partition, committed in _each(offsets):
-            due_ms = self._due_ms(group, topic, committed)
-            if due_ms is not None and due_ms <= now.wall_ms and not group.commits_in_flight:
-                expired.append((topic, partition))
-                continue
-            kept += 1
-            if due_ms is not None and (next_ms is None or due_ms < next_ms):
-                next_ms = due_ms
-        idle = group.is_in(EMPTY) and not group.pending_joins and not group.commits_in_flight
-        if idle and not kept:
-            self._rebalances.forget_group(group, now)
-            out.records.append(GroupTombstone(group_id=group.group_id))
-            return
-        if expired:
-            out.records.append(offset_tombstone(group.group_id, expired))
-        if next_ms is not None:
-            delay_ms = next_ms - now.wall_ms
-        elif group.is_in(EMPTY):
-            delay_ms = 0  # somebody is about to join or to commit: soon it will be used, or gone
+def _prepare_deletion(
+    command: DeleteOffsets, group: ClassicGroup
+) -> Steps[tuple[OffsetTombstone, tuple[ErrorCode, ...]]]:
+    topics: list[OffsetTombstone.Topic] = []
+    errors = []
+    for topic, partition in command.partitions:
+        if group.is_subscribed_to(topic):
+            errors.append(ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC)
         else:
-            delay_ms = self._config.offsets_retention_ms  # nothing can expire; a new generation looks again
-        self._rebalances.check_expiry_in(group, delay_ms, now)
-
-    def _due_ms(self, group: ClassicGroup, topic: str, committed: CommittedOffset) -> int | None:
-        """When this offset expires as things are, or None while the group is using it."""
-        base_ms = self._retention_base(group)
-        if base_ms is None or (not group.is_in(EMPTY) and group.is_subscribed_to(topic)):
-            return None
-        if committed.expire_timestamp_ms != NO_TIMESTAMP:
-            return committed.expire_timestamp_ms
-        return base_ms(committed) + self._config.offsets_retention_ms
-
-    def _retention_base(self, group: ClassicGroup) -> Callable[[CommittedOffset], int] | None:
-        if group.protocol_type is None:
-            return lambda committed: committed.commit_timestamp_ms
-        if group.is_in(EMPTY):
-            return lambda _: group.state_timestamp_ms
-        known = group.uses_consumer_protocol and group.subscribed_topics is not None
-        if known and group.is_in(STABLE):
-            return lambda committed: committed.commit_timestamp_ms
-        return None
+            errors.append(ErrorCode.NONE)
+            if not topics or topics[-1].topic != topic:
+                topics.append(OffsetTombstone.Topic(topic=topic))
+            topics[-1].partitions.append(partition)
+        yield
+    return OffsetTombstone(group_id=command.group_id, topics=topics), tuple(errors)
 
 
-def _each(offsets: Mapping[str, Mapping[int, CommittedOffset]]) -> Iterator[tuple[str, int, CommittedOffset]]:
-    for topic, partitions in offsets.items():
-        for partition, committed in partitions.items():
-            yield topic, partition, committed
-
-
-def commit_record(
-    command: CommitOffsets, accepted: list[OffsetToCommit], now_wall_ms: int
-) -> OffsetCommitRecord:
+def prepare_commit(command: CommitOffsets, config: GroupConfig, now_wall_ms: int) -> Steps[PreparedCommit]:
     topics: dict[tuple[str, bytes], OffsetCommitRecord.Topic] = {}
-    for offset in accepted:
+    errors = [ErrorCode.NONE] * len(command.offsets)
+    for place, offset in enumerate(command.offsets):
+        if place and place % STEP_ITEMS == 0:
+            yield
+        if len(offset.metadata) > config.offset_metadata_max_bytes:
+            errors[place] = ErrorCode.OFFSET_METADATA_TOO_LARGE
+            continue
         key = (offset.topic, offset.topic_id)
         topic = topics.get(key)
         if topic is None:
@@ -242,9 +180,10 @@ def commit_record(
     expires_ms = NO_TIMESTAMP
     if command.retention_ms >= 0:
         expires_ms = min(now_wall_ms + command.retention_ms, MAX_TIMESTAMP)
-    return OffsetCommitRecord(
+    record = OffsetCommitRecord(
         group_id=command.group_id,
         commit_timestamp_ms=now_wall_ms,
         expire_timestamp_ms=expires_ms,
         topics=list(topics.values()),
     )
+    return PreparedCommit(record, CommitResult(tuple(errors)))

@@ -76,6 +76,11 @@ class Rebalances:
     def extend_session(self, group: ClassicGroup, member: Member, now_ms: int) -> None:
         self._timers.set((SESSION, group.group_id, member.member_id), now_ms + member.session_timeout_ms)
 
+    def note_activity(self, group: ClassicGroup, member: Member, at_ms: int) -> None:
+        """`extend_session` for a long request, which a heartbeat may have overtaken."""
+        key = (SESSION, group.group_id, member.member_id)
+        self._timers.set(key, max(at_ms + member.session_timeout_ms, self._timers.deadline_of(key) or 0))
+
     def start_session(self, group: ClassicGroup, member_id: str, now_ms: int, timeout_ms: int) -> None:
         self._timers.set((SESSION, group.group_id, member_id), now_ms + timeout_ms)
 

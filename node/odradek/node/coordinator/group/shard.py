@@ -12,7 +12,9 @@ rejoin.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from itertools import chain
 from random import Random
+from typing import Any
 from uuid import UUID
 
 from odradek.node.controller.delta import MetadataDelta
@@ -23,6 +25,7 @@ from odradek.node.coordinator.group.classic_protocol import (
     ClassicProtocol,
     StaticMemberStored,
 )
+from odradek.node.coordinator.group.cleanup import Cleanup
 from odradek.node.coordinator.group.commands import (
     CommitOffsets,
     CommitResult,
@@ -46,13 +49,14 @@ from odradek.node.coordinator.group.group_records import (
     OffsetTombstone,
     Record,
 )
-from odradek.node.coordinator.group.offsets import GroupOffsets, OffsetsStored
-from odradek.node.coordinator.group.rebalance import EXPIRY, JOIN, SESSION, SYNC, Rebalances, TimerKey
+from odradek.node.coordinator.group.offsets import GroupOffsets, OffsetsStored, prepare_commit
+from odradek.node.coordinator.group.rebalance import DEAD, EXPIRY, JOIN, SESSION, SYNC, Rebalances, TimerKey
 from odradek.node.coordinator.group.stored import StoredGroups, TopicOffsets, live_group
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.node.coordinator.timers import Timers
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps
 
 CLASSIC = "classic"
 
@@ -70,60 +74,82 @@ class GroupShard(Machine):
     def __init__(self, config: GroupConfig, new_member_id: Callable[[str], str]) -> None:
         self._config = config
         self.stored = StoredGroups()
+        self._new_member_id = new_member_id
+        self._cleanup_ms = 0  # since when the jobs of the cleanup are due
+        self._new_live_half()
+
+    def _new_live_half(self) -> None:
+        config = self._config
         self.groups: dict[str, ClassicGroup] = {}
         self._timers: Timers[TimerKey] = Timers()
         self._rebalances = Rebalances(config, self.groups, self._timers)
-        self._protocol = ClassicProtocol(config, self.groups, self._rebalances, new_member_id)
-        self._offsets = GroupOffsets(config, self.groups, self.stored, self._rebalances)
+        self._protocol = ClassicProtocol(config, self.groups, self._rebalances, self._new_member_id)
+        self._offsets = GroupOffsets(self.groups, self._rebalances)
+        self._cleanup = Cleanup(config, self.groups, self.stored, self._rebalances)
 
     # The stored half, on every replica
 
-    def apply(self, record: Record) -> None:
-        self.stored.apply(record)
+    def apply(self, record: Record) -> Steps[None] | None:
+        return self.stored.apply(record)
 
     def snapshot(self) -> Iterator[bytes]:
         return self.stored.snapshot()
 
+    def discard(self) -> Steps[None]:
+        return _emptied(self.stored.groups)
+
     # Leadership
 
-    def lead(self, now: Instant) -> Result[None]:
-        self.resign()
+    def lead(self, clock: Callable[[], Instant]) -> Steps[Result[None]]:
         out: Result[None] = Result()
-        for group_id, stored in self.stored.groups.items():
-            group = self.groups[group_id] = live_group(group_id, stored, now.wall_ms)
+        now, with_members = clock(), []
+        for group_id, stored in self.stored.groups.copy().items():
+            group = self.groups[group_id] = yield from live_group(group_id, stored, now.wall_ms)
             self._rebalances.check_expiry_soon(group, now)
+            if group.members:
+                with_members.append(group)
+            yield
+        # Sessions begin last, because no heartbeat counts while the shard loads.
+        for group in with_members:
+            now = clock()
             for member in group.members.values():
                 self._rebalances.extend_session(group, member, now.monotonic_ms)
+                yield
             if len(group.members) > self._config.max_size:
                 self._rebalances.prepare(group, now, out)
         return out
 
-    def resign(self) -> None:
-        self.groups.clear()
-        self._timers.clear()
+    def resign(self) -> Iterator[None]:
+        freeing = chain(self._cleanup.release(), self._timers.release(), _emptied(self.groups))
+        self._new_live_half()
+        return freeing
 
     # Time
 
     @property
     def next_deadline_ms(self) -> int | None:
-        return self._timers.next_deadline_ms
+        return self._cleanup_ms if self._cleanup.jobs else self._timers.next_deadline_ms
 
     def on_deadline(self, now: Instant) -> Result[None]:
         out: Result[None] = Result()
-        while (key := self._timers.pop_due(now.monotonic_ms)) is not None:
-            kind, group_id, member_id = key
-            group = self.groups.get(group_id)
-            if group is None:
-                continue
-            if kind == SESSION:
-                self._rebalances.on_session_deadline(group, member_id, now, out)
-            elif kind == JOIN:
-                self._rebalances.on_join_deadline(group, now, out)
-            elif kind == SYNC:
-                self._rebalances.on_sync_deadline(group, now, out)
-            else:
-                assert kind == EXPIRY, f"nobody sets {kind} deadlines"
-                self._offsets.expire(group, now, out)
+        self._cleanup_ms = now.monotonic_ms
+        key = self._timers.pop_due(now.monotonic_ms)
+        if key is None:
+            self._cleanup.step(now, out)
+            return out
+        kind, group_id, member_id = key
+        group = self.groups.get(group_id)
+        if group is None:
+            return out
+        if kind == SESSION:
+            self._rebalances.on_session_deadline(group, member_id, now, out)
+        elif kind == JOIN:
+            self._rebalances.on_join_deadline(group, now, out)
+        elif kind == SYNC:
+            self._rebalances.on_sync_deadline(group, now, out)
+        else:
+            assert kind == EXPIRY, f"nobody sets {kind} deadlines"
+            self._cleanup.expire(group)
         return out
 
     def on_committed(self, stored: object, now: Instant) -> Result[None]:
@@ -172,16 +198,17 @@ class GroupShard(Machine):
         self._protocol.leave(command, token, now, out)
         return out
 
-    def commit(self, command: CommitOffsets, token: Token, now: Instant) -> Result[CommitResult]:
+    def commit(self, command: CommitOffsets, token: Token, now: Instant) -> Steps[Result[CommitResult]]:
         out: Result[CommitResult] = Result()
-        self._offsets.commit(command, token, now, out)
+        prepared = yield from prepare_commit(command, self._config, now.wall_ms)
+        self._offsets.commit(command, prepared, token, now, out)
         return out
 
     def delete_offsets(
         self, command: DeleteOffsets, token: Token, now: Instant
-    ) -> Result[DeleteOffsetsResult]:
+    ) -> Steps[Result[DeleteOffsetsResult]]:
         out: Result[DeleteOffsetsResult] = Result()
-        self._offsets.delete(command, token, now, out)
+        out.reply(token, (yield from self._offsets.delete(command, now, out)))
         return out
 
     def delete_group(self, command: DeleteGroup, token: Token, now: Instant) -> Result[ErrorCode]:
@@ -191,12 +218,20 @@ class GroupShard(Machine):
 
     def on_image(self, delta: MetadataDelta, now: Instant) -> Result[None]:
         deleted = {topic.name: topic.topic_id for topic in delta.deleted_topics.values()}
-        return self.on_topics_deleted(deleted) if deleted else Result()
+        return self.on_topics_deleted(deleted, now) if deleted else Result()
 
-    def on_topics_deleted(self, topics: Mapping[str, bytes]) -> Result[None]:
+    def on_topics_deleted(self, topics: Mapping[str, bytes], now: Instant) -> Result[None]:
         """Drop the committed offsets of these topics, given as ids by name."""
         out: Result[None] = Result()
-        self._offsets.on_topics_deleted(topics, out)
+        self._cleanup_ms = now.monotonic_ms
+        self._cleanup.delete_topics(topics)
+        self._cleanup.step(now, out)
+        return out
+
+    def delete_topics(self, topics: Mapping[str, bytes], token: Token, now: Instant) -> Result[None]:
+        """`on_topics_deleted` as a command, for a deletion that has overtaken a long commit."""
+        out = self.on_topics_deleted(topics, now)
+        out.reply(token, None)
         return out
 
     # Questions and heartbeats: nothing is written
@@ -206,8 +241,8 @@ class GroupShard(Machine):
         return self._protocol.heartbeat(command, now_ms)
 
     def committed_offsets(self, group_id: str) -> TopicOffsets:
-        """Committed offsets by topic and partition, not to be changed; empty for an unknown group."""
-        return self.stored.offsets_of(group_id)
+        """Committed offsets by topic and partition as of this call, not to be changed; empty for an unknown group."""
+        return self.stored.frozen_offsets(group_id)
 
     def describe(self, group_id: str) -> GroupDescription:
         group = self.groups.get(group_id)
@@ -215,8 +250,16 @@ class GroupShard(Machine):
             return GroupDescription(ErrorCode.GROUP_ID_NOT_FOUND, group_id)
         return group.describe()
 
-    def list_groups(self) -> list[GroupListing]:
-        return [
+    def list_groups(self) -> Iterator[GroupListing]:
+        """The caller may pause between two groups."""
+        return (
             GroupListing(group.group_id, group.protocol_type or "", group.state.value, CLASSIC)
-            for group in self.groups.values()
-        ]
+            for group in list(self.groups.values())
+            if group.state is not DEAD
+        )
+
+
+def _emptied(groups: dict[str, Any]) -> Steps[None]:
+    while groups:
+        groups.popitem()
+        yield

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import chain, islice, starmap
 from typing import Final
 
 from odradek.node.coordinator.group.classic import ClassicGroup, GroupState, Member
@@ -26,20 +26,21 @@ from odradek.node.coordinator.group.group_records import (
     OffsetTombstone,
     Record,
 )
-from odradek.node.coordinator.records import decode_entry, encode_more
+from odradek.node.coordinator.records import encode_pieces, replay_entry
+from odradek.proto.slices import Steps, finish, release
 
 TopicOffsets = dict[str, dict[int, CommittedOffset]]
 """Committed offsets by topic, then partition."""
 
-_SLICE_ITEMS: Final = 1000
-"""Offsets that are encoded between two turns of the event loop: about 3 ms."""
-_RECORD_ITEMS: Final = 10
-"""The cost of a record beside its offsets."""
+STEP_ITEMS: Final = 250
+"""Offsets in one step of long work."""
+_FROZEN: Final = -1
 
 
 @dataclass(slots=True)
 class StoredGroup:
-    """`snapshots`: how many snapshots had begun when this object was made. A later one may still read it."""
+    """`snapshots`: how many snapshots had begun when this object was made. A later one may still read it. It is
+    `_FROZEN` if another reader may."""
 
     metadata: GroupMetadataRecord | None = None
     offsets: TopicOffsets = field(default_factory=dict)
@@ -65,82 +66,94 @@ class StoredGroups:
 
     def apply_entry(self, data: bytes) -> None:
         """Replay an entry outside a shard. It must hold only records of groups."""
-        for record, _ in decode_entry(data):
-            self.apply(record)
+        finish(replay_entry(data, self.apply))
 
-    def apply(self, record: Record) -> None:
+    def apply(self, record: Record) -> Steps[None] | None:
+        """See `Machine.apply`."""
         match record:
-            case OffsetCommitRecord():
-                self._commit(record)
+            case OffsetCommitRecord() | OffsetTombstone():
+                items = 0
+                for topic in record.topics:
+                    items += 1 + len(topic.partitions)
+                    if items > STEP_ITEMS:
+                        self.frozen_offsets(record.group_id)  # readers see none of it before the last step
+                        return self._change_offsets(record)
+                for _ in self._change_offsets(record):
+                    pass
             case GroupMetadataRecord():
-                self._to_change(record.group_id).metadata = record
-            case OffsetTombstone():
-                self._delete(record)
+                group = self.groups[record.group_id] = self._to_change(record.group_id)
+                group.metadata = record
             case GroupTombstone():
-                self.groups.pop(record.group_id, None)
+                if (gone := self.groups.pop(record.group_id, None)) and gone.offsets:
+                    return release(list(gone.offsets.values()))
             case _:
                 raise AssertionError(f"no meaning for {type(record).__name__}")
+        return None
 
     def offsets_of(self, group_id: str) -> TopicOffsets:
         """Not to be changed by the caller; empty for an unknown group."""
         group = self.groups.get(group_id)
         return group.offsets if group is not None else {}
 
+    def frozen_offsets(self, group_id: str) -> TopicOffsets:
+        """`offsets_of` for a reader that pauses: later records do not change the result."""
+        if (group := self.groups.get(group_id)) is not None:
+            group.snapshots = _FROZEN
+        return self.offsets_of(group_id)
+
     def snapshot(self) -> Iterator[bytes]:
         """See `Machine.snapshot`."""
         self._snapshots += 1
-        return map(encode_more, _slices(self.groups.copy()))
+        return encode_pieces(chain.from_iterable(starmap(_records, self.groups.copy().items())))
 
     def _to_change(self, group_id: str) -> StoredGroup:
-        """The group, made if missing; a copy takes its place if a snapshot may still read it."""
+        """The group, a new one, or a copy if it may still be read. The caller puts it into `groups`."""
         group = self.groups.get(group_id)
         if group is None:
-            group = self.groups[group_id] = StoredGroup(snapshots=self._snapshots)
-        elif group.snapshots != self._snapshots:
+            return StoredGroup(snapshots=self._snapshots)
+        if group.snapshots != self._snapshots:
             # Why no topic is copied yet: a group may have millions of offsets, too many for one turn of the loop.
-            group = StoredGroup(group.metadata, group.offsets.copy(), self._snapshots, set(group.offsets))
-            self.groups[group_id] = group
+            return StoredGroup(group.metadata, group.offsets.copy(), self._snapshots, set(group.offsets))
         return group
 
-    def _commit(self, record: OffsetCommitRecord) -> None:
+    def _change_offsets(self, record: OffsetCommitRecord | OffsetTombstone) -> Steps[None]:
         group = self._to_change(record.group_id)
-        committed_ms, expires_ms = record.commit_timestamp_ms, record.expire_timestamp_ms
-        for topic in record.topics:
-            of_topic = group.to_change(topic.topic)
-            for p in topic.partitions:
+        yield from (
+            _commit(group, record) if isinstance(record, OffsetCommitRecord) else _delete(group, record)
+        )
+        if group.metadata is None and not group.offsets:
+            self.groups.pop(record.group_id, None)
+        else:
+            self.groups[record.group_id] = group
+        yield  # the old offsets and the record are freed in different steps
+
+
+def _commit(group: StoredGroup, record: OffsetCommitRecord) -> Steps[None]:
+    committed_ms, expires_ms = record.commit_timestamp_ms, record.expire_timestamp_ms
+    for topic in record.topics:
+        of_topic = group.to_change(topic.topic)
+        for start in range(0, len(topic.partitions), STEP_ITEMS):
+            for p in topic.partitions[start : start + STEP_ITEMS]:
                 of_topic[p.partition] = CommittedOffset(
                     p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
                 )
+            yield
 
-    def _delete(self, record: OffsetTombstone) -> None:
-        if record.group_id not in self.groups:
-            return
-        group = self._to_change(record.group_id)
-        for topic in record.topics:
-            of_topic = group.to_change(topic.topic)
-            for partition in topic.partitions or list(of_topic):
+
+def _delete(group: StoredGroup, record: OffsetTombstone) -> Steps[None]:
+    for topic in record.topics:
+        of_topic = group.to_change(topic.topic) if topic.partitions else {}
+        for start in range(0, len(topic.partitions), STEP_ITEMS):
+            for partition in topic.partitions[start : start + STEP_ITEMS]:
                 of_topic.pop(partition, None)
-            if not of_topic:
-                group.offsets.pop(topic.topic, None)
-        if group.metadata is None and not group.offsets:
-            del self.groups[record.group_id]
-
-
-def _slices(groups: dict[str, StoredGroup]) -> Iterator[list[Record]]:
-    records: list[Record] = []
-    items = 0
-    for group_id, group in groups.items():
-        for record in _records(group_id, group):
-            records.append(record)
-            items += _size_of(record)
-            if items >= _SLICE_ITEMS:
-                yield records
-                records, items = [], 0
-    yield records
+            yield
+        if not of_topic:
+            group.offsets.pop(topic.topic, None)
+        yield
 
 
 def _records(group_id: str, group: StoredGroup) -> Iterator[Record]:
-    """What makes the group from nothing, in records that are short enough for one slice."""
+    """What makes the group from nothing, in records that are short enough for one step."""
     if group.metadata is not None:
         yield group.metadata
     for some in _sliced(group.offsets):
@@ -151,24 +164,17 @@ def _sliced(offsets: TopicOffsets) -> Iterator[TopicOffsets]:
     some: TopicOffsets = {}
     count = 0
     for topic, partitions in offsets.items():
-        if count + len(partitions) > _SLICE_ITEMS:
+        if count + len(partitions) > STEP_ITEMS:
             yield some
             some, count = {}, 0
-        if len(partitions) <= _SLICE_ITEMS:
+        if len(partitions) <= STEP_ITEMS:
             some[topic] = partitions
             count += len(partitions)
             continue
         items = iter(partitions.items())
-        while part := dict(islice(items, _SLICE_ITEMS)):
+        while part := dict(islice(items, STEP_ITEMS)):
             yield {topic: part}
     yield some
-
-
-def _size_of(record: Record) -> int:
-    """In items, see `_SLICE_ITEMS`."""
-    if isinstance(record, OffsetCommitRecord):
-        return _RECORD_ITEMS + sum(len(topic.partitions) for topic in record.topics)
-    return _RECORD_ITEMS
 
 
 def offset_records(group_id: str, offsets: TopicOffsets) -> Iterator[OffsetCommitRecord]:
@@ -237,7 +243,7 @@ def group_record(group: ClassicGroup, assignments: dict[str, bytes] | None = Non
     )
 
 
-def live_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> ClassicGroup:
+def live_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[ClassicGroup]:
     """The group as its last record left it: Stable with its members, or Empty. Its sessions are the caller's
     to start.
     """
@@ -259,6 +265,7 @@ def live_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> ClassicG
             ),
             record.protocol_type or "",
         )
+        yield
     group.protocol_type = record.protocol_type
     group.protocol_name = record.protocol_name
     group.generation = record.generation

@@ -9,6 +9,9 @@ from __future__ import annotations
 
 import struct
 
+from odradek.proto.kafka.source import ELEMENTS_PER_STEP
+from odradek.proto.slices import Steps, finish
+
 CONSUMER_PROTOCOL_TYPE = "consumer"
 
 _HEAD = struct.Struct(">hi")
@@ -17,6 +20,10 @@ _LENGTH = struct.Struct(">h")
 
 def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
     """The topics, or None when the bytes are no subscription."""
+    return finish(subscribed_topics_steps(metadata))
+
+
+def subscribed_topics_steps(metadata: bytes) -> Steps[frozenset[str] | None]:
     if len(metadata) < _HEAD.size:
         return None
     version, count = _HEAD.unpack_from(metadata, 0)
@@ -24,7 +31,9 @@ def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
     if version < 0 or count < 0 or count > (len(metadata) - position) // _LENGTH.size:
         return None
     topics: set[str] = set()
-    for _ in range(count):
+    for number in range(1, count + 1):
+        if number % ELEMENTS_PER_STEP == 0:
+            yield
         if position + _LENGTH.size > len(metadata):
             return None
         (length,) = _LENGTH.unpack_from(metadata, position)

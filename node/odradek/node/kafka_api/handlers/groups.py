@@ -5,6 +5,7 @@ Source: Kafka's `GroupCoordinatorService` for the checks before the shard is ask
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 from odradek.node.app.api import Resource
@@ -35,6 +36,7 @@ from odradek.proto.kafka.messages.classic_group import (
 )
 from odradek.proto.kafka.messages.coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from odradek.proto.kafka.schema import Message
+from odradek.proto.slices import Steps, collect, release
 
 _GROUP, _TRANSACTION, _SHARE = range(3)
 _UNSUPPORTED: Final = {
@@ -46,11 +48,12 @@ _UNSUPPORTED: Final = {
 
 def find_coordinator(
     node: Services, context: RequestContext, request: FindCoordinatorRequest, version: int
-) -> FindCoordinatorResponse:
+) -> Steps[FindCoordinatorResponse]:
     if version >= 4:
-        return FindCoordinatorResponse(
-            coordinators=[_find(node, context, request.key_type, key) for key in request.coordinator_keys]
+        found = yield from collect(
+            _find(node, context, request.key_type, key) for key in request.coordinator_keys
         )
+        return FindCoordinatorResponse(coordinators=found)
     one = _find(node, context, request.key_type, request.key)
     if request.key_type == _TRANSACTION:
         # librdkafka reports this error at once. After INVALID_REQUEST it retries until its producer times out.
@@ -215,20 +218,34 @@ def leave_group(
 
 def describe_groups(
     node: Services, context: RequestContext, request: DescribeGroupsRequest, version: int
-) -> DescribeGroupsResponse:
+) -> Steps[DescribeGroupsResponse]:
     response = DescribeGroupsResponse()
     for name in request.groups:
         shard = node.coordinators.read(GroupShard, name)
         group = (
             GroupDescription(shard, name, state="") if isinstance(shard, ErrorCode) else shard.describe(name)
         )
-        response.groups.append(_described(group, request.include_authorized_operations))
+        response.groups.append((yield from _described(group, request.include_authorized_operations)))
         if request.include_generations:
             response.generations.append(group.generation)
+        yield
     return response
 
 
-def _described(group: GroupDescription, with_operations: bool) -> DescribeGroupsResponse.DescribedGroup:
+def _described(
+    group: GroupDescription, with_operations: bool
+) -> Steps[DescribeGroupsResponse.DescribedGroup]:
+    members = yield from collect(
+        DescribeGroupsResponse.DescribedGroupMember(
+            member_id=member.member_id,
+            group_instance_id=member.instance_id,
+            client_id=member.client_id,
+            client_host=member.client_host,
+            member_metadata=member.metadata,
+            member_assignment=member.assignment,
+        )
+        for member in group.members
+    )
     missing = group.error is ErrorCode.GROUP_ID_NOT_FOUND
     return DescribeGroupsResponse.DescribedGroup(
         error_code=group.error,
@@ -238,23 +255,13 @@ def _described(group: GroupDescription, with_operations: bool) -> DescribeGroups
         protocol_type=group.protocol_type,
         protocol_data=group.protocol_name,
         authorized_operations=Resource.GROUP.authorized_operations(with_operations and not group.error),
-        members=[
-            DescribeGroupsResponse.DescribedGroupMember(
-                member_id=member.member_id,
-                group_instance_id=member.instance_id,
-                client_id=member.client_id,
-                client_host=member.client_host,
-                member_metadata=member.metadata,
-                member_assignment=member.assignment,
-            )
-            for member in group.members
-        ],
+        members=members,
     )
 
 
 def list_groups(
     node: Services, context: RequestContext, request: ListGroupsRequest, version: int
-) -> ListGroupsResponse:
+) -> Steps[ListGroupsResponse]:
     """The groups of the shards that this node leads. Filters ignore case."""
     states = {state.strip().lower() for state in request.states_filter}
     kinds = {kind.strip().lower() for kind in request.types_filter}
@@ -267,26 +274,45 @@ def list_groups(
             response.error_code = shard
             continue
         shards.append(number)
-        response.groups += [
-            response.ListedGroup(group_id=name, protocol_type=protocol, group_state=state, group_type=kind)
-            for name, protocol, state, kind in shard.list_groups()
-            if (not states or state.lower() in states) and (not kinds or kind.lower() in kinds)
-        ]
+        for name, protocol, state, kind in shard.list_groups():
+            if (not states or state.lower() in states) and (not kinds or kind.lower() in kinds):
+                response.groups.append(
+                    response.ListedGroup(
+                        group_id=name, protocol_type=protocol, group_state=state, group_type=kind
+                    )
+                )
+            yield
     if request.include_shards:
         response.shards = shards
     elif response.error_code:
-        response.groups = []  # a Kafka client could not tell which are missing
+        yield from release(response.groups)  # a Kafka client could not tell which are missing
     return response
 
 
-async def delete_groups(
+def delete_groups(
     node: Services, context: RequestContext, request: DeleteGroupsRequest, version: int
-) -> DeleteGroupsResponse:
-    pending = {
-        name: node.coordinators.write(GroupShard, name, GroupShard.delete_group, commands.DeleteGroup(name))
-        for name in dict.fromkeys(request.groups_names)
-    }
-    result = DeleteGroupsResponse.DeletableGroupResult
-    return DeleteGroupsResponse(
-        results=[result(group_id=name, error_code=await answer.wait()) for name, answer in pending.items()]
-    )
+) -> Steps[Deferred[DeleteGroupsResponse]]:
+    response = DeleteGroupsResponse()
+    answer: Deferred[DeleteGroupsResponse] = Deferred()
+    names: set[str] = set()
+    waiting, is_asking = 0, True
+
+    def on_deleted(result: DeleteGroupsResponse.DeletableGroupResult, error: ErrorCode) -> None:
+        nonlocal waiting
+        result.error_code = error
+        waiting -= 1
+        if not waiting and not is_asking:
+            answer.resolve(response)
+
+    for name in request.groups_names:
+        if name not in names:
+            names.add(name)
+            waiting += 1
+            response.results.append(response.DeletableGroupResult(group_id=name))
+            deleted = node.coordinators.write(
+                GroupShard, name, GroupShard.delete_group, commands.DeleteGroup(name)
+            )
+            deleted.then(partial(on_deleted, response.results[-1]))
+        yield
+    is_asking = False
+    return answer if waiting else Deferred.resolved(response)

@@ -13,11 +13,19 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
-from odradek.node.coordinator.group.commands import CommitOffsets, CommitResult, DeleteOffsets, OffsetToCommit
+from odradek.node.controller.image import MetadataImage
+from odradek.node.coordinator.group.commands import (
+    CommitOffsets,
+    CommitResult,
+    DeleteOffsets,
+    OffsetToCommit,
+)
 from odradek.node.coordinator.group.shard import GroupShard
+from odradek.node.coordinator.group.stored import STEP_ITEMS, TopicOffsets
+from odradek.node.coordinator.runtime import Shard
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.services import Services
-from odradek.proto.kafka.error_responses import error_response
+from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.offsets import (
     OffsetCommitRequest,
@@ -28,21 +36,24 @@ from odradek.proto.kafka.messages.offsets import (
     OffsetFetchResponse,
 )
 from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.proto.slices import Steps, collect, run
 
 _FIRST_WITH_GROUPS: Final = 8
 _FIRST_WITH_TOPIC_IDS: Final = 10
 _Group = OffsetFetchResponse.OffsetFetchResponseGroup
+_Topic = OffsetFetchResponse.OffsetFetchResponseTopics
 
 
 def offset_commit(
     node: Services, context: RequestContext, request: OffsetCommitRequest, version: int
-) -> Deferred[OffsetCommitResponse]:
+) -> Steps[Deferred[OffsetCommitResponse]]:
     """Answered when the offsets are committed in the shard's log."""
     by_id = version >= _FIRST_WITH_TOPIC_IDS
     response = OffsetCommitResponse()
-    offsets, results = [], []
+    image, group_id = node.image, request.group_id
+    offsets, results, topic_ids = [], [], {}
     for asked in request.topics:
-        topic = node.image.topics_by_id.get(asked.topic_id) if by_id else node.image.topic(asked.name)
+        topic = image.topics_by_id.get(asked.topic_id) if by_id else image.topic(asked.name)
         missing = (
             ErrorCode.UNKNOWN_TOPIC_ID if by_id and topic is None else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         )
@@ -56,6 +67,10 @@ def offset_commit(
                 value = at.committed_offset, at.committed_leader_epoch, at.committed_metadata or ""
                 offsets.append(OffsetToCommit(topic.name, topic.topic_id, at.partition_index, *value))
                 results.append(result)
+                topic_ids[topic.name] = topic.topic_id
+                result.error_code = ErrorCode.NONE
+            yield
+        yield
     if not offsets:
         return Deferred.resolved(response)
 
@@ -64,73 +79,97 @@ def offset_commit(
             answer = (
                 ErrorCode.INVALID_COMMIT_OFFSET_SIZE
             )  # the only reason for which the log refuses for good
-        for place, result in enumerate(results):
-            result.error_code = answer if isinstance(answer, ErrorCode) else answer.errors[place]
+        errors = (answer,) * len(results) if isinstance(answer, ErrorCode) else answer.errors
+        if any(errors):
+            for result, error in zip(results, errors, strict=True):
+                result.error_code = error
+        if node.image is not image:
+            current = node.image.topics_by_id
+            if deleted := {name: topic_id for name, topic_id in topic_ids.items() if topic_id not in current}:
+                node.coordinators.write(GroupShard, group_id, GroupShard.delete_topics, deleted)
         return response
 
     member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
-    command = CommitOffsets(request.group_id, *member, request.retention_time_ms, tuple(offsets))
-    return node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command).map(respond)
+    command = CommitOffsets(group_id, *member, request.retention_time_ms, tuple(offsets))
+    return node.coordinators.write(GroupShard, group_id, GroupShard.commit, command).map(respond)
 
 
 async def offset_fetch(
     node: Services, context: RequestContext, request: OffsetFetchRequest, version: int
 ) -> Any:
     """No offset is older than a commit that any coordinator acknowledged before the request."""
+    asked: Sequence[Any] = request.groups if version >= _FIRST_WITH_GROUPS else [request]
+    shards = await run(collect(node.coordinators.shard(one.group_id) for one in asked))
+    distinct = dict.fromkeys(shards)
+    errors = dict(zip(distinct, await asyncio.gather(*map(Shard.confirm, distinct)), strict=True))
+
+    def fetch_all() -> Steps[list[_Group]]:
+        groups = []
+        for one, shard in zip(asked, shards, strict=True):
+            machine = errors[shard] or shard.read(GroupShard)
+            if isinstance(machine, ErrorCode):
+                groups.append(_Group(group_id=one.group_id, error_code=machine))
+            else:
+                found = yield from _fetch(
+                    node.image, machine.committed_offsets(one.group_id), one.topics, version
+                )
+                groups.append(_Group(group_id=one.group_id, topics=found))
+            yield
+        return groups
+
+    groups = await run(fetch_all())
     if version >= _FIRST_WITH_GROUPS:
-        # Together, so that a shard confirms its leadership once for all its groups.
-        groups = (_fetch(node, one.group_id, one.topics, version) for one in request.groups)
-        return OffsetFetchResponse(groups=await asyncio.gather(*groups))
-    group = await _fetch(node, request.group_id, request.topics, version)
+        return OffsetFetchResponse(groups=groups)
+    (group,) = groups
     if group.error_code and version < 2:
-        return error_response(request, ErrorCode(group.error_code))
+        return await run(error_response_steps(request, ErrorCode(group.error_code)))
     topics: Any = group.topics  # the structures of both layouts have the same fields
     return OffsetFetchResponse(error_code=group.error_code, topics=topics)
 
 
-async def _fetch(node: Services, group_id: str, topics: Sequence[Any] | None, version: int) -> _Group:
-    """`topics` None asks for all offsets of the group. A partition without one has offset -1 and no error."""
-    shard = await node.coordinators.confirm(group_id) or node.coordinators.read(GroupShard, group_id)
-    if isinstance(shard, ErrorCode):
-        return _Group(group_id=group_id, error_code=shard)
-    offsets = shard.committed_offsets(group_id)
+def _fetch(
+    image: MetadataImage, offsets: TopicOffsets, asked: Sequence[Any] | None, version: int
+) -> Steps[list[_Topic]]:
+    """`asked` None asks for all offsets of the group. A partition without one has offset -1 and no error."""
     by_id = version >= _FIRST_WITH_TOPIC_IDS
 
-    def topic_id(name: str) -> bytes:
-        return topic.topic_id if (topic := node.image.topic(name)) else ZERO_UUID
+    def with_name(name: str) -> _Topic:
+        return _Topic(name=name, topic_id=known.topic_id if (known := image.topic(name)) else ZERO_UUID)
 
-    def found(
-        name: str, topic_id: bytes, indexes: Iterable[int] | None
-    ) -> OffsetFetchResponse.OffsetFetchResponseTopics:
-        topic = OffsetFetchResponse.OffsetFetchResponseTopics(name=name, topic_id=topic_id)
-        stored = offsets.get(name, {})
-        for index in stored if indexes is None else indexes:
+    def with_id(topic_id: bytes) -> _Topic:
+        return _Topic(
+            name=known.name if (known := image.topics_by_id.get(topic_id)) else "", topic_id=topic_id
+        )
+
+    def fill(topic: _Topic, indexes: Iterable[int] | None) -> Steps[None]:
+        stored, topic_id = offsets.get(topic.name, {}), topic.topic_id
+        for count, index in enumerate(stored if indexes is None else indexes, 1):
+            if count % STEP_ITEMS == 0:
+                yield
             at = OffsetFetchResponse.OffsetFetchResponsePartitions(partition_index=index, committed_offset=-1)
             one = stored.get(index)
-            if by_id and not name:
+            if by_id and not topic.name:
                 at.error_code = ErrorCode.UNKNOWN_TOPIC_ID
             # An offset of a deleted topic says nothing about a new topic with its name.
             elif one is not None and (one.topic_id == topic_id or ZERO_UUID in (one.topic_id, topic_id)):
-                at.committed_offset, at.committed_leader_epoch, at.metadata = (
-                    one.offset,
-                    one.leader_epoch,
-                    one.metadata,
-                )
+                at.committed_offset, at.committed_leader_epoch = one.offset, one.leader_epoch
+                at.metadata = one.metadata
             elif indexes is None:
                 continue
             topic.partitions.append(at)
-        return topic
+        yield
 
-    if topics is None:
-        every = (found(name, topic_id(name), None) for name in offsets if not by_id or node.image.topic(name))
-        answers = [topic for topic in every if topic.partitions]
-    elif by_id:
-        answers = [
-            found(node.topic_name(one.topic_id) or "", one.topic_id, one.partition_indexes) for one in topics
-        ]
+    topics = []
+    if asked is None:
+        for topic in map(with_name, offsets):
+            yield from fill(topic, None)
+            if topic.partitions and not (by_id and topic.topic_id == ZERO_UUID):
+                topics.append(topic)
     else:
-        answers = [found(one.name, topic_id(one.name), one.partition_indexes) for one in topics]
-    return _Group(group_id=group_id, topics=answers)
+        for one in asked:
+            topics.append(with_id(one.topic_id) if by_id else with_name(one.name))
+            yield from fill(topics[-1], one.partition_indexes)
+    return topics
 
 
 async def offset_delete(
@@ -138,19 +177,30 @@ async def offset_delete(
 ) -> OffsetDeleteResponse:
     if not request.group_id:
         return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID)
-    topics = error_response(request, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION).topics
-    known = [
-        (topic.name, at)
-        for topic in topics
-        for at in topic.partitions
-        if node.image.partition(topic.name, at.partition_index) is not None
-    ]
-    command = DeleteOffsets(request.group_id, tuple((name, at.partition_index) for name, at in known))
+    response = OffsetDeleteResponse()
+    known, results = [], []
+
+    def resolve() -> Steps[None]:
+        for asked in request.topics:
+            response.topics.append(response.OffsetDeleteResponseTopic(name=asked.name))
+            for at in asked.partitions:
+                result = response.OffsetDeleteResponsePartition(
+                    partition_index=at.partition_index, error_code=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                )
+                response.topics[-1].partitions.append(result)
+                if node.image.partition(asked.name, at.partition_index) is not None:
+                    known.append((asked.name, at.partition_index))
+                    results.append(result)
+                yield
+            yield
+
+    await run(resolve())
+    command = DeleteOffsets(request.group_id, tuple(known))
     answer = await node.coordinators.write(
         GroupShard, request.group_id, GroupShard.delete_offsets, command
     ).wait()
     if isinstance(answer, ErrorCode) or answer.error:
         return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
-    for (_, at), error in zip(known, answer.errors, strict=True):
-        at.error_code = error
-    return OffsetDeleteResponse(topics=topics)
+    for result, error in zip(results, answer.errors, strict=True):
+        result.error_code = error
+    return response

@@ -118,17 +118,17 @@ def test_a_deletion_covers_what_was_committed_before_it(world):
 
 def test_deleted_topics_take_their_offsets_along(world):
     one(world, commit(offset(0), offset(1), offset(topic="u", topic_id=b"u" * 16)))
-    world.carry_out(world.shard.on_topics_deleted({"t": TOPIC_ID, "v": b"v" * 16}))
+    world.carry_out(world.shard.on_topics_deleted({"t": TOPIC_ID, "v": b"v" * 16}, world.now()))
     assert list(world.shard.committed_offsets("g")) == ["u"]
     # A topic that was created anew under the name has another id.
-    world.carry_out(world.shard.on_topics_deleted({"u": b"w" * 16}))
+    world.carry_out(world.shard.on_topics_deleted({"u": b"w" * 16}, world.now()))
     assert list(world.shard.committed_offsets("g")) == ["u"]
 
 
 def test_deleted_topics_take_along_what_is_on_its_way(world):
     world.hold = True
     world.do(GroupShard.commit, commit())
-    world.carry_out(world.shard.on_topics_deleted({"t": TOPIC_ID}))
+    world.carry_out(world.shard.on_topics_deleted({"t": TOPIC_ID}, world.now()))
     world.release()
     assert world.shard.committed_offsets("g") == {}
 

@@ -6,6 +6,7 @@ from odradek.node.coordinator.config import GroupConfig
 from odradek.node.coordinator.group.classic import GroupState
 from odradek.node.coordinator.group.commands import GroupProtocol, JoinGroup, JoinResult, SyncGroup
 from odradek.node.coordinator.group.shard import GroupShard
+from odradek.node.coordinator.result import Result
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -49,7 +50,7 @@ def test_only_static_members_are_left_and_none_comes_back():
     world.ask(GroupShard.sync, SyncGroup("g", 1, "i2-2", "i2", None, None, {}))
     dynamic = world.do(GroupShard.join, join(rebalance_ms=4_000))
     group = world.shard.groups["g"]
-    world.shard._rebalances.drop(group, "c-3", out := world.shard.on_topics_deleted({}))
+    world.shard._rebalances.drop(group, "c-3", out := Result())
     world.carry_out(out)
     assert world.answer(dynamic) == JoinResult(ErrorCode.UNKNOWN_MEMBER_ID, "")
     world.advance(4_000)

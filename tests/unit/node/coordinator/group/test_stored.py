@@ -17,6 +17,7 @@ from odradek.node.coordinator.group.stored import (
     live_group,
     offset_tombstone,
 )
+from odradek.proto.slices import finish
 
 
 def commit(topic, partition, offset, at_ms=1, expires_ms=-1, group_id="g"):
@@ -73,9 +74,9 @@ def test_a_snapshot_in_pieces_has_nothing_of_what_is_applied_meanwhile():
         OffsetCommitRecord.Topic(topic=f"t{number}", partitions=_partitions(3)) for number in range(900)
     ]
     stored = StoredGroups()
-    stored.apply(OffsetCommitRecord(group_id="topics", topics=topics))
+    finish(stored.apply(OffsetCommitRecord(group_id="topics", topics=topics)))
     large = OffsetCommitRecord.Topic(topic="t", partitions=_partitions(5_500))
-    stored.apply(OffsetCommitRecord(group_id="partitions", topics=[large]))
+    finish(stored.apply(OffsetCommitRecord(group_id="partitions", topics=[large])))
     for number in range(2_500):
         stored.apply(GroupMetadataRecord(group_id=f"g{number}", generation=3))
     stored.apply(commit("u", 1, 2, at_ms=9, expires_ms=99))
@@ -131,7 +132,7 @@ def test_a_live_group_is_what_its_record_says():
             for name, instance in (("a", "i"), ("b", None))
         ],
     )
-    group = live_group("g", StoredGroup(record), 100)
+    group = finish(live_group("g", StoredGroup(record), 100))
     assert (group.state, group.generation, group.leader_id) == (GroupState.STABLE, 4, "b")
     assert group.static_members == {"i": "a"} and group.candidate_protocols() == ("x",)
     assert group.state_timestamp_ms == 77
@@ -139,5 +140,5 @@ def test_a_live_group_is_what_its_record_says():
 
 
 def test_a_group_of_offsets_only_is_empty_and_simple():
-    group = live_group("g", StoredGroup(), 100)
+    group = finish(live_group("g", StoredGroup(), 100))
     assert (group.state, group.protocol_type, group.state_timestamp_ms) == (GroupState.EMPTY, None, 100)

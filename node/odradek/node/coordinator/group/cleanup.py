@@ -1,0 +1,166 @@
+"""Removes committed offsets that have expired, or whose topic was deleted. Pure.
+
+The work grows with the offsets of the shard, so `step` does a part of it. Groups change between two steps. Each
+tombstone is therefore decided in the step that returns it, and a later commit follows it in the log.
+
+Source: KIP-211 (retention); Kafka 4.3's `OffsetMetadataManager`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.group.classic import ClassicGroup
+from odradek.node.coordinator.group.commands import CommittedOffset
+from odradek.node.coordinator.group.group_records import NO_TIMESTAMP, GroupTombstone, OffsetTombstone
+from odradek.node.coordinator.group.rebalance import DEAD, EMPTY, STABLE, Rebalances
+from odradek.node.coordinator.group.stored import STEP_ITEMS, StoredGroups, offset_tombstone
+from odradek.node.coordinator.result import Instant, Result
+from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.proto.slices import Steps
+
+_RECORD_ITEMS: Final = 10
+"""The cost of a record or a group, in offsets."""
+
+_Job = Iterator[int]
+"""Yields what it has done since the last yield, in offsets. A step may end there."""
+
+
+class Cleanup:
+    # Those of the current step.
+    _now: Instant
+    _out: Result[None]
+
+    def __init__(
+        self,
+        config: GroupConfig,
+        groups: dict[str, ClassicGroup],
+        stored: StoredGroups,
+        rebalances: Rebalances,
+    ) -> None:
+        self._config = config
+        self._groups = groups
+        self._stored = stored
+        self._rebalances = rebalances
+        self.jobs: deque[_Job] = deque()
+        self._deleted: list[Mapping[str, bytes]] = []
+
+    def expire(self, group: ClassicGroup) -> None:
+        """Drop what has outlived its retention, and the group once it is Empty and has no offsets."""
+        self.jobs.append(self._expire(group))
+
+    def delete_topics(self, topics: Mapping[str, bytes]) -> None:
+        """Drop the offsets of these topics, given as ids by name, but not those of new topics with their names."""
+        if not self._deleted:  # one pass over the groups serves all deletions that wait
+            self.jobs.append(self._delete_topics())
+        self._deleted.append(topics)
+
+    def step(self, now: Instant, out: Result[None]) -> None:
+        self._now, self._out = now, out
+        items = 0
+        while self.jobs and items < STEP_ITEMS:
+            try:
+                items += next(self.jobs[0])
+            except StopIteration:
+                self.jobs.popleft()
+        del self._now, self._out  # an old metadata image is large
+
+    def release(self) -> Steps[None]:
+        """Free the jobs, which refer to this object."""
+        while self.jobs:
+            self.jobs.pop()
+            yield
+
+    def _delete_topics(self) -> _Job:
+        deleted, self._deleted = self._deleted, []
+        ids: dict[str, set[bytes]] = {}
+        for topics in deleted:
+            for topic, topic_id in topics.items():
+                ids.setdefault(topic, {ZERO_UUID}).add(topic_id)
+                yield 1
+        for group in list(self._groups.values()):
+            offsets = self._stored.offsets_of(group.group_id)
+            for topic in list(ids if group.commits_in_flight or len(ids) < len(offsets) else offsets):
+                is_deleted = topic in ids and not group.is_in(DEAD)
+                yield self._delete_topic(group, topic, ids[topic]) if is_deleted else 1
+            yield 1
+
+    def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> int:
+        stored = self._stored.offsets_of(group.group_id).get(topic, {})
+        gone = [partition for partition, committed in stored.items() if committed.topic_id in ids]
+        is_whole = len(gone) == len(stored)
+        if group.commits_in_flight:
+            # The commit precedes the tombstone in the log, and may belong to a new topic with this name. In that case
+            # the old offsets stay until they expire. OffsetFetch hides them, because their topic id differs.
+            is_needed = is_whole and self._now.image.topic(topic) is None
+        else:
+            is_needed = bool(gone)
+        if is_needed:
+            of_topic = OffsetTombstone.Topic(topic=topic, partitions=[] if is_whole else gone)
+            self._out.records.append(OffsetTombstone(group_id=group.group_id, topics=[of_topic]))
+        return _RECORD_ITEMS + len(stored)
+
+    def _expire(self, group: ClassicGroup) -> _Job:
+        for _ in group.read_subscriptions():
+            yield STEP_ITEMS
+        commits, kept, seen = group.commits_ended, 0, 0
+        expired: list[tuple[str, int]] = []
+        next_ms: int | None = None
+        for topic, partition, committed in self._offsets(group):
+            due_ms = self._due_ms(group, topic, committed)
+            if due_ms is not None and due_ms <= self._now.wall_ms and not group.commits_in_flight:
+                expired.append((topic, partition))
+            else:
+                kept += 1
+                if due_ms is not None and (next_ms is None or due_ms < next_ms):
+                    next_ms = due_ms
+            seen += 1
+            if seen == STEP_ITEMS:
+                self._drop(group, expired)
+                expired, seen = [], 0
+                yield STEP_ITEMS
+        is_unchanged = commits == group.commits_ended and not group.commits_in_flight
+        if group.is_in(EMPTY) and not group.pending_joins and is_unchanged and not kept:
+            self._rebalances.forget_group(group, self._now)
+            self._out.records.append(GroupTombstone(group_id=group.group_id))
+        elif not group.is_in(DEAD):
+            self._drop(group, expired)
+            if next_ms is not None:
+                delay_ms = next_ms - self._now.wall_ms
+            elif group.is_in(EMPTY):
+                delay_ms = 0  # a client is about to join or to commit: soon the group is used, or gone
+            else:
+                delay_ms = self._config.offsets_retention_ms  # nothing expires before a new generation
+            self._rebalances.check_expiry_in(group, delay_ms, self._now)
+        yield _RECORD_ITEMS + seen
+
+    def _offsets(self, group: ClassicGroup) -> Iterator[tuple[str, int, CommittedOffset]]:
+        """Each offset as it is when it is asked for."""
+        offsets_of, group_id = self._stored.offsets_of, group.group_id
+        for topic in list(offsets_of(group_id)):
+            for partition in list(offsets_of(group_id).get(topic, ())):
+                if group.state is DEAD:  # its id may belong to a new group
+                    return
+                if (committed := offsets_of(group_id).get(topic, {}).get(partition)) is not None:
+                    yield topic, partition, committed
+
+    def _drop(self, group: ClassicGroup, expired: list[tuple[str, int]]) -> None:
+        if expired:
+            self._out.records.append(offset_tombstone(group.group_id, expired))
+
+    def _due_ms(self, group: ClassicGroup, topic: str, committed: CommittedOffset) -> int | None:
+        """When this offset expires as things are, or None while the group is using it."""
+        if group.protocol_type is None:
+            base_ms = committed.commit_timestamp_ms
+        elif group.state is EMPTY:
+            base_ms = group.state_timestamp_ms
+        elif group.state is STABLE and group.uses_consumer_protocol and not group.is_subscribed_to(topic):
+            base_ms = committed.commit_timestamp_ms
+        else:
+            return None
+        if committed.expire_timestamp_ms != NO_TIMESTAMP:
+            return committed.expire_timestamp_ms
+        return base_ms + self._config.offsets_retention_ms
