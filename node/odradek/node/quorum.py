@@ -43,6 +43,8 @@ _READ_TIMEOUT_S: Final = 2
 _REMINDER_S: Final = 30
 _BALANCE_INTERVAL_S: Final = 1.0
 _HEARTBEATS_PER_TIMEOUT: Final = 5
+_INFLIGHT_BYTES: Final = 128 * 1024
+"""For each group and follower. A voter that returns gets so much of every shard in one turn, in small entries."""
 _SETTLED_S: Final = 20.0
 """How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
 
@@ -467,6 +469,8 @@ def _host_settings(config: NodeConfig, ports: NodePorts) -> HostSettings:
         ports.raft_limits.raft,
         election_timeout_ms=timeout_ms,
         heartbeat_interval_ms=max(1, timeout_ms // _HEARTBEATS_PER_TIMEOUT),
+        append_bytes_max=min(ports.raft_limits.raft.append_bytes_max, _INFLIGHT_BYTES // 2),
+        inflight_bytes_max=min(ports.raft_limits.raft.inflight_bytes_max, _INFLIGHT_BYTES),
     )
     return replace(ports.raft_limits, raft=raft, threaded=ports.is_threaded)
 

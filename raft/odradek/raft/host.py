@@ -63,7 +63,8 @@ class HostSettings:
     raft: RaftConfig = field(default_factory=RaftConfig)
     segment_bytes: int = DEFAULT_SEGMENT_BYTES
     segments_max: int = 8
-    """Beyond this number of files, groups that hold the oldest one are made to take a snapshot."""
+    """Beyond this number of files, groups that hold the oldest one are made to take a snapshot. The log may always be
+    as large as the snapshots, so that their cost for each entry does not grow with the state."""
     snapshot_log_bytes: int = 4 * MIB
     """A snapshot is taken after this much log, or after as much as the last snapshot was long, if that is
     more."""
@@ -372,9 +373,12 @@ class RaftHost:
         services.writer.flush()
         # Why after the flush: the sync runs in its thread while the messages are encoded.
         self._send_queued()
-        for group_id in services.wal.groups_to_snapshot(self.settings.segments_max):
-            if group_id in self._groups:
-                self._groups[group_id].take_snapshot()
+        if holders := services.wal.groups_to_snapshot(self.settings.segments_max):
+            snapshots = (group.raft.snapshot for group in self._groups.values())
+            if services.wal.size_bytes > sum(snapshot.size for snapshot in snapshots if snapshot):
+                for group_id in holders:
+                    if group_id in self._groups:
+                        self._groups[group_id].take_snapshot()
 
     def _on_writable(self, is_writable: bool) -> None:
         for group in self._groups.values():

@@ -29,7 +29,8 @@ from .wal_format import (
 )
 from .wal_recovery import Recovery, Segment, recover
 
-DEFAULT_SEGMENT_BYTES: Final = 16 * 1024 * 1024
+DEFAULT_SEGMENT_BYTES: Final = 4 * 1024 * 1024
+"""A start reads all files before the node serves. Eight files of small entries take about a second."""
 _SUFFIX: Final = ".wal"
 
 

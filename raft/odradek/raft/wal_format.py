@@ -30,6 +30,9 @@ ALIGNMENT: Final = 8
 HEADER: Final = struct.Struct("<IIQQQiIQI")
 _HEADER_CRC: Final = struct.Struct("<I")
 HEADER_SIZE: Final = HEADER.size + _HEADER_CRC.size
+_HEADER_WITH_CRC: Final = struct.Struct(f"{HEADER.format}I")
+_new: Final = tuple.__new__
+"""Twice as fast as the constructor of a NamedTuple. A start decodes up to 200,000 frames."""
 PAYLOAD_BYTES_MAX: Final = 1 << 30
 
 _SEGMENT: Final = struct.Struct("<8sqQ")
@@ -146,13 +149,14 @@ def decode_entries(payload: bytes) -> EntriesRecord:
     first_index, prev_term, term, commit, kind, _, count = _ENTRIES.unpack_from(payload)
     position = _ENTRIES.size + 4 * count
     if count == 1:
-        return EntriesRecord(first_index, prev_term, term, commit, [Entry(term, kind, payload[position:])])
-    entries = []
-    for length in struct.unpack_from(f"<{count}I", payload, _ENTRIES.size):
-        end = position + length
-        entries.append(Entry(term, kind, payload[position:end]))
-        position = end
-    return EntriesRecord(first_index, prev_term, term, commit, entries)
+        entries = [_new(Entry, (term, kind, payload[position:]))]
+    else:
+        entries = []
+        for length in struct.unpack_from(f"<{count}I", payload, _ENTRIES.size):
+            end = position + length
+            entries.append(_new(Entry, (term, kind, payload[position:end])))
+            position = end
+    return _new(EntriesRecord, (first_index, prev_term, term, commit, entries))
 
 
 def encode_batch(parts: Sequence[Part], batch: int, durable: int) -> list[bytes]:
@@ -199,10 +203,10 @@ def decode_frame(data: bytes, position: int) -> Frame | None:
     body = position + HEADER_SIZE
     if body > len(data):
         return None
-    magic, size, batch, durable, last_index, group_id, kind, remaining, payload_crc = HEADER.unpack_from(
-        data, position
+    magic, size, batch, durable, last_index, group_id, kind, remaining, payload_crc, header_crc = (
+        _HEADER_WITH_CRC.unpack_from(data, position)
     )
-    if magic != MAGIC or crc32c(data[position : body - 4]) != _HEADER_CRC.unpack_from(data, body - 4)[0]:
+    if magic != MAGIC or crc32c(data[position : body - 4]) != header_crc:
         return None
     end = body + _padded(size)
     if size > PAYLOAD_BYTES_MAX or end > len(data):
@@ -210,7 +214,7 @@ def decode_frame(data: bytes, position: int) -> Frame | None:
     payload: bytes | None = data[body : body + size]
     if crc32c(payload) != payload_crc:
         payload = None
-    return Frame(batch, durable, last_index, group_id, kind, remaining, payload, end)
+    return _new(Frame, (batch, durable, last_index, group_id, kind, remaining, payload, end))
 
 
 def find_frame(data: bytes, position: int) -> int | None:

@@ -81,7 +81,8 @@ class _Scan:
                 self._forgive_end(frame)
             if self._expected not in (None, frame.batch):
                 self._add_problem(segment, position, self._at_least, None)
-            self._durable = max(self._durable, frame.durable)
+            if frame.durable > self._durable:
+                self._durable = frame.durable
             self._expected = self._at_least = frame.batch if frame.remaining else frame.batch + 1
             if frame.payload is None:
                 self._add_problem(segment, position, frame.batch, frame)
@@ -173,11 +174,10 @@ def _apply(recovery: Recovery, segment: Segment, frame: Frame, node_id: int) -> 
         return
     group = _group(recovery, frame.group_id)
     if frame.kind == ENTRIES:
-        record = decode_entries(payload)
-        group.add(record.first_index, record.prev_term, record.entries, record.commit)
-        segment.last_indexes[frame.group_id] = max(
-            frame.last_index, segment.last_indexes.get(frame.group_id, 0)
-        )
+        first_index, prev_term, _, commit, entries = decode_entries(payload)
+        group.add(first_index, prev_term, entries, commit)
+        if frame.last_index >= segment.last_indexes.get(frame.group_id, 0):
+            segment.last_indexes[frame.group_id] = frame.last_index
     elif frame.kind == HARD_STATE:
         group.add_hard_state(*decode_hard_state(payload))
 

@@ -376,3 +376,24 @@ async def test_a_voter_that_waits_for_its_lost_metadata_still_waits_after_a_rest
         await quorum.stop()
         assert disk.listdir("n/raft/wal")
     assert claim_directories(disk, ["n", "a", "b"], node_id=1, metadata_dir="m").metadata_dir == "m"
+
+
+@pytest.mark.parametrize("joins", [True, False])
+@in_virtual_time
+async def test_large_shards_load_when_the_node_has_joined_or_fails_to(joins):
+    disk = MemoryDisk()
+    for is_first in (True, False):
+        quorum, machine = made(Network(), 1, 1, disk=disk), Machine()
+        await quorum.start()
+        quorum.open(Machine(), [machine])
+        await quorum.current()
+        if is_first:
+            await quorum.shards[0].propose(bytes(3 << 20))
+            await quorum.stop()
+    await asyncio.sleep(1)
+    assert not machine.applied and not quorum.shards[0].is_leader
+    if joins:
+        quorum.on_joined()
+    await asyncio.sleep(0.1 if joins else 3)
+    assert machine.applied and quorum.shards[0].is_leader
+    await quorum.stop()

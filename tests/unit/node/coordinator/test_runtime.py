@@ -7,7 +7,9 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
+from tests.unit.raft.raft_cluster import in_virtual_time
 
+from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.coordinator.config import GroupConfig
 from odradek.node.coordinator.group.commands import (
     CommitOffsets,
@@ -349,7 +351,7 @@ async def test_machines_see_the_image_and_on_the_leader_its_changes(start):
     runtime.state_machines()[0].on_leadership(True, 3)
     await turn()
     assert await lock(runtime, topic="u").wait() == "first image" and committed(runtime) == 5
-    runtime.on_image(deleted, "second image")
+    runtime.on_image(deleted, EMPTY_IMAGE)
     assert committed(runtime) is None
 
 
@@ -404,3 +406,50 @@ async def test_a_read_is_confirmed_by_the_log_and_not_by_what_this_node_believes
     log.asked_ahead.set_result(7)
     assert await answer is ErrorCode.NOT_COORDINATOR, "another one leads, and told how far to read"
     assert await runtime.shard("g").confirm() is ErrorCode.NOT_COORDINATOR
+
+
+def pause_after_each_step():
+    asyncio.get_running_loop().slice_clock = count().__next__
+
+
+@in_virtual_time
+async def test_a_shard_answers_nothing_while_it_loads_and_then_sees_what_was_deleted_meanwhile(start):
+    runtime, _ = start()
+    runtime.on_image(SimpleNamespace(deleted_topics={}), "image")
+    for group_id in "abcdefg":
+        await write(runtime, GroupShard.commit, commit()._replace(group_id=group_id)).wait()
+    pause_after_each_step()
+    runtime.state_machines()[0].on_leadership(True, 2)
+    assert runtime.read(GroupShard, "g") is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    deleted = SimpleNamespace(deleted_topics={b"": SimpleNamespace(name="t", topic_id=bytes(16))})
+    runtime.on_image(deleted, EMPTY_IMAGE)
+    await asyncio.sleep(1)
+    assert committed(runtime) is None
+
+
+@pytest.mark.parametrize("loses", [False, True])
+@in_virtual_time
+async def test_an_entry_that_is_encoded_in_slices_keeps_its_place_and_ends_with_the_leadership(start, loses):
+    runtime, log = start()
+    pause_after_each_step()
+    offsets = tuple(OffsetToCommit("t", bytes(16), partition, 1, -1, "") for partition in range(2_000))
+    large = write(runtime, GroupShard.commit, commit()._replace(offsets=offsets))
+    while not runtime.read(GroupShard, "g").groups:
+        await turn()
+    write(runtime, GroupShard.commit, commit(2))
+    assert log._index == 0
+    if loses:
+        log.lose_leadership()
+        runtime.state_machines()[0].on_leadership(True, 3)
+    await asyncio.sleep(1)
+    assert (large.value is ErrorCode.NOT_COORDINATOR, committed(runtime)) == (loses, None if loses else 2)
+
+
+@in_virtual_time
+async def test_the_answers_of_a_large_group_leave_in_slices(start):
+    runtime, log = start(initial_rebalance_delay_ms=60_000)
+    pause_after_each_step()
+    parked = [write(runtime, GroupShard.join, join()) for _ in range(20)]
+    log.lose_leadership()
+    assert not parked[-1].done
+    assert {await answer.wait() for answer in parked} == {ErrorCode.NOT_COORDINATOR}

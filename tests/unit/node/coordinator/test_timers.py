@@ -60,3 +60,12 @@ def test_like_a_dictionary_of_deadlines(steps):
         next_ms = timers.next_deadline_ms
         assert (next_ms is None) == (not model)
         assert next_ms is None or next_ms <= min(model.values())
+
+
+def test_one_call_passes_only_some_of_many_moved_deadlines():
+    timers = Timers()
+    for key in range(500):
+        timers.set(key, 1)
+        timers.set(key, 9)
+    timers.set("due", 2)
+    assert [timers.pop_due(5) for _ in range(3)] == [None, None, "due"]

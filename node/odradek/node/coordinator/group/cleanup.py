@@ -84,24 +84,31 @@ class Cleanup:
         for group in list(self._groups.values()):
             offsets = self._stored.offsets_of(group.group_id)
             for topic in list(ids if group.commits_in_flight or len(ids) < len(offsets) else offsets):
-                is_deleted = topic in ids and not group.is_in(DEAD)
-                yield self._delete_topic(group, topic, ids[topic]) if is_deleted else 1
+                if topic in ids:
+                    yield from self._delete_topic(group, topic, ids[topic])
+                yield 1
             yield 1
 
-    def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> int:
-        stored = self._stored.offsets_of(group.group_id).get(topic, {})
-        gone = [partition for partition, committed in stored.items() if committed.topic_id in ids]
-        is_whole = len(gone) == len(stored)
-        if group.commits_in_flight:
-            # The commit precedes the tombstone in the log, and may belong to a new topic with this name. In that case
-            # the old offsets stay until they expire. OffsetFetch hides them, because their topic id differs.
-            is_needed = is_whole and self._now.image.topic(topic) is None
-        else:
-            is_needed = bool(gone)
-        if is_needed:
-            of_topic = OffsetTombstone.Topic(topic=topic, partitions=[] if is_whole else gone)
-            self._out.records.append(OffsetTombstone(group_id=group.group_id, topics=[of_topic]))
-        return _RECORD_ITEMS + len(stored)
+    def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> _Job:
+        offsets_of, group_id = self._stored.offsets_of, group.group_id
+        partitions = list(offsets_of(group_id).get(topic, ()))
+        is_whole = group.commits_in_flight > 0  # such a commit may have further partitions
+        for start in range(0, len(partitions) or 1, STEP_ITEMS):
+            has_successor = self._now.image.topic(topic) is not None
+            if group.is_in(DEAD) or (has_successor and group.commits_in_flight):
+                # The commit may belong to the new topic, and would precede the tombstone in the log. So the old offsets
+                # stay until they expire. OffsetFetch hides them, because their topic id differs.
+                return
+            stored = offsets_of(group_id).get(topic, {})
+            some = [partition for partition in partitions[start : start + STEP_ITEMS] if partition in stored]
+            gone = [(topic, partition) for partition in some if stored[partition].topic_id in ids]
+            is_whole &= len(gone) == len(some) and not has_successor
+            if is_whole and start + STEP_ITEMS >= len(partitions):
+                whole = OffsetTombstone.Topic(topic=topic)
+                self._out.records.append(OffsetTombstone(group_id=group_id, topics=[whole]))
+            else:
+                self._drop(group, gone)
+            yield _RECORD_ITEMS + len(some)
 
     def _expire(self, group: ClassicGroup) -> _Job:
         for _ in group.read_subscriptions():
@@ -147,9 +154,9 @@ class Cleanup:
                 if (committed := offsets_of(group_id).get(topic, {}).get(partition)) is not None:
                     yield topic, partition, committed
 
-    def _drop(self, group: ClassicGroup, expired: list[tuple[str, int]]) -> None:
-        if expired:
-            self._out.records.append(offset_tombstone(group.group_id, expired))
+    def _drop(self, group: ClassicGroup, partitions: list[tuple[str, int]]) -> None:
+        if partitions:
+            self._out.records.append(offset_tombstone(group.group_id, partitions))
 
     def _due_ms(self, group: ClassicGroup, topic: str, committed: CommittedOffset) -> int | None:
         """When this offset expires as things are, or None while the group is using it."""

@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
 from random import Random
-from typing import Any
 from uuid import UUID
 
 from odradek.node.controller.delta import MetadataDelta
@@ -96,7 +95,7 @@ class GroupShard(Machine):
         return self.stored.snapshot()
 
     def discard(self) -> Steps[None]:
-        return _emptied(self.stored.groups)
+        return self.stored.discard()
 
     # Leadership
 
@@ -259,7 +258,7 @@ class GroupShard(Machine):
         )
 
 
-def _emptied(groups: dict[str, Any]) -> Steps[None]:
+def _emptied(groups: dict[str, ClassicGroup]) -> Steps[None]:
     while groups:
         groups.popitem()
         yield

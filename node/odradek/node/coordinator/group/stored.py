@@ -85,7 +85,7 @@ class StoredGroups:
                 group.metadata = record
             case GroupTombstone():
                 if (gone := self.groups.pop(record.group_id, None)) and gone.offsets:
-                    return release(list(gone.offsets.values()))
+                    return _free(list(gone.offsets.values()))
             case _:
                 raise AssertionError(f"no meaning for {type(record).__name__}")
         return None
@@ -105,6 +105,11 @@ class StoredGroups:
         """See `Machine.snapshot`."""
         self._snapshots += 1
         return encode_pieces(chain.from_iterable(starmap(_records, self.groups.copy().items())))
+
+    def discard(self) -> Steps[None]:
+        while self.groups:
+            yield from _free(list(self.groups.popitem()[1].offsets.values()))
+            yield
 
     def _to_change(self, group_id: str) -> StoredGroup:
         """The group, a new one, or a copy if it may still be read. The caller puts it into `groups`."""
@@ -128,15 +133,26 @@ class StoredGroups:
         yield  # the old offsets and the record are freed in different steps
 
 
+def _free(topics: list[dict[int, CommittedOffset]]) -> Steps[None]:
+    """A reader may still use the dictionaries. So lists take over their values, and are freed one by one."""
+    while topics:
+        values, parts = iter(topics.pop().values()), []
+        while part := list(islice(values, STEP_ITEMS)):
+            parts.append(part)
+            yield
+        yield from release(parts)
+
+
 def _commit(group: StoredGroup, record: OffsetCommitRecord) -> Steps[None]:
     committed_ms, expires_ms = record.commit_timestamp_ms, record.expire_timestamp_ms
     for topic in record.topics:
         of_topic = group.to_change(topic.topic)
         for start in range(0, len(topic.partitions), STEP_ITEMS):
             for p in topic.partitions[start : start + STEP_ITEMS]:
-                of_topic[p.partition] = CommittedOffset(
-                    p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
-                )
+                values = p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
+                of_topic[p.partition] = tuple.__new__(
+                    CommittedOffset, values
+                )  # twice as fast as its constructor
             yield
 
 

@@ -5,6 +5,7 @@ Source: Kafka's `GroupCoordinatorService` for the checks before the shard is ask
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final
 
@@ -39,6 +40,7 @@ from odradek.proto.kafka.schema import Message
 from odradek.proto.slices import Steps, collect, release
 
 _GROUP, _TRANSACTION, _SHARE = range(3)
+_LEAVING_PER_STEP: Final = 100
 _UNSUPPORTED: Final = {
     _GROUP: "group.protocol=consumer: set group.protocol=classic",
     _TRANSACTION: "transactions: remove transactional.id",
@@ -103,6 +105,28 @@ def _write(node: Services, operation: Any, command: Any) -> Deferred[Any]:
     if not command.group_id:
         return Deferred.resolved(ErrorCode.INVALID_GROUP_ID)
     return node.coordinators.write(GroupShard, command.group_id, operation, command)
+
+
+def _all(answers: Iterable[Deferred[Any]]) -> Steps[Deferred[list[Any]]]:
+    """Takes one of `answers` in each step. The result has their values in the same order."""
+    values: list[Any] = []
+    whole: Deferred[list[Any]] = Deferred()
+    waiting, is_asking = 0, True
+
+    def on_answer(place: int, value: object) -> None:
+        nonlocal waiting
+        values[place] = value
+        waiting -= 1
+        if not waiting and not is_asking:
+            whole.resolve(values)
+
+    for place, answer in enumerate(answers):
+        values.append(None)
+        waiting += 1
+        answer.then(partial(on_answer, place))
+        yield
+    is_asking = False
+    return whole if waiting else Deferred.resolved(values)
 
 
 def join_group(
@@ -197,7 +221,7 @@ def heartbeat_error(node: Services, command: commands.Heartbeat) -> ErrorCode:
 
 def leave_group(
     node: Services, context: RequestContext, request: LeaveGroupRequest, version: int
-) -> Deferred[LeaveGroupResponse]:
+) -> Steps[Deferred[LeaveGroupResponse]]:
     """Before version 3 one member leaves, and its error is that of the response."""
 
     def respond(result: LeaveResult | ErrorCode) -> LeaveGroupResponse:
@@ -212,8 +236,19 @@ def leave_group(
         )
 
     asked = request.members if version >= 3 else [request.MemberIdentity(member_id=request.member_id)]
-    members = tuple(commands.LeavingMember(one.member_id, one.group_instance_id, one.reason) for one in asked)
-    return _write(node, GroupShard.leave, commands.LeaveGroup(request.group_id, members)).map(respond)
+
+    def leave(start: int) -> Deferred[LeaveGroupResponse]:
+        some = asked[start : start + _LEAVING_PER_STEP]
+        members = tuple(
+            commands.LeavingMember(one.member_id, one.group_instance_id, one.reason) for one in some
+        )
+        return _write(node, GroupShard.leave, commands.LeaveGroup(request.group_id, members)).map(respond)
+
+    def joined(parts: list[LeaveGroupResponse]) -> LeaveGroupResponse:
+        failed = next((part for part in parts if part.error_code), None)
+        return failed or LeaveGroupResponse(members=[one for part in parts for one in part.members])
+
+    return (yield from _all(map(leave, range(0, len(asked) or 1, _LEAVING_PER_STEP)))).map(joined)
 
 
 def describe_groups(
@@ -292,27 +327,17 @@ def list_groups(
 def delete_groups(
     node: Services, context: RequestContext, request: DeleteGroupsRequest, version: int
 ) -> Steps[Deferred[DeleteGroupsResponse]]:
-    response = DeleteGroupsResponse()
-    answer: Deferred[DeleteGroupsResponse] = Deferred()
-    names: set[str] = set()
-    waiting, is_asking = 0, True
-
-    def on_deleted(result: DeleteGroupsResponse.DeletableGroupResult, error: ErrorCode) -> None:
-        nonlocal waiting
-        result.error_code = error
-        waiting -= 1
-        if not waiting and not is_asking:
-            answer.resolve(response)
-
+    names: dict[str, None] = {}
     for name in request.groups_names:
-        if name not in names:
-            names.add(name)
-            waiting += 1
-            response.results.append(response.DeletableGroupResult(group_id=name))
-            deleted = node.coordinators.write(
-                GroupShard, name, GroupShard.delete_group, commands.DeleteGroup(name)
-            )
-            deleted.then(partial(on_deleted, response.results[-1]))
+        names[name] = None
         yield
-    is_asking = False
-    return answer if waiting else Deferred.resolved(response)
+
+    def delete(name: str) -> Deferred[DeleteGroupsResponse.DeletableGroupResult]:
+        answer = node.coordinators.write(
+            GroupShard, name, GroupShard.delete_group, commands.DeleteGroup(name)
+        )
+        return answer.map(
+            lambda error: DeleteGroupsResponse.DeletableGroupResult(group_id=name, error_code=error)
+        )
+
+    return (yield from _all(map(delete, names))).map(lambda results: DeleteGroupsResponse(results=results))

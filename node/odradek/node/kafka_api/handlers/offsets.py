@@ -58,7 +58,7 @@ def offset_commit(
             ErrorCode.UNKNOWN_TOPIC_ID if by_id and topic is None else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         )
         response.topics.append(response.OffsetCommitResponseTopic(name=asked.name, topic_id=asked.topic_id))
-        for at in asked.partitions:
+        for count, at in enumerate(asked.partitions, 1):
             result = response.OffsetCommitResponsePartition(
                 partition_index=at.partition_index, error_code=missing
             )
@@ -69,7 +69,8 @@ def offset_commit(
                 results.append(result)
                 topic_ids[topic.name] = topic.topic_id
                 result.error_code = ErrorCode.NONE
-            yield
+            if count % STEP_ITEMS == 0:
+                yield
         yield
     if not offsets:
         return Deferred.resolved(response)
@@ -201,6 +202,13 @@ async def offset_delete(
     ).wait()
     if isinstance(answer, ErrorCode) or answer.error:
         return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
-    for result, error in zip(results, answer.errors, strict=True):
-        result.error_code = error
+    del command
+
+    def respond() -> Steps[None]:
+        for result, error in zip(results, answer.errors, strict=True):
+            result.error_code = error
+            known.pop()  # to free them at once would be a long turn
+            yield
+
+    await run(respond())
     return response

@@ -1,3 +1,5 @@
+from types import SimpleNamespace
+
 import pytest
 from tests.scripts.group.interpreter import subscription
 from tests.scripts.group.world import WALL_MS, World
@@ -5,6 +7,7 @@ from tests.scripts.group.world import WALL_MS, World
 from odradek.node.coordinator.config import GroupConfig
 from odradek.node.coordinator.group.commands import (
     CommitOffsets,
+    DeleteGroup,
     DeleteOffsets,
     GroupProtocol,
     JoinGroup,
@@ -14,6 +17,7 @@ from odradek.node.coordinator.group.commands import (
 )
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
 
 TOPIC_ID = b"t" * 16
 
@@ -171,3 +175,56 @@ def test_a_group_that_nobody_ever_used_goes_away():
     world.advance(20_000)
     assert not world.shard.groups
     assert world.shard.next_deadline_ms is None
+
+
+MANY = [offset(partition) for partition in range(600)]
+
+
+def test_a_long_commit_is_checked_against_the_group_as_it_is_at_the_end(world):
+    steps = world.shard.commit(commit(*MANY), 0, world.now())
+    next(steps)
+    stable(world)
+    result = finish(steps)
+    assert not result.records and set(result.replies[0].value.errors) == {ErrorCode.UNKNOWN_MEMBER_ID}
+
+
+def test_a_long_deletion_spares_a_topic_to_which_the_group_subscribes_meanwhile(world):
+    one(world, commit())
+    steps = world.shard.delete_offsets(DeleteOffsets("g", (("t", 0), ("u", 0))), 0, world.now())
+    next(steps)
+    stable(world)
+    assert [topic.topic for topic in finish(steps).records[0].topics] == ["u"]
+
+
+def test_a_deleted_topic_does_not_take_along_a_commit_to_its_successor(world):
+    one(world, commit())
+    world.hold = True
+    world.do(GroupShard.commit, commit(offset(value=6, topic_id=b"n" * 16)))
+    now = world.now()._replace(image=SimpleNamespace(topic=lambda name: "exists"))
+    world.carry_out(world.shard.on_topics_deleted({"t": TOPIC_ID}, now))
+    world.release()
+    assert world.shard.committed_offsets("g")["t"][0].offset == 6
+
+
+def test_the_offsets_of_a_deleted_topic_go_a_few_groups_at_a_time(world):
+    for number in range(60):
+        one(world, commit()._replace(group_id=str(number)))
+    world.carry_out(world.shard.on_topics_deleted({"t": TOPIC_ID}, world.now()))
+    assert 0 < len(world.shard.stored.groups) < 60
+    world.settle()
+    assert not world.shard.stored.groups
+
+
+@pytest.mark.parametrize("is_new_group", [False, True])
+@pytest.mark.parametrize("partition", [0, 599])
+def test_a_commit_between_two_steps_of_the_expiry_stays(partition, is_new_group):
+    world = World(RETENTION)
+    one(world, commit(*MANY))
+    world.now_ms = 100_000
+    while len(world.shard.committed_offsets("g")["t"]) == len(MANY):
+        world.carry_out(world.shard.on_deadline(world.now()))
+    if is_new_group:
+        world.ask(GroupShard.delete_group, DeleteGroup("g"))
+    one(world, commit(offset(partition)))
+    world.settle()
+    assert list(world.shard.committed_offsets("g")["t"]) == [partition]

@@ -110,6 +110,17 @@ def test_a_commit_during_a_snapshot_copies_only_the_topic_that_it_changes():
     assert restored(pieces).offsets_of("g") == before
 
 
+def test_readers_see_all_of_a_large_commit_or_nothing():
+    stored = StoredGroups()
+    stored.apply(commit("t", 0, 1))
+    large = OffsetCommitRecord.Topic(topic="t", partitions=_partitions(600))
+    steps = stored.apply(OffsetCommitRecord(group_id="g", topics=[large]))
+    assert [len(stored.offsets_of("g")["t"]) for _ in steps] == [1, 1, 1, 600]
+    read = stored.frozen_offsets("g")
+    stored.apply(offset_tombstone("g", [("t", 0)]))
+    assert (len(read["t"]), len(stored.offsets_of("g")["t"])) == (600, 599)
+
+
 def _partitions(count):
     return [OffsetCommitRecord.Partition(partition=number, offset=number) for number in range(count)]
 

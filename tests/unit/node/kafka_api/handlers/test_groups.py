@@ -179,3 +179,9 @@ def test_a_consumer_of_kip_848_gets_an_error(caplog):
     error = None if message is None else message.error()
     assert error is not None and error.code() == KafkaError._FATAL
     assert "set group.protocol=classic" in caplog.text
+
+
+async def test_many_members_leave_in_the_order_of_the_request(kafka):
+    names = [str(number) for number in range(250)]
+    response = await kafka.ask("LEAVE_GROUP", group_id="g", members=[{"member_id": name} for name in names])
+    assert [member.member_id for member in response.members] == names

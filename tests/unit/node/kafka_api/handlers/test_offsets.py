@@ -2,9 +2,13 @@ import asyncio
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from tests.property.kafka_messages import build
 from tests.unit.node.kafka_api.handlers.responses import UNKNOWN_ID, error, pick
 
 from odradek.node.coordinator.group.shard import GroupShard
+from odradek.node.kafka_api.handlers.offsets import offset_commit
+from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
+from odradek.proto.slices import finish
 from odradek.raft.ports import NotLeaderError, ProposalTooLargeError
 
 MISSING = "UNKNOWN_TOPIC_OR_PARTITION"
@@ -112,3 +116,25 @@ async def test_a_coordinator_that_was_replaced_or_is_loading(kafka, monkeypatch)
     assert error((await fetch(kafka, "t", version=1)).topics[0].partitions) == [loading] * 2
     for found in (await fetch(kafka, "t", version=2), await fetch(kafka, "t"), await delete(kafka, "g")):
         assert error(found) == loading and not found.topics
+
+
+async def test_requests_of_several_steps(kafka):
+    await kafka.create("large", *[[1]] * 600)
+    assert await commit(kafka, range(601), ["large"]) == ["NONE"] * 600 + [MISSING]
+    topics = [{"name": "large", "partitions": [{"partition_index": index} for index in range(300)]}]
+    await kafka.ask("OFFSET_DELETE", group_id="g", topics=topics)
+    (topic,) = (await fetch(kafka)).topics
+    assert [at.partition_index for at in topic.partitions] == list(range(300, 600))
+
+
+async def test_a_topic_that_is_deleted_during_a_commit_keeps_no_offsets(kafka):
+    topics = [{"name": "t", "partitions": [{"partition_index": 0}]}]
+    steps = offset_commit(
+        kafka.node, None, build(OffsetCommitRequest, {"group_id": "g", "topics": topics}), 9
+    )
+    next(steps)
+    await kafka.ask("DELETE_TOPICS", 5, topic_names=["t"], timeout_ms=5_000)
+    await finish(steps).wait()
+    await kafka.create("u", [1])
+    await commit(kafka, names=["u"])
+    assert [topic.name for topic in (await fetch(kafka)).topics] == ["u"]
