@@ -69,6 +69,7 @@ class RaftGroup:
         self.scheduled_ms: int | None = None
         self._applied = Applied(group_id, machine)
         self._may_apply = False
+        self.commit_at_start = raft.log.commit
         self._is_applying = False
         self._services = services
         self._requests = Requests(group_id)

@@ -138,6 +138,11 @@ class Shard:
             return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         return ErrorCode.NOT_COORDINATOR
 
+    @property
+    def is_loading(self) -> bool:
+        """The stored half is older than it was before this node started. Also on a follower."""
+        return self.log is None or self.log.applied_index < self.log.commit_at_start
+
     def attach(self, log: RaftGroup) -> None:
         self.log = log
         if log.is_leader and not self.is_leading:
