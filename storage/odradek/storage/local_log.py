@@ -27,6 +27,7 @@ from odradek.storage.log_config import LogConfig
 from odradek.storage.log_dir import LogDir
 from odradek.storage.partition_offsets import PartitionOffsets
 from odradek.storage.recovery import SEGMENT_FILES, LoadedLog
+from odradek.storage.region import Region
 from odradek.storage.retention import NEVER, SegmentSummary
 from odradek.storage.segment import CorruptSegmentError, Segment, segment_name
 
@@ -280,15 +281,17 @@ class LocalLog:
         end_offset: int,
         min_one_batch: bool,
         on_ready: Callable[[], None] | None,
-    ) -> Buffer | ErrorCode | None:
+        copied_max: int | None,
+    ) -> Buffer | Region | ErrorCode | None:
         """See `PartitionLog.read`."""
         end = self.offsets.log_end
         if not self.offsets.log_start <= offset <= end:
             return ErrorCode.OFFSET_OUT_OF_RANGE
         try:
-            return self.segments.read(
-                offset, max_bytes, min(end_offset, end), min_one_batch, on_ready is None
+            found = self.segments.read(
+                offset, max_bytes, min(end_offset, end), min_one_batch, on_ready is None, copied_max
             )
+            return Region(self, offset, found) if isinstance(found, range) else found
         except NotCachedError as miss:
             assert on_ready is not None
             self.home.warm(miss, on_ready)

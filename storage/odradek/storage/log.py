@@ -31,6 +31,7 @@ from odradek.storage.partition_offsets import PartitionOffsets
 from odradek.storage.producer_snapshots import StoredProducers
 from odradek.storage.producer_state import ActiveProducer, GapJudge
 from odradek.storage.recovery import load_log
+from odradek.storage.region import Region
 from odradek.storage.retention import NEVER
 from odradek.storage.segments import must_roll
 from odradek.storage.single_record import accept_single_record
@@ -415,14 +416,17 @@ class PartitionLog:
         end_offset: int,
         min_one_batch: bool = True,
         on_ready: Callable[[], None] | None = None,
-    ) -> Buffer | ErrorCode | None:
+        copied_max: int | None = None,
+    ) -> Buffer | Region | ErrorCode | None:
         """Whole batches from the one that holds `offset` on, in at most `max_bytes`, all below `end_offset`.
 
         With `min_one_batch` the first comes even if it is larger (KIP-74). The answer ends at a segment's end.
         With `on_ready`, a read that would wait for the disk is pending: it returns None, and calls that later.
+        More than `copied_max` bytes come as a `Region`.
         """
-        local = self.load()
-        return local.read(offset, max_bytes, end_offset, min_one_batch, on_ready) if local else _STORAGE_ERROR
+        if (local := self.load()) is None:
+            return _STORAGE_ERROR
+        return local.read(offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max)
 
     # both ends
 

@@ -12,12 +12,12 @@ Source: Kafka's LogSegment.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 from odradek.proto.kafka.record_batch import HEADER_SIZE, MIN_BATCH_LENGTH, BatchHeader, parse_header
-from odradek.storage.batch_places import PLACE_SIZE, follow, measure
-from odradek.storage.disk import Buffer, Disk, DiskError, File, MissingFileError
+from odradek.storage.batch_places import PLACE_SIZE, WALK_BYTES, Read, follow, measure, read_ahead, walk
+from odradek.storage.disk import Buffer, Disk, DiskError, File, MissingFileError, NotCachedError
 from odradek.storage.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.offset_index import OffsetIndex
 from odradek.storage.tail import Tail
@@ -26,11 +26,9 @@ from odradek.storage.time_index import TimeIndex
 
 MAX_RELATIVE_OFFSET: Final = 0x7FFFFFFF
 _MAX_HINTS: Final = 8
-_WALK_BYTES: Final = 4096
 _SCAN_BYTES: Final = 1 << 20
 _FRESH_BYTES: Final = 64 * 1024
 """So much at the end of the tail is taken to be in the page cache, which saves a dearer system call."""
-_Read = Callable[[int, int], Buffer]
 _EMPTY: Final = b""
 _UNKNOWN: Final = -2
 """Largest timestamp that was not looked up yet; -1 is Kafka's "no timestamp"."""
@@ -191,7 +189,7 @@ class Segment:
         data = self.open().pread(entry[1], PLACE_SIZE)
         return len(data) == PLACE_SIZE and measure(data)[1] == entry[0]
 
-    def rebuild(self, index_interval_bytes: int = _WALK_BYTES) -> None:
+    def rebuild(self, index_interval_bytes: int = WALK_BYTES) -> None:
         """Build the indexes from the headers in the data file. Raises DiskError."""
         self.reset_indexes()
         self._max_timestamp = -1
@@ -381,7 +379,7 @@ class Segment:
                 return
             position += at
 
-    def locate(self, offset: int, pread: _Read | None = None) -> int:
+    def locate(self, offset: int, pread: Read | None = None) -> int:
         """Position of the batch that holds `offset`, or of the next one; `size` at the end. DiskError."""
         tail = self._tail
         if tail.covers(offset):
@@ -389,35 +387,27 @@ class Segment:
         hint = self._hints.get(offset)
         if hint is not None:
             return hint
-        return self._walk(self.offsets.lookup(offset), offset, pread or self.open().pread)
-
-    def _walk(self, position: int, offset: int, pread: _Read) -> int:
-        size = self.size
-        while position < size:
-            chunk = pread(position, min(_WALK_BYTES, size - position))
-            at = 0
-            while len(chunk) - at >= PLACE_SIZE:
-                _, last, length = measure(chunk, at)
-                if not length:
-                    raise self._no_batch(position + at, offset)
-                if last >= offset:
-                    return position + at
-                at += length
-            if not at:
-                raise self._no_batch(position, offset)
-            position += at
-        return size
+        position, is_found = walk(pread or self.open().pread, self.offsets.lookup(offset), self.size, offset)
+        if not is_found:
+            raise self._no_batch(position, offset)
+        return position
 
     def _no_batch(self, position: int, offset: int) -> CorruptSegmentError:
         return CorruptSegmentError(self.log_path, f"no batch with offset {offset} at byte {position}")
 
     def read(
-        self, offset: int, max_bytes: int, end_offset: int, min_one_batch: bool, may_block: bool = True
-    ) -> Buffer:
+        self,
+        offset: int,
+        max_bytes: int,
+        end_offset: int,
+        min_one_batch: bool,
+        may_block: bool = True,
+        copied_max: int | None = None,
+    ) -> Buffer | range:
         """Whole batches from the one that holds `offset` on, all below `end_offset`, in at most `max_bytes`.
 
         With `min_one_batch` the first batch comes whole even if it is larger. Raises DiskError, and unless it
-        `may_block` NotCachedError.
+        `may_block` NotCachedError. Of more than `copied_max` bytes it returns only the positions.
         """
         file = self.open()
         pread = file.pread if may_block else file.pread_cached
@@ -426,7 +416,6 @@ class Segment:
         if position >= size and offset < self.next_offset:
             raise self._no_batch(position, offset)
         tail = self._tail
-        is_dense = tail.covers(offset)
         if end_offset >= self.next_offset:
             end = size
         elif tail.covers(end_offset):
@@ -437,48 +426,55 @@ class Segment:
         if end <= position:
             return _EMPTY
         stop = min(position + max_bytes, end)
-        if not is_dense:
-            return self._read_and_cut(pread, offset, position, stop, end_offset, min_one_batch)
-        if stop < end:
-            stop = tail.cut(stop) or 0
+        try:
+            if not tail.covers(offset):
+                if copied_max is None or stop - position <= copied_max:
+                    pread = read_ahead(pread, position, stop)
+                stop = self._cut(pread, offset, position, stop, end_offset)
+            else:
+                pread = file.pread if size - position <= _FRESH_BYTES else pread
+                stop = (tail.cut(stop) or 0) if stop < end else stop
+            if stop <= position and min_one_batch:
+                stop = self._end_of_first(pread, offset, position, end_offset)
             if stop <= position:
-                return self._read_first(pread, offset, position, end_offset) if min_one_batch else _EMPTY
-        return (file.pread if size - position <= _FRESH_BYTES else pread)(position, stop - position)
+                return _EMPTY
+            is_large = copied_max is not None and stop - position > copied_max
+            if is_large and pread(position, 1) and pread(stop - 1, 1):  # probes of the page cache
+                return range(position, stop)
+            return pread(position, stop - position)
+        except NotCachedError:
+            raise NotCachedError(self.log_path, position, max(stop - position, PLACE_SIZE)) from None
 
-    def _read_and_cut(
-        self, pread: _Read, offset: int, position: int, stop: int, end_offset: int, min_one_batch: bool
-    ) -> Buffer:
-        """Batches between the positions, up to where the last whole one ends, or damage begins."""
-        data = pread(position, stop - position)
-        if len(data) < PLACE_SIZE:
-            return self._read_first(pread, offset, position, end_offset) if min_one_batch else _EMPTY
-        self._measure_first(data, offset, position)
+    def _cut(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
+        """Where the last whole batch between the positions ends, or damage begins."""
+        if stop - position < PLACE_SIZE:
+            return position
+        self._measure_first(pread, offset, position)
         index, offsets = self.offsets, range(self.base_offset, self.next_offset)
-        entry = max(0, min(index.lookup(end_offset - 1), index.position_before(stop)) - position)
-        at, last = follow(data, entry, offsets, end_offset)
+        entry = max(position, min(index.lookup(end_offset - 1), index.position_before(stop)))
+        at, last = follow(pread, entry, stop, offsets, end_offset)
         if at < 0:  # bytes were inserted or lost on the way to the entry
-            at, last = follow(data, 0, offsets, end_offset)
-        if at <= 0:
-            return self._read_first(pread, offset, position, end_offset) if min_one_batch else _EMPTY
+            at, last = follow(pread, position, stop, offsets, end_offset)
         if last >= 0:
-            self._remember(last + 1, position + at)
-        return memoryview(data)[:at]
+            self._remember(last + 1, at)
+        return at
 
-    def _measure_first(self, data: Buffer, offset: int, position: int) -> tuple[int, int]:
+    def _measure_first(self, pread: Read, offset: int, position: int) -> tuple[int, int]:
         """Last offset and size of the batch at `position`, which holds `offset`."""
+        data = pread(position, PLACE_SIZE)
         base, last, length = measure(data) if len(data) >= PLACE_SIZE else (-1, -1, 0)
         if not length or not base <= offset <= last:
             raise self._no_batch(position, offset)
         return last, length
 
-    def _read_first(self, pread: _Read, offset: int, position: int, end_offset: int) -> Buffer:
-        last, length = self._measure_first(pread(position, PLACE_SIZE), offset, position)
+    def _end_of_first(self, pread: Read, offset: int, position: int, end_offset: int) -> int:
+        last, length = self._measure_first(pread, offset, position)
         if last >= end_offset:
-            return _EMPTY
+            return position
         if length > self.size - position:
             raise self._no_batch(position, offset)
         self._remember(last + 1, position + length)
-        return pread(position, length)
+        return position + length
 
     def _remember(self, offset: int, position: int) -> None:
         hints = self._hints

@@ -103,14 +103,20 @@ class Segments:
         return min(offset, self._list[self.number_of(offset)].base_offset)
 
     def read(
-        self, offset: int, max_bytes: int, end_offset: int, min_one_batch: bool, may_block: bool = True
-    ) -> Buffer:
+        self,
+        offset: int,
+        max_bytes: int,
+        end_offset: int,
+        min_one_batch: bool,
+        may_block: bool = True,
+        copied_max: int | None = None,
+    ) -> Buffer | range:
         """See `Segment.read`."""
         segment = self.active
         if offset < segment.base_offset:
             segment = self._list[self.number_of(offset)]
             self.use(segment)
-        return segment.read(offset, max_bytes, end_offset, min_one_batch, may_block)
+        return segment.read(offset, max_bytes, end_offset, min_one_batch, may_block, copied_max)
 
     def use(self, segment: Segment) -> None:
         """Count a closed segment as loaded, and let go of the one that was loaded longest ago."""

@@ -13,12 +13,18 @@ COUNT = 30
 def test_batches_are_followed_up_to_a_limit_or_damage():
     one = batch(2, base_offset=10)
     data = one + batch(2, base_offset=12) + batch(2, base_offset=14)
+
+    def read(at, size):
+        return data[at : at + size]
+
     assert measure(data) == (10, 11, len(one))
-    assert follow(data, 0, range(10, 16), 16) == (len(data), 15)
-    assert follow(data, 0, range(10, 16), 15) == (2 * len(one), 13)
-    assert follow(data, 0, range(10, 14), 16) == (2 * len(one), 13), "the last is not of this segment"
-    assert follow(data[:-1], len(one), range(10, 16), 16) == (2 * len(one), 13)
-    assert follow(data, 1, range(10, 16), 16) == (-1, -1)
+    assert follow(read, 0, len(data), range(10, 16), 16) == (len(data), 15)
+    assert follow(read, 0, len(data), range(10, 16), 15) == (2 * len(one), 13)
+    assert follow(read, 0, len(data), range(10, 14), 16) == (2 * len(one), 13), (
+        "the last is not of this segment"
+    )
+    assert follow(read, len(one), len(data) - 1, range(10, 16), 16) == (2 * len(one), 13)
+    assert follow(read, 1, len(data), range(10, 16), 16) == (-1, -1)
     assert measure(bytes(60)) == (-1, -1, 0)
 
 
