@@ -34,6 +34,7 @@ from odradek.proto.kafka.record_batch import parse_header
 from odradek.storage import batch_validator, damage, recovery
 from odradek.storage.disk import DiskError
 from odradek.storage.os_disk import OsFile
+from odradek.storage.region import Region
 from odradek.storage.ring_flusher import RingFlusher
 
 _NOTHING = -1  # a descriptor with nothing behind it to sync
@@ -167,7 +168,7 @@ def batches_in_the_wrong_order_now_and_then(patch: Patches) -> None:
     def turned(self: FetchReader, fetch: Fetch, *rest: Any) -> Any:
         nonlocal count
         answer = records(self, fetch, *rest)
-        if fetch.replica_id < 0 and answer is not None and len(answer.records):
+        if fetch.replica_id < 0 and answer and answer.records and not isinstance(answer.records, Region):
             first = parse_header(answer.records).size
             if len(answer.records) > first:
                 count += 1
@@ -210,7 +211,7 @@ def readers_skip_a_batch_now_and_then(patch: Patches) -> None:
     def skipping(self: FetchReader, fetch: Fetch, *rest: Any) -> Any:
         nonlocal count
         answer = records(self, fetch, *rest)
-        if fetch.replica_id < 0 and answer is not None and len(answer.records):
+        if fetch.replica_id < 0 and answer and answer.records and not isinstance(answer.records, Region):
             first = parse_header(answer.records).size
             if len(answer.records) > first:
                 count += 1

@@ -37,8 +37,8 @@ from odradek.node.interbroker.registration import registration_request
 from odradek.node.kafka_api.handlers.envelope import answer_node
 from odradek.node.kafka_api.session import Session
 from odradek.node.kafka_api.table import TABLE
+from odradek.node.net.connection import Connection
 from odradek.node.net.limits import connection_limits
-from odradek.node.net.listener import Connection
 from odradek.node.net.listener import Listener as NetListener
 from odradek.node.net.own_host import EVERYWHERE, own_host
 from odradek.node.partition.lost_records import topics_that_may_lack_records
@@ -379,6 +379,7 @@ class Broker:
             listener.name,
             connection_limits(config),
             lambda connection: Session(connection, self._routes, make_context),
+            self._services.memory,
         )
 
         def make_context(connection: Connection, client_id: str | None) -> RequestContext:

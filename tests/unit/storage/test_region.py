@@ -1,7 +1,7 @@
 from unittest.mock import Mock
 
 import pytest
-from tests.unit.node.app.data_path import World, batch
+from tests.unit.node.app.data_path import NOW_MS, World, batch
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log_config import LogConfig
@@ -17,7 +17,7 @@ def world():
     world.topics.config = LogConfig(segment_bytes=200 * SIZE)
     world.log = world.partition().log
     for _ in range(400):
-        world.log.append_as_leader(batch(2, bytes(300)), 0, 0)
+        world.produce(("t", 0, batch(2, bytes(300))))
     return world
 
 
@@ -48,7 +48,7 @@ def test_a_region_never_gives_other_records_than_it_found(world, event):
     region = log.read(2, SIZE, 800, copied_max=0)
     if event == "truncation":
         log.truncate_to(2)
-        log.append_as_leader(batch(2, b"x" * 300), 1, 0)
+        assert not log.append_as_leader(batch(2, b"x" * 300), 1, NOW_MS).error
     elif event == "retention":
         log.load().segments.take_oldest(1)
     else:

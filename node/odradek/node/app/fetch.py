@@ -6,10 +6,14 @@ partition with records returns a whole batch even above the limits, so a consume
 
 A request whose records are not in the page cache is parked until they are, up to DISK_GRACE_MS beyond `max_wait_ms`. So
 it gets the answer that a blocking read would give, and the event loop serves others meanwhile.
+
+A request for many partitions is long work. Each partition is checked and read in one step. What happens to it later in
+the same pass makes the request read again if it parks, and keeps the partition dirty if it is answered.
 """
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from abc import abstractmethod
 from collections.abc import Callable
@@ -22,9 +26,12 @@ from odradek.node.partition.replication import Replication
 from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED
 from odradek.node.runtime.alarm import Alarm
 from odradek.node.runtime.deadlines import Deadlines
+from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import iter_headers
+from odradek.proto.slices import Steps
+from odradek.storage.region import Region
 
 log = logging.getLogger(__name__)
 
@@ -33,6 +40,8 @@ DISK_WAITS_MAX: Final = 4
 """After so many waits a request reads on the loop, because the page cache may drop what was read for it."""
 DISK_GRACE_MS: Final = 2_000
 """Then a request is answered without its cold records, so that a disk that hangs does not stop other partitions."""
+STEPS_AT_ONCE = 24
+"""So many steps are done without `slices`, whose future would make a small request dearer."""
 _FIRST_WITH_REPLICA_STATE: Final = 15
 _UNKNOWN: Final = frozenset((ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID))
 
@@ -72,19 +81,31 @@ class Fetches:
         watch = self._watches.pop(session, None)
         if watch is not None:
             watch.is_ended = True
-            self.watchers.discard(watch)
+            _begin(watch.take_apart())
 
     def _on_due(self, now_ms: int) -> int | None:
-        for fetch in self.deadlines.pop_due(now_ms):
-            fetch.on_deadline(now_ms)
+        _begin(fetch.on_deadline(now_ms) for fetch in self.deadlines.pop_due(now_ms))
         return self.deadlines.next_deadline_ms()
 
 
 class Fetch:
     """One request, from `start` until `plan` and `reads` hold its answer. Without a session it is a `FetchWaiter`."""
 
+    copied_bytes_max: int
+    """Records beyond so many bytes of the answer stay in their files, as regions."""
+    frees_request = False
+    """Whether the partitions of the request are dropped when they have been taken in."""
+    disk_waits_left = DISK_WAITS_MAX
+    skips_cold = False
+    _work: asyncio.Future[None] | None = None
+    _watch: _SessionWatch | None = None
+    _is_open = False  # started, and neither answered nor abandoned
+    _is_late = False  # `start` has returned
+    _is_parked = _is_watching = _is_broken = _is_in_grace = False
+    _pending_reads = _found_bytes = 0
+
     def start(self, fetches: Fetches, request: FetchRequest, version: int) -> bool:
-        """True if the answer is there. Otherwise the request is parked, and `on_answer` follows."""
+        """True if the answer is there. Otherwise `on_answer` follows."""
         self._fetches = fetches
         self.request = request
         self.version = version
@@ -92,46 +113,62 @@ class Fetch:
             request.replica_state.replica_id if version >= _FIRST_WITH_REPLICA_STATE else request.replica_id
         )
         self.reads: list[PartitionRead] = []
-        self.disk_waits_left = DISK_WAITS_MAX
-        self._pending_reads = self._found_bytes = 0
-        self._is_parked = self._is_broken = self._is_in_grace = self.skips_cold = False
-        now_ms = fetches.alarm.monotonic_ms()
-        plan = self.plan = self._resolve(now_ms)
+        self._started_ms = fetches.alarm.monotonic_ms()
+        size, by_id = 0, version >= FIRST_WITH_TOPIC_IDS
+        for topic in request.topics:
+            size += len(topic.partitions)
+        plan = self.plan = fetches.sessions.resolve(
+            request.session_id, request.session_epoch, size, by_id, self._started_ms, self.replica_id >= 0
+        )
         if plan.error:
             return True
-        watch = self._watch = None if plan.session is None else fetches.watch_of(plan.session)
-        if watch is not None:
-            for asked in plan.dropped:
-                watch.drop(asked)
-            if watch.parked is not None:  # the client asks again without waiting for the answer
-                watch.parked.finish()
-        wait_ms = request.max_wait_ms
-        if self.replica_id >= 0:
-            wait_ms = fetches.parked_followers.wait_ms(self.replica_id, wait_ms, now_ms)
-        self._is_due = wait_ms <= 0
-        if self._read():
-            return True
-        self._is_parked = True
-        if watch is not None:
-            watch.parked = self
-        else:
-            self._watch_alone()
-        if self.replica_id >= 0:
-            fetches.parked_followers.add(self.replica_id, self.expire)
-        fetches.deadlines.add(self, now_ms + wait_ms)
-        fetches.alarm.announce(now_ms + wait_ms)
-        return False
+        if plan.session is not None:
+            watch = self._watch = fetches.watch_of(plan.session)
+            if watch.fetch is not None:  # the client asks again without waiting for the answer
+                watch.fetch.displace()
+            if watch.is_ended:
+                self.plan = FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+                return True
+            watch.fetch = self
+        self._asked: list[FetchPartition] = []  # of a request that is not incremental
+        self._is_due = request.max_wait_ms <= 0
+        self._is_open = self._is_working = True
+        self.run(self._serve(self._take_in()))
+        self._is_late = self._is_open
+        return not self._is_open
 
     @abstractmethod
     def on_answer(self) -> None:
-        """The request was parked, and its answer is there."""
+        """The answer is there, after `start` has returned."""
 
-    def _resolve(self, now_ms: int) -> FetchPlan:
-        request, by_id = self.request, self.version >= FIRST_WITH_TOPIC_IDS
-        asked: list[tuple[Key, FetchPartition]] = []
+    def run(self, steps: Steps[None]) -> None:
+        """Do work that `abandon` cancels."""
+        if (work := _begin(steps)) is not None and not work.done():
+            self._work = work
+
+    def _serve(self, preparation: Steps[bool]) -> Steps[None]:
+        """Read until there is an answer or no news. `preparation` returns whether a read is worth it."""
+        try:
+            self._has_news = False
+            while not ((yield from preparation) and (yield from self._read())):
+                if not self._has_news:
+                    self._park()
+                    return
+                self._has_news, preparation = False, self._may_answer()
+        except Exception:  # no memory for a read, or a bug: other requests still get answers
+            log.exception("a fetch request failed")
+            self._fail(ErrorCode.UNKNOWN_SERVER_ERROR)
+        else:
+            self._is_working = False
+            self._finish()
+
+    def _take_in(self) -> Steps[bool]:
+        """Bring the session up to date with the request."""
+        request, watch, by_id = self.request, self._watch, self.version >= FIRST_WITH_TOPIC_IDS
         for topic in request.topics:
+            key = topic.topic_id if by_id else topic.topic
             for one in topic.partitions:
-                position = FetchPartition(
+                asked = FetchPartition(
                     topic.topic,
                     topic.topic_id,
                     one.partition,
@@ -141,80 +178,115 @@ class Fetch:
                     one.last_fetched_epoch,
                     one.log_start_offset,
                 )
-                asked.append(((topic.topic_id if by_id else topic.topic, one.partition), position))
-        forgotten: list[Key] = []
-        for gone in request.forgotten_topics_data:
-            forgotten += [(gone.topic_id if by_id else gone.topic, index) for index in gone.partitions]
-        is_replica = self.replica_id >= 0
-        return self._fetches.sessions.resolve(
-            request.session_id, request.session_epoch, asked, forgotten, by_id, now_ms, is_replica=is_replica
-        )
+                if watch is None or watch.session.put((key, one.partition), asked):
+                    self._asked.append(asked)
+                yield
+            if self.frees_request:
+                yield from slices.release(topic.partitions)
+        if watch is not None:
+            for gone in request.forgotten_topics_data if self.plan.incremental else ():
+                for index in gone.partitions:
+                    watch.forget((gone.topic_id if by_id else gone.topic, index))
+                    yield
+            watch.session.size = len(watch.session.partitions)
+            if not watch.session.size:
+                self._fetches.sessions.remove(self.plan.session_id)
+                self.plan.session_id = 0
+        return True
 
     # -- reading
 
-    def _read(self) -> bool:
+    def _read(self) -> Steps[bool]:
         """Read every partition that may have news. True if that is the answer."""
-        plan, watch, reader = self.plan, self._watch, self._fetches.reader
-        room = min(self.request.max_bytes, self._fetches.bytes_max)
+        watch, reader, is_incremental = self._watch, self._fetches.reader, self.plan.incremental
+        room, min_bytes = min(self.request.max_bytes, self._fetches.bytes_max), self.request.min_bytes
+        self.copy_room = self.copied_bytes_max
         size = unknown = 0
-        must_answer = self._is_due
+        must_answer = is_cold = False
         reads = []
-        for asked in list(watch.session.dirty) if watch and plan.incremental else plan.partitions:
-            if room <= 0 and (self._pending_reads or (size and plan.incremental)):
+        for asked in list(watch.session.dirty) if watch and is_incremental else self._asked:
+            if room <= 0 and (is_cold or (size and is_incremental)):
                 break  # the rest stays dirty, and comes first in the next answer
+            asked.has_changed = False
             read = reader.read(self, asked, room, not size)
-            if watch is not None:
-                watch.track(asked)
             if read is None:
+                is_cold = True
                 self._pending_reads += 1
                 room -= asked.max_bytes
-                continue
-            if watch and plan.incremental and read.is_at_end and _is_told(read):
+            elif watch and is_incremental and read.is_at_end and _is_told(read):
                 watch.session.dirty.pop(asked, None)
-                continue
-            reads.append(read)
-            if read.error and read.error in _UNKNOWN:
-                unknown += 1
-            # A follower that is new to a partition gets the high watermark of its leader at once.
-            elif read.end_offset < 0 or (self.replica_id >= 0 and asked.sent_high_watermark < 0):
-                must_answer = True
-            size += len(read.records)
-            room -= len(read.records)
-        if not self._pending_reads and (
+            else:
+                reads.append(read)
+                if read.error and read.error in _UNKNOWN:
+                    unknown += 1
+                # A follower that is new to a partition gets the high watermark of its leader at once.
+                elif read.end_offset < 0 or (self.replica_id >= 0 and asked.sent_high_watermark < 0):
+                    must_answer = True
+                if found := len(read.records):
+                    size, room, self.copy_room = size + found, room - found, self.copy_room - found
+                    must_answer = must_answer or size >= min_bytes or _is_cut_short(read)
+            if watch is not None:
+                watch.track(asked)
+            elif not (must_answer or self._is_due) and asked.partition is not None:
+                self._is_watching = True
+                self._fetches.watchers.add(self, (asked.partition,))
+            yield
+        is_answer = not is_cold and (
             must_answer
-            or size >= self.request.min_bytes
+            or self._is_due
+            or size >= min_bytes
             # Why not at once for one unknown topic among others: its client would ask again and again.
-            or unknown == len(watch.session.partitions if watch else plan.partitions)
-            or (size and any(map(_is_cut_short, reads)))
-        ):
-            self._take(reads)
-            return True
-        self._found_bytes = size
-        reader.discard(self, reads)
-        return False
+            or unknown == len(watch.session.partitions if watch else self._asked)
+        )
+        if not is_answer:
+            self._found_bytes, self._was_cold = size, is_cold
+            self.disk_waits_left -= is_cold
+        reads.reverse()
+        while reads:
+            read = reads.pop()
+            if is_answer:
+                self._take(read)
+            elif read.records:
+                reader.discard(self, read)
+            if reads:
+                yield
+        return is_answer
 
-    def _take(self, reads: list[PartitionRead]) -> None:
+    def _take(self, read: PartitionRead) -> None:
         """Count the records as sent, and let the session remember what the client is told."""
-        session = self.plan.session
-        for read in reads:
-            asked, size = read.asked, len(read.records)
-            if size and asked.partition is not None:
-                if self.replica_id < 0:
-                    asked.partition.traffic.bytes_out += size
-                else:
-                    asked.partition.traffic.replication_bytes_out += size
-            if session is not None:
-                if read.is_at_end:
-                    session.dirty.pop(asked, None)
-                has_more = size > 0 or read.end_offset < 0
-                is_news = asked.note_answer(
-                    read.error, read.high_watermark, read.last_stable_offset, read.log_start_offset, has_more
-                )
-                if self.plan.incremental and not is_news:
-                    continue
-            self.reads.append(read)
+        session, asked, size = self.plan.session, read.asked, len(read.records)
+        if size and asked.partition is not None:
+            if self.replica_id < 0:
+                asked.partition.traffic.bytes_out += size
+            else:
+                asked.partition.traffic.replication_bytes_out += size
+        if session is not None:
+            if read.is_at_end and not asked.has_changed:
+                session.dirty.pop(asked, None)
+            has_more = size > 0 or read.end_offset < 0
+            is_news = asked.note_answer(
+                read.error, read.high_watermark, read.last_stable_offset, read.log_start_offset, has_more
+            )
+            if self.plan.incremental and not is_news:
+                return
+        self.reads.append(read)
 
     # -- waiting
+
+    def _park(self) -> None:
+        self._is_working = False
+        if self._is_parked or not self._is_open:
+            return
+        self._is_parked = True
+        fetches, wait_ms = self._fetches, self.request.max_wait_ms
+        if self.replica_id >= 0:
+            wait_ms = fetches.parked_followers.wait_ms(self.replica_id, wait_ms, self._started_ms)
+            fetches.parked_followers.add(self.replica_id, self.expire)
+        self._wait_until(self._started_ms + wait_ms)
+
+    def _wait_until(self, deadline_ms: int) -> None:
+        self._fetches.deadlines.add(self, deadline_ms)
+        self._fetches.alarm.announce(deadline_ms)
 
     def on_change(self, partition: Partition, change: int) -> bool:
         if change & BROKEN:
@@ -226,76 +298,80 @@ class Fetch:
         return self._is_due or bool(change & (APPENDED | BROKEN))
 
     def wake(self) -> None:
-        # A request that waits for many bytes would otherwise read the first of them again and again.
-        min_bytes = self.request.min_bytes
-        if min_bytes <= 1 or self._is_due or self._is_broken or self._readable_bytes() >= min_bytes:
-            self._read_again()
+        self._has_news = True
+        if self._is_open and not self._is_working:
+            self._is_working = True
+            self.run(self._serve(self._may_answer()))
 
-    def _readable_bytes(self) -> int:
-        """An upper bound."""
-        size = self._found_bytes
-        for asked in self._watch.session.dirty if self._watch else self.plan.partitions:
+    def _may_answer(self) -> Steps[bool]:
+        """A request that waits for many bytes would otherwise read the first of them again and again."""
+        if self._pending_reads and not self.skips_cold:
+            return False
+        if self.request.min_bytes <= 1 or self._is_due or self._is_broken or self._was_cold:
+            self._is_broken = False
+            return True
+        size = self._found_bytes  # becomes an upper bound
+        for asked in list(self._watch.session.dirty) if self._watch else self._asked:
             if (partition := asked.partition) is not None:
                 ever = partition.appended_bytes if self.replica_id >= 0 else partition.visible_bytes
                 size += ever - asked.seen_bytes
-        return size
+            yield
+        return size >= self.request.min_bytes
 
     def expire(self) -> None:
         """Answer with what there is."""
         self._is_due = True
-        self._read_again()
+        self.wake()
 
     def on_deadline(self, now_ms: int) -> None:
-        if self._is_in_grace:
-            self.skips_cold, self._pending_reads = True, 0
+        self.skips_cold = self._is_in_grace
         self.expire()
-        if self._is_parked:
+        if self._is_open:
             self._is_in_grace = True
-            self._fetches.deadlines.add(self, now_ms + DISK_GRACE_MS)
+            self._wait_until(now_ms + DISK_GRACE_MS)
 
     def on_read_ready(self) -> None:
         self._pending_reads -= 1
         if not self._pending_reads:
-            self.disk_waits_left -= 1
-            self._read_again()
+            self.wake()
 
-    def _read_again(self) -> None:
-        if not self._is_parked or self._pending_reads:
-            return
-        self._is_broken = False
-        try:
-            is_answered = self._read()
-        except (
-            Exception
-        ):  # no memory for a read, or a bug: the other requests that were woken still get answers
-            log.exception("a fetch request failed")
-            self.plan = FetchPlan(ErrorCode.UNKNOWN_SERVER_ERROR, 0, False, [])
-            is_answered = True
-        if is_answered:
-            self.finish()
-        elif self._watch is None:
-            self._watch_alone()  # a topic may have been created again under its name
+    # -- the end
 
-    def _watch_alone(self) -> None:
-        self._fetches.watchers.add(self, [one.partition for one in self.plan.partitions if one.partition])
+    def displace(self) -> None:
+        if self._is_working:
+            self._fail(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
+        else:
+            self._finish()
 
-    def finish(self) -> None:
-        if self._is_parked:
+    def _fail(self, error: ErrorCode) -> None:
+        self.plan, self.reads = FetchPlan(error), []
+        self._finish()
+
+    def _finish(self) -> None:
+        if self._is_open:
             self.abandon()
-            self.on_answer()
+            if self._is_late:
+                self.on_answer()
 
     def abandon(self) -> None:
-        """Wait no longer."""
-        if not self._is_parked:
+        """Wait and work no longer."""
+        if self._work is not None:
+            self._work.cancel()
+        if not self._is_open:
             return
-        self._is_parked = False
+        self._is_open, fetches = False, self._fetches
         if self._watch is not None:
-            self._watch.parked = None
-        else:
-            self._fetches.watchers.discard(self)
-        self._fetches.deadlines.discard(self)
-        if self.replica_id >= 0:
-            self._fetches.parked_followers.discard(self.replica_id, self.expire)
+            self._watch.fetch = None
+            if self._is_working:  # the session may be half up to date
+                fetches.sessions.remove(self._watch.session.session_id)
+        elif self._is_watching:
+            _begin(fetches.watchers.discard(self))
+        if len(self._asked) > STEPS_AT_ONCE:
+            _begin(slices.release(self._asked))
+        if self._is_parked:
+            fetches.deadlines.discard(self)
+            if self.replica_id >= 0:
+                fetches.parked_followers.discard(self.replica_id, self.expire)
 
 
 class _SessionWatch:
@@ -303,7 +379,7 @@ class _SessionWatch:
 
     def __init__(self, fetches: Fetches, session: FetchSession) -> None:
         self.session = session
-        self.parked: Fetch | None = None
+        self.fetch: Fetch | None = None
         self.is_ended = False
         self._watchers = fetches.watchers
         self._asked: dict[Partition, FetchPartition] = {}
@@ -313,23 +389,44 @@ class _SessionWatch:
             self._asked[asked.partition] = asked
             self._watchers.add(self, (asked.partition,))
 
-    def drop(self, asked: FetchPartition) -> None:
-        if asked.partition is not None and self._asked.get(asked.partition) is asked:
+    def forget(self, key: Key) -> None:
+        asked = self.session.forget(key)
+        if asked is not None and asked.partition is not None and self._asked.get(asked.partition) is asked:
             self._let_go(asked.partition)
 
     def on_change(self, partition: Partition, change: int) -> bool:
-        self.session.dirty[self._asked[partition]] = None
+        asked = self._asked.get(partition)
+        if asked is None or self.is_ended:
+            return False
+        asked.has_changed = True
+        self.session.dirty[asked] = None
         if partition.is_closed:
             self._let_go(partition)
-        return self.parked is not None and self.parked.on_change(partition, change)
+        return self.fetch is not None and self.fetch.on_change(partition, change)
 
     def wake(self) -> None:
-        if self.parked is not None:
-            self.parked.wake()
+        if self.fetch is not None:
+            self.fetch.wake()
+
+    def take_apart(self) -> Steps[None]:
+        yield from self._watchers.discard(self)
+        for entries in self._asked, self.session.dirty, self.session.partitions:
+            while entries:
+                entries.popitem()
+                yield
 
     def _let_go(self, partition: Partition) -> None:
         del self._asked[partition]
         self._watchers.remove(self, partition)
+
+
+def _begin(steps: Steps[None]) -> asyncio.Future[None] | None:
+    left = STEPS_AT_ONCE
+    for _ in steps:
+        left -= 1
+        if not left:
+            return slices.spawn(steps)
+    return None
 
 
 def _is_told(read: PartitionRead) -> bool:
@@ -338,7 +435,7 @@ def _is_told(read: PartitionRead) -> bool:
 
 def _is_cut_short(read: PartitionRead) -> bool:
     """A read ends at the end of its segment. Then more is there already, and waiting for it would be in vain."""
-    if not read.records:
-        return False
+    if isinstance(read.records, Region):
+        return read.records.next_offset() < read.end_offset
     *_, (_, last) = iter_headers(read.records)
     return last.last_offset + 1 < read.end_offset

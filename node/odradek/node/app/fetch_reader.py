@@ -17,6 +17,7 @@ from odradek.node.partition.replicas import Partition
 from odradek.node.partition.replication import Replication
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Buffer
+from odradek.storage.region import Region
 
 if TYPE_CHECKING:
     from odradek.node.app.fetch import Fetch
@@ -38,7 +39,7 @@ class PartitionRead:
     log_start_offset: int = -1
     end_offset: int = -1
     """Up to where the client may read; -1 if it gets an error, a diverging epoch or another replica instead."""
-    records: Buffer = b""
+    records: Buffer | Region = b""
     is_at_end: bool = False
     """There are no records to read. Not so if they did not fit, or if the replication throttle kept them."""
     diverging: tuple[int, int] | None = None
@@ -140,7 +141,9 @@ class FetchReader:
         if not (limit or is_first) or (is_follower and not throttle.may_send(partition, fetch.replica_id)):
             return read
         on_ready = fetch.on_read_ready if fetch.disk_waits_left else None
-        records = partition.log.read(asked.fetch_offset, limit, read.end_offset, is_first, on_ready)
+        records = partition.log.read(
+            asked.fetch_offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room
+        )
         if records is None:
             return read if fetch.skips_cold else None
         if isinstance(records, ErrorCode):
@@ -150,11 +153,10 @@ class FetchReader:
             throttle.on_sent(partition, fetch.replica_id, len(records))
         return read
 
-    def discard(self, fetch: Fetch, reads: list[PartitionRead]) -> None:
+    def discard(self, fetch: Fetch, read: PartitionRead) -> None:
         """These records are not sent, so they do not count against the replication throttle."""
-        for read in reads:
-            if read.records and fetch.replica_id >= 0 and read.asked.partition is not None:
-                self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
+        if fetch.replica_id >= 0 and read.asked.partition is not None:
+            self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
 
     @staticmethod
     def _offsets(asked: FetchPartition, partition: Partition) -> PartitionRead:

@@ -15,11 +15,11 @@ from struct import pack
 from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.error_codes import for_client
-from odradek.node.net.listener import Buffer, PeerError
+from odradek.node.net.connection import PeerError
 from odradek.proto import slices
 from odradek.proto.durations import Durations
 from odradek.proto.kafka.headers import response_frame_steps
-from odradek.proto.kafka.schema import Message
+from odradek.proto.kafka.schema import Buffer, Message
 
 
 @dataclass(slots=True)

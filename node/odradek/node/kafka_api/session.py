@@ -22,12 +22,15 @@ from typing import Any
 from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.replies import Reply, SessionRoute
-from odradek.node.net.listener import Buffer, Connection, PeerError
+from odradek.node.net.connection import Connection, PeerError
+from odradek.node.net.outbox import Part
+from odradek.node.net.peer import CLIENT_ID
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.durations import SUM
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.frames import keep
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.schema import Message
 from odradek.proto.slices import Steps
@@ -38,6 +41,10 @@ _KEPT_HEADER_BYTES_MAX = 512
 _API_VERSIONS_REFUSAL = Struct(">iihihhh")
 _PRODUCE = int(ApiKey.PRODUCE)
 _PRODUCE_IN_FLIGHT_MAX = 128
+_FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
+_MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
+_DECODED_BYTES_PER_BYTE = 24
+"""A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""
 
 log = logging.getLogger(__name__)
 
@@ -78,7 +85,7 @@ class Session:
         key, version, correlation_id = _PREFIX.unpack_from(frame)
         replies = self._replies
         if replies and not (key == _PRODUCE and self._may_overlap and len(replies) < _PRODUCE_IN_FLIGHT_MAX):
-            self._held = _kept(frame)
+            self._held = keep(frame)
             return False
         route = self._routes.get(key)
         if (
@@ -99,8 +106,15 @@ class Session:
             self._complete(reply)
         return True
 
-    def idle(self) -> bool:
-        return not self._replies
+    def unanswered(self) -> int:
+        return len(self._replies) + (self._held is not None)
+
+    @staticmethod
+    def cost(head: memoryview, size: int) -> tuple[int, str]:
+        """Requests of other nodes are kinds of their own, so that replication does not wait behind consumers."""
+        key = _PREFIX.unpack_from(head)[0]
+        sender = "node" if head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE else "client"
+        return (size, f"{sender} {key}") if key in _MOSTLY_BYTES else (size * _DECODED_BYTES_PER_BYTE, sender)
 
     def closed(self) -> None:
         self._connection = self._held = None
@@ -143,9 +157,11 @@ class Session:
         return route
 
     def _call_handler(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
+        if route.api.key == _PRODUCE:
+            frame = keep(frame)  # the handler may append its records in a later turn
         request = _decode_short(route, frame)
         if request is None:
-            answer = answer_of(self._decode_and_call(route, _kept(frame)))
+            answer = answer_of(self._decode_and_call(route, keep(frame)))
         else:
             answer = self._served[route.api.key].call(route.context, request, route.version)
         if isinstance(answer, Deferred):
@@ -189,7 +205,7 @@ class Session:
             elapsed_ns, durations = perf_counter_ns() - reply.started_ns, reply.route.durations
             durations[elapsed_ns.bit_length()] += 1
             durations[SUM] += elapsed_ns
-            buffers: list[Buffer] = []
+            buffers: list[Part] = []
             while replies and (ready := replies[0].buffers) is not None:
                 buffers += ready
                 replies.popleft()
@@ -225,11 +241,6 @@ def _decode_short(route: SessionRoute, frame: memoryview) -> Any:
     except StopIteration as end:
         return end.value
     return None
-
-
-def _kept(frame: memoryview) -> memoryview:
-    """A frame that outlives the turn. One that fills its buffer is not in the listener's."""
-    return frame if len(frame) == memoryview(frame.obj).nbytes else memoryview(bytearray(frame))
 
 
 def _not_served(key: int) -> str:

@@ -1,50 +1,23 @@
-"""Sockets of one Kafka listener: accept, limits, flow control, orderly close. Decides nothing about requests.
-
-Bytes are received into one buffer per listener and cut into frames in place (`proto.kafka.frames`); a session
-gets each frame as a view that is valid only during the call. Reading stops while the session is busy or the peer
-reads slower than it asks (backpressure), and a connection that is silent for `connections.max.idle.ms` is closed.
-"""
+"""One Kafka listener: its address, the limits of its connections, and what they share."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import re
 import socket
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Protocol, cast
 
-from odradek.proto.kafka.codec import DecodeError
-from odradek.proto.kafka.frames import FrameError, FrameReader
+from odradek.node.net.connection import Connection, FrameHandler
+from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.storage.descriptors import refusal
 from odradek.storage.repeats import Repeats
 
-Buffer = bytes | bytearray | memoryview
-
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
-_WRITE_HIGH_WATER_BYTES = 1024 * 1024
-_CLOSE_GRACE_S = 5
+_LARGE_READS_PER_TURN = 4
 
 log = logging.getLogger(__name__)
-
-
-class PeerError(Exception):
-    """The peer broke the protocol above the framing: log once, close its connection."""
-
-
-class FrameHandler(Protocol):
-    """What a connection drives: one session of a Kafka client."""
-
-    def receive(self, frame: memoryview) -> bool:
-        """Take one frame; False asks for no more until the session calls `Connection.resume`."""
-
-    def idle(self) -> bool:
-        """No answer is outstanding."""
-
-    def closed(self) -> None:
-        """The connection is gone; nothing can be written."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,226 +34,6 @@ class ConnectionLimits:
     by_address: Mapping[str, int] = field(default_factory=dict)
 
 
-class Connection(asyncio.BufferedProtocol):
-    """One accepted socket."""
-
-    __slots__ = (
-        "_active",
-        "_busy",
-        "_choked",
-        "_corked",
-        "_eof",
-        "_handler",
-        "_has_writelines",
-        "_idle_timer",
-        "_listener",
-        "_reader",
-        "_reading",
-        "_stopping",
-        "descriptor",
-        "local_address",
-        "peer_host",
-        "peer_port",
-        "transport",
-    )
-
-    def __init__(self, listener: Listener) -> None:
-        self._listener = listener
-        self._reader = FrameReader(listener.receive_buffer, listener.limits.frame_bytes_max)
-        self._handler: FrameHandler | None = None
-        self._corked: list[Buffer] | None = None
-        self._busy = False  # the session wants no more frames now
-        self._choked = False  # the peer does not read what we wrote
-        self._reading = True
-        self._active = True
-        self._eof = False
-        self._stopping = False
-        self._has_writelines = False
-        self._idle_timer: asyncio.TimerHandle | None = None
-        self.transport: asyncio.Transport | None = None
-        self.descriptor = -1
-        self.peer_host = ""
-        self.peer_port = 0
-        self.local_address = ("", 0)
-
-    # -- asyncio's side
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
-        # Why: asyncio's own writelines never tells the protocol to pause before 3.12.9 and 3.13.2 (CVE-2024-12254).
-        self._has_writelines = type(transport).__module__.startswith("uvloop")
-        accepted = transport.get_extra_info("socket")
-        self.descriptor = accepted.fileno() if accepted else -1
-        peer = transport.get_extra_info("peername")
-        self.peer_host, self.peer_port = (peer[0], peer[1]) if peer else ("", 0)
-        local = transport.get_extra_info("sockname")
-        self.local_address = (local[0], local[1]) if local else ("", 0)
-        refused = self._listener.admit(self)
-        if refused is not None:
-            self._listener.refusals.warn(refused, "connection from %s rejected: %s", self.peer_host, refused)
-            self.transport.abort()
-            return
-        self.transport.set_write_buffer_limits(high=_WRITE_HIGH_WATER_BYTES)
-        self._handler = self._listener.open_session(self)
-        self._idle_check()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self.transport = None
-        self._listener.forget(self)
-        if self._idle_timer is not None:
-            self._idle_timer.cancel()
-        handler, self._handler = self._handler, None
-        if handler is not None:
-            handler.closed()
-
-    def get_buffer(self, sizehint: int) -> memoryview:
-        return self._reader.get_buffer()
-
-    def buffer_updated(self, nbytes: int) -> None:
-        self._listener.bytes_in += nbytes
-        self._active = True
-        handler = self._handler
-        if handler is None:
-            return
-        frame = self._reader.sole_frame(nbytes) if self._reading else None
-        if frame is None:
-            self._reader.buffer_updated(nbytes)
-            self._drain(handler)
-            return
-        try:
-            if not handler.receive(frame):
-                self._busy = True
-                self._set_reading()
-        except Exception as error:
-            self._reject(handler, error)
-
-    def eof_received(self) -> bool:
-        # A half-closed peer may still read: answers to what it already sent go out before we close.
-        self._eof = self._handler is not None and not self._handler.idle()
-        return self._eof
-
-    def pause_writing(self) -> None:
-        self._choked = True
-        self._set_reading()
-
-    def resume_writing(self) -> None:
-        self._choked = False
-        if not self._busy:
-            self.resume()
-
-    # -- the session's side
-
-    def write(self, buffers: Sequence[Buffer]) -> None:
-        """Send one answer, perhaps of no bytes. Answers to frames that arrived together leave in one write."""
-        if self._corked is not None:
-            self._corked.extend(buffers)
-            return
-        transport = self.transport
-        if transport is None or transport.is_closing():
-            return
-        self._active = True
-        if len(buffers) == 1:
-            self._listener.bytes_out += len(buffers[0])
-            transport.write(buffers[0])
-        elif buffers:
-            self._listener.bytes_out += sum(map(len, buffers))
-            if self._has_writelines:
-                transport.writelines(buffers)
-            else:
-                transport.write(b"".join(buffers))
-        if self._eof and self._handler is not None and self._handler.idle():
-            self.close()  # a half-closed peer has all its answers
-
-    def stop_reading(self) -> None:
-        """Take no further request; answers to those taken still go out."""
-        self._stopping = True
-        self._set_reading()
-
-    def resume(self) -> None:
-        """The session can take frames again."""
-        self._busy = False
-        if self._handler is not None and self._corked is None and not self._choked:
-            self._drain(self._handler)
-        self._set_reading()
-
-    def close(self) -> None:
-        """Flush what was written, then close; a peer that does not read is not waited for long."""
-        if self.transport is not None and not self.transport.is_closing():
-            if self.transport.get_write_buffer_size():
-                asyncio.get_running_loop().call_later(_CLOSE_GRACE_S, self.abort)
-            self.transport.close()
-
-    def abort(self) -> None:
-        if self.transport is not None:
-            self.transport.abort()
-
-    # -- inside
-
-    def _drain(self, handler: FrameHandler) -> None:
-        self._corked = []
-        try:
-            while not (self._busy or self._choked or self._stopping):
-                frame = self._reader.next_frame()
-                if frame is None:
-                    break
-                if not handler.receive(frame):
-                    self._busy = True
-                if self.transport is None or self.transport.is_closing():
-                    break
-        except Exception as error:
-            self._uncork()
-            self._reject(handler, error)
-        else:
-            self._uncork()
-            self._set_reading()
-        self._reader.settle()
-
-    def _uncork(self) -> None:
-        corked, self._corked = self._corked, None
-        if corked:
-            self.write(corked)
-
-    def _reject(self, handler: FrameHandler, error: Exception) -> None:
-        """The boundary of one connection's work: a protocol error or a bug costs it, not the node."""
-        failure = str(error)
-        if not isinstance(error, (FrameError, DecodeError, PeerError)):
-            log.error("a request from %s failed", self.peer_host, exc_info=error)
-            failure = repr(error)
-        kind = re.sub(r"\d+", "", failure)
-        self._listener.refusals.warn(
-            kind, "closing connection of %s:%d: %s", self.peer_host, self.peer_port, failure
-        )
-        self._handler = None
-        handler.closed()
-        self.close()
-
-    def _set_reading(self) -> None:
-        wanted = not (self._busy or self._choked or self._stopping)
-        if wanted == self._reading or self.transport is None or self.transport.is_closing():
-            return
-        self._reading = wanted
-        if wanted:
-            self.transport.resume_reading()
-        else:
-            self.transport.pause_reading()
-
-    def _idle_check(self) -> None:
-        """Runs once per idle period, not per request: a request only sets a flag."""
-        idle_ms_max = self._listener.limits.idle_ms_max
-        if idle_ms_max < 0 or self.transport is None:
-            return
-        is_waiting = self._busy or (self._handler is not None and not self._handler.idle())
-        if not self._active and not is_waiting:
-            log.debug(
-                "closing connection of %s:%d: idle for %d ms", self.peer_host, self.peer_port, idle_ms_max
-            )
-            self.close()
-            return
-        self._active = False
-        loop = asyncio.get_running_loop()
-        self._idle_timer = loop.call_later(idle_ms_max / 1000, self._idle_check)
-
-
 class Listener:
     """One bound address and its connections."""
 
@@ -289,7 +42,9 @@ class Listener:
         name: str,
         limits: ConnectionLimits,
         open_session: Callable[[Connection], FrameHandler],
+        memory: MemoryLimit,
     ) -> None:
+        self.memory = memory
         self.name = name
         self.limits = limits
         self.open_session = open_session
@@ -303,6 +58,7 @@ class Listener:
         self.bytes_in = 0
         self.bytes_out = 0
         self._connections: dict[Connection, None] = {}  # in the order of their coming
+        self._resting: deque[Connection] = deque()
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
 
@@ -354,6 +110,18 @@ class Listener:
     def abort_connections(self) -> None:
         for connection in list(self._connections):
             connection.abort()
+
+    def rest(self, connection: Connection) -> None:
+        """Connections that receive much take turns, because libuv would read each up to 32 times in one."""
+        if not self._resting:
+            asyncio.get_running_loop().call_soon(self._end_rests)
+        self._resting.append(connection)
+
+    def _end_rests(self) -> None:
+        for _ in range(min(len(self._resting), _LARGE_READS_PER_TURN)):
+            self._resting.popleft().end_rest()
+        if self._resting:
+            asyncio.get_running_loop().call_soon(self._end_rests)
 
     def admit(self, connection: Connection) -> str | None:
         """Count the connection in, or say why not."""

@@ -15,7 +15,7 @@ Source: KIP-227; Kafka's FetchSession and FetchManager.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 
 SESSIONLESS_EPOCH = -1
 INITIAL_EPOCH = 0
+_NONE = ErrorCode.NONE
 _EPOCH_MAX = 2**31 - 1
 
 Key = tuple[str | bytes, int]
@@ -53,6 +54,8 @@ class FetchPartition:
     """What it was found to be when it was last read."""
     seen_bytes: int = 0
     """How many bytes had ever become readable when it was last read."""
+    has_changed: bool = False
+    """Since it was last read."""
 
     def update_from(self, asked: FetchPartition) -> None:
         self.fetch_offset = asked.fetch_offset
@@ -95,23 +98,37 @@ class FetchSession:
     uses_topic_ids: bool
     is_replica: bool
     last_used_ms: int
+    size: int
+    """Its partitions, also while the first request still adds them."""
     epoch: int = 1  # of the next request
     partitions: dict[Key, FetchPartition] = field(default_factory=dict)
     dirty: dict[FetchPartition, None] = field(default_factory=dict)
     """What an answer has to look at, in the order in which it became so: whoever was served goes last."""
 
+    def put(self, key: Key, asked: FetchPartition) -> bool:
+        """A request names this partition. True if it is new."""
+        known = self.partitions.setdefault(key, asked)
+        if known is not asked:
+            known.update_from(asked)
+            self.dirty.pop(known, None)
+        self.dirty[known] = None
+        return known is asked
+
+    def forget(self, key: Key) -> FetchPartition | None:
+        gone = self.partitions.pop(key, None)
+        if gone is not None:
+            self.dirty.pop(gone, None)
+        return gone
+
 
 @dataclass(slots=True)
 class FetchPlan:
-    """What one request resolves to: the partitions to read, and how the answer is to be told. `dropped` were in the
-    session before."""
+    """The session of one request, and how the answer is to be told."""
 
     error: ErrorCode
-    session_id: int
-    incremental: bool
-    partitions: list[FetchPartition]
+    session_id: int = 0
+    incremental: bool = False
     session: FetchSession | None = None
-    dropped: Sequence[FetchPartition] = ()
 
 
 class FetchSessions:
@@ -137,74 +154,44 @@ class FetchSessions:
         self,
         session_id: int,
         session_epoch: int,
-        asked: list[tuple[Key, FetchPartition]],
-        forgotten: Iterable[Key],
+        size: int,
         uses_topic_ids: bool,
         now_ms: int,
-        *,
         is_replica: bool = False,
     ) -> FetchPlan:
-        """Bring the session up to date with one request and say what to read."""
+        """Find, create or close the session of a request that names `size` partitions. The caller puts them in."""
         if session_epoch in (SESSIONLESS_EPOCH, INITIAL_EPOCH):
             if session_id:
-                self._remove(session_id)
-            partitions = [partition for _, partition in asked]
-            if session_epoch == INITIAL_EPOCH and asked:
-                session = self._maybe_create(asked, uses_topic_ids, is_replica, now_ms)
+                self.remove(session_id)
+            if session_epoch == INITIAL_EPOCH and size:
+                session = self._maybe_create(size, uses_topic_ids, is_replica, now_ms)
                 if session is not None:
-                    return FetchPlan(
-                        ErrorCode.NONE, session.session_id, False, list(session.partitions.values()), session
-                    )
-            return FetchPlan(ErrorCode.NONE, 0, False, partitions)
+                    return FetchPlan(_NONE, session.session_id, False, session)
+            return FetchPlan(_NONE)
         session = self._sessions.get(session_id)
         if session is None:
-            return FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND, 0, False, [])
+            return FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if session_epoch != session.epoch:
-            return FetchPlan(ErrorCode.INVALID_FETCH_SESSION_EPOCH, 0, False, [])
+            return FetchPlan(ErrorCode.INVALID_FETCH_SESSION_EPOCH)
         if session.uses_topic_ids != uses_topic_ids:
-            return FetchPlan(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR, 0, False, [])
-        dropped = self._apply(session, asked, forgotten)
-        if not session.partitions:
-            self._remove(session_id)
-            return FetchPlan(ErrorCode.NONE, 0, False, [])
+            return FetchPlan(ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR)
         session.epoch = session.epoch + 1 if session.epoch < _EPOCH_MAX else 1
         self._touch(session, now_ms)
-        return FetchPlan(ErrorCode.NONE, session_id, True, list(session.dirty), session, dropped)
-
-    def _apply(
-        self, session: FetchSession, asked: list[tuple[Key, FetchPartition]], forgotten: Iterable[Key]
-    ) -> list[FetchPartition]:
-        dirty = session.dirty
-        for key, partition in asked:
-            known = session.partitions.get(key)
-            if known is None:
-                known = session.partitions[key] = partition
-            else:
-                known.update_from(partition)
-                dirty.pop(known, None)
-            dirty[known] = None
-        dropped = []
-        for key in forgotten:
-            gone = session.partitions.pop(key, None)
-            if gone is not None:
-                dirty.pop(gone, None)
-                dropped.append(gone)
-        return dropped
+        return FetchPlan(_NONE, session_id, True, session)
 
     def _touch(self, session: FetchSession, now_ms: int) -> None:
         session.last_used_ms = now_ms
         self._sessions[session.session_id] = self._sessions.pop(session.session_id)
 
     def _maybe_create(
-        self, asked: list[tuple[Key, FetchPartition]], uses_topic_ids: bool, is_replica: bool, now_ms: int
+        self, size: int, uses_topic_ids: bool, is_replica: bool, now_ms: int
     ) -> FetchSession | None:
-        if len(self._sessions) >= self._slots_max and not self._evict(len(asked), is_replica, now_ms):
+        if len(self._sessions) >= self._slots_max and not self._evict(size, is_replica, now_ms):
             return None
         session_id = self._new_id()
         while session_id == 0 or session_id in self._sessions:
             session_id = self._new_id()
-        session = FetchSession(session_id, uses_topic_ids, is_replica, now_ms, partitions=dict(asked))
-        session.dirty = dict.fromkeys(session.partitions.values())
+        session = FetchSession(session_id, uses_topic_ids, is_replica, now_ms, size)
         self._sessions[session_id] = session
         return session
 
@@ -213,16 +200,16 @@ class FetchSessions:
             return False
         oldest = next(iter(self._sessions.values()))
         if now_ms - oldest.last_used_ms > self._eviction_ms_min:
-            self._remove(oldest.session_id)
+            self.remove(oldest.session_id)
             return True
         # Followers come before consumers, and then large before small.
-        smallest = min(self._sessions.values(), key=lambda one: (one.is_replica, len(one.partitions)))
-        if (smallest.is_replica, len(smallest.partitions)) < (is_replica, newcomer_size):
-            self._remove(smallest.session_id)
+        smallest = min(self._sessions.values(), key=lambda one: (one.is_replica, one.size))
+        if (smallest.is_replica, smallest.size) < (is_replica, newcomer_size):
+            self.remove(smallest.session_id)
             return True
         return False
 
-    def _remove(self, session_id: int) -> None:
+    def remove(self, session_id: int) -> None:
         session = self._sessions.pop(session_id, None)
         if session is not None:
             self._on_end(session)

@@ -11,6 +11,8 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final, Generic, TypeVar
 
+from odradek.proto.slices import Steps
+
 W = TypeVar("W")
 P = TypeVar("P")
 
@@ -91,9 +93,11 @@ class PartitionWatchers(Generic[P, W]):
             if not watched:
                 del self._partitions_of[watcher]
 
-    def discard(self, watcher: W) -> None:
+    def discard(self, watcher: W) -> Steps[None]:
+        """Until the last step, `of` may still name the watcher."""
         for partition in self._partitions_of.pop(watcher, ()):
             self._forget(partition, watcher)
+            yield
 
     def _forget(self, partition: P, watcher: W) -> None:
         watchers = self._by_partition[partition]

@@ -91,6 +91,10 @@ class Claim:
         self.moved_bytes = 0
         """A holder that is watched adds what its peer has sent or read."""
 
+    @property
+    def is_waiting(self) -> bool:
+        return self._queue is not None and not self.is_reserved
+
     def hold(self, size: int) -> None:
         """Count `size` bytes instead of those counted before."""
         memory = self._memory

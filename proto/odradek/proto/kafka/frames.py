@@ -129,10 +129,19 @@ class FrameReader:
 
     def settle(self) -> None:
         """End of a turn: the shared buffer is about to serve others, so keep what was not consumed."""
-        if self._window is self._shared:
-            kept = self._end - self._start
-            self._window = memoryview(bytearray(self._window[self._start : self._end])) if kept else None
+        window, kept = self._window, self._end - self._start
+        if window is not None and (window is self._shared or 2 * kept < len(window)):
+            self._window = memoryview(bytearray(window[self._start : self._end])) if kept else None
             self._start, self._end = 0, kept
+
+    @property
+    def kept_bytes(self) -> int:
+        """The memory that the reader has, after `settle`."""
+        return len(self._window or b"") if self._large is None else min(len(self._large), 2 * self._have)
+
+    def partial_frame(self) -> tuple[memoryview, int]:
+        """What has arrived of a frame with a buffer of its own, and its size. No bytes if there is none."""
+        return (self._shared[:0], 0) if self._large is None else (self._large[: self._have], self._size)
 
     def _grow(self, received: memoryview) -> None:
         doubled = max(_GROW_FROM, 2 * self._have)

@@ -20,7 +20,7 @@ from tests.unit.node.app.data_path import (
 from odradek.node.app.api import Route
 from odradek.node.kafka_api.session import Session
 from odradek.node.kafka_api.table import TABLE
-from odradek.node.net.listener import PeerError
+from odradek.node.net.connection import PeerError
 from odradek.proto.durations import new_durations
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
@@ -71,7 +71,7 @@ class Side(World):
         self.written.append("closed")
 
     def send(self, frame):
-        if not self.session.idle():
+        if self.session.unanswered():
             self.session = self.connect()
         try:
             self.session.receive(memoryview(bytearray(frame)))

@@ -11,6 +11,7 @@ from odradek.node.kafka_api.session import Session
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.listener import ConnectionLimits, Listener
 from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.durations import SUM, new_durations
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
@@ -64,7 +65,9 @@ async def until(condition):
 async def peer():
     peer = Peer()
     limits = ConnectionLimits(10, 10, 600_000, 100_000)
-    listener = Listener("PLAINTEXT", limits, lambda one: Session(one, peer.routes, lambda _, name: name))
+    listener = Listener(
+        "PLAINTEXT", limits, lambda one: Session(one, peer.routes, lambda _, name: name), MemoryLimit(1 << 30)
+    )
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
     peer.reader, peer.writer = await asyncio.open_connection("127.0.0.1", listener.port)

@@ -10,7 +10,9 @@ import uvloop
 from tests.descriptors import no_descriptors
 from tests.garbage import left_in_cycles
 
-from odradek.node.net.listener import ConnectionLimits, Listener, PeerError
+from odradek.node.net.connection import PeerError
+from odradek.node.net.listener import ConnectionLimits, Listener
+from odradek.node.runtime.memory_limit import MemoryLimit
 
 
 class Echo:
@@ -26,22 +28,25 @@ class Echo:
         self.connection.write([struct.pack(">i", len(frame)), bytes(frame)])
         return True
 
-    def idle(self):
-        return True
+    def unanswered(self):
+        return 0
+
+    def cost(self, head, size):
+        return size, ""
 
     def closed(self):
         self.gone.set()
 
 
 @asynccontextmanager
-async def listening(limits):
+async def listening(limits, memory_bytes=1 << 30):
     handlers = []
 
     def open_session(connection):
         handlers.append(Echo(connection))
         return handlers[-1]
 
-    listener = Listener("PLAINTEXT", limits, open_session)
+    listener = Listener("PLAINTEXT", limits, open_session, MemoryLimit(memory_bytes))
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
     try:
@@ -55,7 +60,9 @@ async def listening(limits):
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
 def test_two_listeners_that_are_bound_at_the_same_time_do_not_both_accept(new_loop):
     async def both_listen():
-        first, second = (Listener("PLAINTEXT", ConnectionLimits(1, 1, -1, 1000), Echo) for _ in range(2))
+        first, second = (
+            Listener("PLAINTEXT", ConnectionLimits(1, 1, -1, 1000), Echo, MemoryLimit(1)) for _ in range(2)
+        )
         await first.bind("127.0.0.1", 0)
         await second.bind("127.0.0.1", first.port)  # possible while neither accepts
         await first.accept()
@@ -81,11 +88,14 @@ async def closed(reader):
         return True
 
 
-async def came(listener, count):
-    """Until it has counted so many bytes."""
+async def until(condition):
     async with asyncio.timeout(20):
-        while listener.bytes_in < count:  # noqa: ASYNC110  (nobody tells)
+        while not condition():  # noqa: ASYNC110  (nobody tells)
             await asyncio.sleep(0.001)
+
+
+async def came(listener, count):
+    await until(lambda: listener.bytes_in >= count)
 
 
 async def test_frames_of_any_size_come_through():
@@ -146,13 +156,13 @@ async def test_a_peer_that_does_not_read_stops_being_read():
 
 
 async def test_a_peer_that_never_reads_is_not_kept_when_it_is_idle(monkeypatch):
-    monkeypatch.setattr("odradek.node.net.listener._CLOSE_GRACE_S", 0.05)
+    monkeypatch.setattr("odradek.node.net.connection._CLOSE_GRACE_S", 0.05)
     async with listening(ConnectionLimits(10, 10, 50, 10_000_000)) as (listener, handlers):
         _, writer = await asyncio.open_connection("127.0.0.1", listener.port)
         writer.transport.pause_reading()  # asyncio's own transport has it
         for _ in range(30):
             writer.write(frame(b"z" * 1_000_000))
-        await asyncio.wait_for(handlers[0].gone.wait(), 10)
+        await until(lambda: handlers and not listener.connection_count)
         writer.transport.abort()
 
 
@@ -167,8 +177,7 @@ async def test_a_peer_that_never_reads_is_not_waited_for_when_connections_are_ab
         await asyncio.sleep(0)
         assert listener.connection_count == 1
         listener.abort_connections()
-        await asyncio.wait_for(handlers[0].gone.wait(), 10)
-        assert listener.connection_count == 0
+        await until(lambda: not listener.connection_count)
         writer.transport.abort()
 
 

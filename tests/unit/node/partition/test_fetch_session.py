@@ -15,15 +15,17 @@ def ask(*indices, offset=0, topic="t"):
     return [((topic, index), FetchPartition(topic, bytes(16), index, offset, 1000)) for index in indices]
 
 
-def resolve(cache, session_id, epoch, asked, forgotten=(), now_ms=0, ids=False):
-    return cache.resolve(session_id, epoch, asked, forgotten, ids, now_ms)
+def resolve(cache, session_id, epoch, asked, now_ms=0, ids=False):
+    plan = cache.resolve(session_id, epoch, len(asked), ids, now_ms)
+    for key, partition in asked if plan.session else ():
+        plan.session.put(key, partition)
+    return plan
 
 
 def test_epoch_minus_one_is_sessionless():
     cache = sessions()
     plan = resolve(cache, 0, -1, ask(0, 1))
-    assert (plan.session_id, plan.incremental, len(plan.partitions)) == (0, False, 2)
-    assert len(cache) == 0
+    assert (plan.session_id, plan.incremental, len(cache)) == (0, False, 0)
 
 
 def test_unknown_ids_and_wrong_epochs():
@@ -35,14 +37,11 @@ def test_unknown_ids_and_wrong_epochs():
     assert resolve(cache, session_id, 1, []).error is ErrorCode.NONE
 
 
-def test_closing_a_session_and_emptying_one():
+def test_closing_a_session():
     cache = sessions()
     session_id = resolve(cache, 0, 0, ask(0)).session_id
     assert resolve(cache, session_id, -1, ask(0)).session_id == 0
     assert resolve(cache, session_id, 1, []).error is ErrorCode.FETCH_SESSION_ID_NOT_FOUND
-    session_id = resolve(cache, 0, 0, ask(0)).session_id
-    emptied = resolve(cache, session_id, 1, [], forgotten=(("t", 0),))
-    assert (emptied.error, emptied.session_id, emptied.partitions) == (ErrorCode.NONE, 0, [])
     assert len(cache) == 0
 
 
@@ -76,33 +75,28 @@ def test_an_incremental_answer_mentions_only_what_changed():
     assert partition.note_answer(ErrorCode.NONE, 6, 6, 2, has_records=False), "recovery is told"
 
 
-def test_only_what_changed_is_looked_at_and_served_partitions_go_last():
+def test_served_partitions_go_last_and_forgotten_ones_are_not_read():
     cache = sessions()
     plan = resolve(cache, 0, 0, ask(0, 1, 2))
-    assert plan.session is not None and [p.index for p in plan.partitions] == [0, 1, 2]
-    plan.session.dirty.clear()
-    assert resolve(cache, plan.session_id, 1, []).partitions == []
-    plan.session.dirty[plan.partitions[2]] = None  # its watch has heard of news
-    plan.session.dirty[plan.partitions[0]] = None
-    again = resolve(cache, plan.session_id, 2, ask(2, offset=5))
-    assert [(p.index, p.fetch_offset) for p in again.partitions] == [(0, 0), (2, 5)]
-    gone = resolve(cache, plan.session_id, 3, [], forgotten=(("t", 2), ("t", 9)))
-    assert [p.index for p in gone.partitions] == [0] and [p.index for p in gone.dropped] == [2]
+    resolve(cache, plan.session_id, 1, ask(1, offset=5))
+    assert plan.session.forget(("t", 2)).index == 2 and plan.session.forget(("t", 9)) is None
+    assert [(one.index, one.fetch_offset) for one in plan.session.dirty] == [(0, 0), (1, 5)]
 
 
 def test_a_position_that_is_told_anew_is_to_be_taken_note_of():
     cache = sessions()
     plan = resolve(cache, 0, 0, ask(0))
-    plan.partitions[0].is_reported = True
-    assert resolve(cache, plan.session_id, 1, []).partitions[0].is_reported
-    assert not resolve(cache, plan.session_id, 2, ask(0, offset=3)).partitions[0].is_reported
+    (known,) = plan.session.dirty
+    known.is_reported = True
+    resolve(cache, plan.session_id, 1, ask(0, offset=3))
+    assert not known.is_reported
 
 
 def test_a_consumer_never_displaces_a_follower():
     removed = []
     cache = sessions(slots=1, on_end=lambda session: removed.append(session.session_id))
     consumer = resolve(cache, 0, 0, ask(0, 1, 2)).session_id
-    follower = cache.resolve(0, 0, ask(0), (), False, 1, is_replica=True).session_id
+    follower = cache.resolve(0, 0, 1, False, 1, is_replica=True).session_id
     assert follower and removed == [consumer]
     assert resolve(cache, 0, 0, ask(0, 1, 2), now_ms=2).session_id == 0
     assert resolve(cache, follower, -1, []).session_id == 0 and removed == [consumer, follower]

@@ -24,10 +24,10 @@ def test_a_watcher_of_many_partitions_is_forgotten_in_all():
     watchers.add(1, ["p", "q"])
     watchers.add(2, ["q"])
     assert watchers.of("q") == [1, 2]
-    watchers.discard(1)
+    list(watchers.discard(1))
     assert watchers.of("p") == [] and watchers.of("q") == [2]
-    watchers.discard(2)
-    watchers.discard(2)
+    list(watchers.discard(2))
+    list(watchers.discard(2))
     assert len(watchers) == 0 and not watchers._by_partition
 
 

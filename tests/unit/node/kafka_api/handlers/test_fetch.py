@@ -18,8 +18,9 @@ def write(world, *indexes, value=b"v"):
 
 
 @pytest.fixture
-def world():
+def world(monkeypatch):
     """Partition 0 of t has the batches 0, 2 and 4. Node 2 is a replica outside the ISR."""
+    monkeypatch.setattr("odradek.node.app.fetch.STEPS_AT_ONCE", 1000)
     world = World(is_rack_aware=True)
     world.topics.known["t"].partitions = [Place(replicas=(1, 2))] * 20
     write(world, 0, 0, 0)

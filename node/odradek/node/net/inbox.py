@@ -1,0 +1,72 @@
+"""Counts the large requests of one connection against the memory limit, from their first bytes until their response.
+
+A frame counts with the bytes that have arrived. It needs a reservation for its whole cost before it is handled. While
+memory is tight it needs that before more is read, so that half-received frames cannot fill the limit and block each
+other.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+
+from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.proto.kafka.frames import FrameReader, keep
+
+Cost = Callable[[memoryview, int], tuple[int, str]]
+"""Takes the beginning of a frame and its size. Returns the size and the kind of its reservation."""
+
+
+class Inbox:
+    def __init__(self, memory: MemoryLimit, cost: Cost, on_room: Callable[[], None]) -> None:
+        self._memory = memory
+        self._cost = cost
+        self._on_room = on_room
+        self._next = Claim(memory)  # of what is received and not handled
+        self._in_work: deque[tuple[int, Claim]] = deque()  # with the number of the request
+        self.frame: memoryview | None = None
+        """A whole frame that had to wait for memory."""
+
+    @property
+    def is_waiting(self) -> bool:
+        return self._next.is_waiting
+
+    @property
+    def is_reserved(self) -> bool:
+        return self._next.is_reserved
+
+    def admit(self, frame: memoryview, number: int) -> bool:
+        """Whether the frame may be handled. Otherwise it is kept, and `on_room` follows."""
+        if not (self._next.is_reserved or self._next.reserve(*self._cost(frame, len(frame)), self._on_room)):
+            self.frame = keep(frame)
+            return False
+        self._next.unwatch()
+        self._in_work.append((number, self._next))
+        self.frame, self._next = None, Claim(self._memory)
+        return True
+
+    def on_answered(self, count: int) -> None:
+        """So many requests of the connection have their response."""
+        while self._in_work and self._in_work[0][0] < count:
+            self._in_work.popleft()[1].release()
+
+    def on_read(self, size: int) -> None:
+        self._next.moved_bytes += size
+
+    def count(self, reader: FrameReader, on_stall: Callable[[], None] | None) -> None:
+        """Count what the reader keeps between turns. `on_stall` is None while the node does not want more bytes."""
+        claim = self._next
+        received, size = reader.partial_frame()
+        if not claim.is_reserved:
+            claim.hold(reader.kept_bytes + len(self.frame or b""))
+            if self._memory.is_tight and len(received) > SMALL_BYTES and not claim.is_waiting:
+                claim.reserve(*self._cost(received, size), self._on_room)
+        if on_stall is not None and claim.size and not claim.is_waiting:
+            claim.watch(on_stall)
+        else:
+            claim.unwatch()
+
+    def close(self) -> None:
+        self._next.release()
+        while self._in_work:
+            self._in_work.pop()[1].release()

@@ -1,0 +1,59 @@
+"""The responses of one connection that its socket has not taken yet.
+
+They leave in pieces, as fast as the peer reads. Records are read from their file only for the piece that is next. So a
+consumer that asks for 50 MB and does not read costs one piece.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.region import Region
+
+Part = Buffer | Region
+
+DIRECT_BYTES_MAX: Final = 128 * 1024
+"""A response up to this size is written at once, so it must have no Region."""
+PIECE_BYTES: Final = 256 * 1024
+_PIECE_PARTS_MAX: Final = 64
+_PART_OBJECT_BYTES: Final = 100
+
+
+class Outbox:
+    """Its memory counts until `claim.release`. `buffered_bytes` are in the transport already."""
+
+    def __init__(self, memory: MemoryLimit, buffered_bytes: int, on_stall: Callable[[], None]) -> None:
+        self.parts: deque[Part] = deque()
+        self._piece_bytes = 2 * SMALL_BYTES if memory.is_tight else PIECE_BYTES
+        self.claim = Claim(memory)
+        self.claim.hold(max(buffered_bytes, self._piece_bytes))
+        self.claim.watch(on_stall)
+
+    def add(self, parts: Sequence[Part]) -> None:
+        self.parts += parts
+        copied = sum([len(part) for part in parts if type(part) is not Region])
+        self.claim.hold(self.claim.size + copied + _PART_OBJECT_BYTES * len(parts))
+
+    def next_piece(self, on_ready: Callable[[], None]) -> tuple[list[Buffer], bool]:
+        """With True if the rest waits for the disk, and `on_ready` follows. Raises RegionGoneError."""
+        parts, room = self.parts, self._piece_bytes
+        piece: list[Buffer] = []
+        while parts and room and len(piece) < _PIECE_PARTS_MAX:
+            part = parts.popleft()
+            rest: Part = b""
+            if isinstance(part, Region):
+                part, rest = part.take(room, on_ready), part
+            elif len(part) > room:
+                part, rest = memoryview(part)[:room], memoryview(part)[room:]
+            if rest:
+                parts.appendleft(rest)
+                if not part:
+                    return piece, True
+            piece.append(part)
+            room -= len(part)
+            self.claim.moved_bytes += len(part)
+        return piece, False
