@@ -410,7 +410,7 @@ class Segment:
         `may_block` NotCachedError. Of more than `copied_max` bytes it returns only the positions.
         """
         file = self.open()
-        pread = file.pread if may_block else file.pread_cached
+        pread: Read = file.pread if may_block else file.pread_cached
         position = self.locate(offset, pread)
         size = self._size
         if position >= size and offset < self.next_offset:

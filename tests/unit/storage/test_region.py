@@ -18,6 +18,7 @@ def world():
     world.log = world.partition().log
     for _ in range(400):
         world.produce(("t", 0, batch(2, bytes(300))))
+    world.flush()
     return world
 
 

@@ -84,7 +84,7 @@ class Fetches:
             _begin(watch.take_apart())
 
     def _on_due(self, now_ms: int) -> int | None:
-        _begin(fetch.on_deadline(now_ms) for fetch in self.deadlines.pop_due(now_ms))
+        _begin(_expire(self.deadlines.pop_due(now_ms), now_ms))
         return self.deadlines.next_deadline_ms()
 
 
@@ -427,6 +427,13 @@ def _begin(steps: Steps[None]) -> asyncio.Future[None] | None:
         if not left:
             return slices.spawn(steps)
     return None
+
+
+def _expire(due: list[Fetch], now_ms: int) -> Steps[None]:
+    due.reverse()
+    while due:
+        due.pop().on_deadline(now_ms)
+        yield
 
 
 def _is_told(read: PartitionRead) -> bool:
