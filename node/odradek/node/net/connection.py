@@ -145,20 +145,24 @@ class Connection(asyncio.BufferedProtocol):
         return self._reader.get_buffer()
 
     def buffer_updated(self, nbytes: int) -> None:
-        self._listener.bytes_in += nbytes
+        listener = self._listener
+        listener.bytes_in += nbytes
+        listener.unchecked_reads -= 1
+        must_queue = listener.unchecked_reads <= 0 and listener.is_crowded()
         self._active = True
         handler = self._handler
         if handler is None:
             return
-        frame = self._reader.sole_frame(nbytes) if self._reading and nbytes <= SMALL_BYTES else None
+        is_simple = self._reading and nbytes <= SMALL_BYTES and not must_queue
+        frame = self._reader.sole_frame(nbytes) if is_simple else None
         if frame is None:
             self._reader.buffer_updated(nbytes)
             if self._inbox is not None:
                 self._inbox.on_read(nbytes)
             if nbytes >= _REST_FROM_BYTES:
                 self._resting = True
-                self._listener.rest(self)
-            self._drain()
+                listener.rest(self)
+            self._drain(must_queue)
             return
         try:
             self._taken += 1
@@ -239,11 +243,13 @@ class Connection(asyncio.BufferedProtocol):
     def _wants_frames(self) -> bool:
         return not (self._busy or self._stopping or self._outbox or (self._inbox and self._inbox.is_waiting))
 
-    def _drain(self) -> None:
+    def _drain(self, must_queue: bool = False) -> None:
         """Give the session the frames that have arrived."""
         if not self._draining:
             self._draining = True
-            if self._take_frames():
+            if must_queue:
+                slices.later(self._take_all_frames())
+            elif self._take_frames():
                 slices.spawn(self._take_all_frames())
             else:
                 self._draining = False

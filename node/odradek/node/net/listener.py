@@ -8,6 +8,7 @@ import socket
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from time import perf_counter
 
 from odradek.node.net.connection import Connection, FrameHandler
 from odradek.node.runtime.memory_limit import MemoryLimit
@@ -15,7 +16,10 @@ from odradek.storage.descriptors import refusal
 from odradek.storage.repeats import Repeats
 
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
-_LARGE_READS_PER_TURN = 4
+_LARGE_READS_PER_TURN = 2
+_READS_PER_CHECK = 16
+_CROWD_READS = 64
+_CROWD_S = 0.008
 
 log = logging.getLogger(__name__)
 
@@ -58,6 +62,10 @@ class Listener:
         self.bytes_in = 0
         self.bytes_out = 0
         self._connections: dict[Connection, None] = {}  # in the order of their coming
+        self.unchecked_reads = _READS_PER_CHECK
+        """Connections count it down, and ask `is_crowded` at zero."""
+        self._turn_reads = 0
+        self._turn_began = 0.0
         self._resting: deque[Connection] = deque()
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
@@ -110,6 +118,22 @@ class Listener:
     def abort_connections(self) -> None:
         for connection in list(self._connections):
             connection.abort()
+
+    def is_crowded(self) -> bool:
+        """Whether many requests have made this turn long. Further ones then queue as long work."""
+        loop = asyncio.get_running_loop()
+        now = getattr(loop, "slice_clock", perf_counter)()  # see `slices`
+        if not self._turn_reads:
+            self._turn_began = now
+            loop.call_soon(self._end_turn)
+        elif self._turn_reads >= _CROWD_READS and now - self._turn_began >= _CROWD_S:
+            return True
+        self._turn_reads += _READS_PER_CHECK
+        self.unchecked_reads = _READS_PER_CHECK
+        return False
+
+    def _end_turn(self) -> None:
+        self._turn_reads = 0
 
     def rest(self, connection: Connection) -> None:
         """Connections that receive much take turns, because libuv would read each up to 32 times in one."""

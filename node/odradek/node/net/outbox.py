@@ -19,6 +19,9 @@ Part = Buffer | Region
 DIRECT_BYTES_MAX: Final = 128 * 1024
 """A response up to this size is written at once, so it must have no Region."""
 PIECE_BYTES: Final = 256 * 1024
+_LARGE_PIECE_BYTES: Final = 1024 * 1024 + 4096
+"""What a consumer gets of one partition by default, with its header. One write of it is cheaper than four."""
+_LARGE_PIECES_BELOW_USED_BYTES: Final = 8 * 1024 * 1024
 _PIECE_PARTS_MAX: Final = 64
 _PART_OBJECT_BYTES: Final = 100
 
@@ -28,7 +31,11 @@ class Outbox:
 
     def __init__(self, memory: MemoryLimit, buffered_bytes: int, on_stall: Callable[[], None]) -> None:
         self.parts: deque[Part] = deque()
-        self._piece_bytes = 2 * SMALL_BYTES if memory.is_tight else PIECE_BYTES
+        self._piece_bytes = PIECE_BYTES
+        if memory.is_tight:
+            self._piece_bytes = 2 * SMALL_BYTES
+        elif memory.used_bytes < _LARGE_PIECES_BELOW_USED_BYTES:
+            self._piece_bytes = _LARGE_PIECE_BYTES
         self.claim = Claim(memory)
         self.claim.hold(max(buffered_bytes, self._piece_bytes))
         self.claim.watch(on_stall)
@@ -43,6 +50,8 @@ class Outbox:
         parts, room = self.parts, self._piece_bytes
         piece: list[Buffer] = []
         while parts and room and len(piece) < _PIECE_PARTS_MAX:
+            if 2 * room < self._piece_bytes and len(parts[0]) > room:
+                break  # it would need one more read
             part = parts.popleft()
             rest: Part = b""
             if isinstance(part, Region):
