@@ -10,16 +10,22 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from struct import pack
 
 from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.net.connection import PeerError
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto import slices
 from odradek.proto.durations import Durations
 from odradek.proto.kafka.headers import response_frame_steps
 from odradek.proto.kafka.schema import Buffer, Message
+
+_STEPS_WITHOUT_RESERVATION = 16
+_LONG_RESPONSE_BYTES = 2 * 1024 * 1024
+"""Reserved until its size is known. Metadata of 50,000 partitions has about so many."""
 
 
 @dataclass(slots=True)
@@ -37,6 +43,7 @@ class SessionRoute:
     """Tells the session that a reply which had to wait can be encoded."""
     fail: Callable[[Reply, Exception], None]
     """Has the session close the connection."""
+    memory: MemoryLimit
     lane: Lane | None = None
 
 
@@ -73,13 +80,27 @@ class Reply:
         except StopIteration as end:
             buffers: list[Buffer] = end.value
             return buffers
-        slices.run(steps).add_done_callback(self._on_encoded)
+        slices.run(_first_steps(steps)).add_done_callback(partial(self._on_begun, steps))
         return None
 
     def _frame(self, response: Message) -> slices.Steps[list[Buffer]]:
         key, version = self.route.api.key, self.route.version
         response = yield from for_client(response, key, version)
         return (yield from response_frame_steps(self.correlation_id, key, version, response))
+
+    def _on_begun(self, rest: slices.Steps[list[Buffer]], begun: asyncio.Future[list[Buffer]]) -> None:
+        if begun.exception() or begun.result():
+            self._on_encoded(begun)
+            return
+
+        def go_on() -> None:
+            encoding = slices.run(rest)
+            encoding.add_done_callback(lambda _: claim.release())
+            encoding.add_done_callback(self._on_encoded)
+
+        claim = Claim(self.route.memory)
+        if claim.reserve(_LONG_RESPONSE_BYTES, f"{self.route.api.key.name} response", go_on):
+            go_on()
 
     def _on_encoded(self, encoding: asyncio.Future[list[Buffer]]) -> None:
         try:
@@ -98,6 +119,17 @@ class Reply:
 
     def abandon(self) -> None:
         """The connection is gone."""
+
+
+def _first_steps(encoding: slices.Steps[list[Buffer]]) -> slices.Steps[list[Buffer]]:
+    """No buffers if the encoding needs more steps."""
+    buffers: list[Buffer] = []
+    try:
+        for _ in range(_STEPS_WITHOUT_RESERVATION):
+            yield next(encoding)
+    except StopIteration as end:
+        buffers = end.value
+    return buffers
 
 
 Lane = Callable[[memoryview, int], Reply | None]

@@ -19,13 +19,14 @@ from struct import Struct
 from time import perf_counter_ns
 from typing import Any
 
-from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of
+from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of, settled
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.replies import Reply, SessionRoute
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.outbox import Part
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import Claim
 from odradek.proto.durations import SUM
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
@@ -45,6 +46,8 @@ _FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
 _MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
 _DECODED_BYTES_PER_BYTE = 24
 """A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""
+_LISTING_BYTES = 16 * 1024 * 1024
+"""Reserved for the response to a small request that asks for everything, until it is encoded."""
 
 log = logging.getLogger(__name__)
 
@@ -74,6 +77,7 @@ class Session:
         self._replies: deque[Reply] = deque()
         self._may_overlap = False  # the replies that wait are those of Produce requests
         self._held: memoryview | None = None  # a whole request that must wait for the answers before it
+        self._listing: Claim | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     # -- FrameHandler
@@ -121,6 +125,8 @@ class Session:
         for route in self._routes.values():
             route.lane = None  # they refer to each other, and would wait for the garbage collector
         self._routes.clear()
+        if self._listing is not None and self._listing.is_reserved:
+            self._listing.release()
         while self._replies:
             self._replies.popleft().abandon()
         # Why tasks are not cancelled: what they began (a commit, a topic) has to end in one piece.
@@ -148,7 +154,15 @@ class Session:
         header, body_at = decode_request_header(frame)
         context = self._make_context(self._connection, header.client_id)
         route = SessionRoute(
-            api, version, context, bytes(frame[8:body_at]), body_at, durations, self._complete, self._fail
+            api,
+            version,
+            context,
+            bytes(frame[8:body_at]),
+            body_at,
+            durations,
+            self._complete,
+            self._fail,
+            self._connection.memory,
         )
         if api.lane is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
             self._routes[key] = route
@@ -162,6 +176,8 @@ class Session:
         request = _decode_short(route, frame)
         if request is None:
             answer = answer_of(self._decode_and_call(route, keep(frame)))
+        elif _asks_for_everything(route.api.key, request):
+            answer = self._call_with_room(route, request)
         else:
             answer = self._served[route.api.key].call(route.context, request, route.version)
         if isinstance(answer, Deferred):
@@ -186,6 +202,14 @@ class Session:
         request = yield from decode_steps(request_class(route.api.key), route.version, frame, route.body_at)
         return self._served[route.api.key].call(route.context, request, route.version)
 
+    async def _call_with_room(self, route: SessionRoute, request: Message) -> Any:
+        claim = self._listing = Claim(route.memory)
+        await claim.reserved(_LISTING_BYTES, route.api.key.name)
+        if self._connection is None:
+            claim.release()
+            return None
+        return await settled(self._served[route.api.key].call(route.context, request, route.version))
+
     async def _run(self, answer: Awaitable[Outcome], reply: Reply) -> None:
         try:
             reply.resolve(await answer)
@@ -209,6 +233,9 @@ class Session:
             while replies and (ready := replies[0].buffers) is not None:
                 buffers += ready
                 replies.popleft()
+            if self._listing is not None:
+                self._listing.release()
+                self._listing = None
             connection.write(buffers)
             if self._held is not None and len(replies) <= _PRODUCE_IN_FLIGHT_MAX // 2:
                 self._take_held(connection, self._held)
@@ -241,6 +268,12 @@ def _decode_short(route: SessionRoute, frame: memoryview) -> Any:
     except StopIteration as end:
         return end.value
     return None
+
+
+def _asks_for_everything(key: int, request: Any) -> bool:
+    if key == ApiKey.OFFSET_FETCH:
+        return any(group.topics is None for group in request.groups or (request,))
+    return key == ApiKey.LIST_GROUPS or getattr(request, "topics", ()) is None
 
 
 def _not_served(key: int) -> str:

@@ -68,7 +68,6 @@ class Connection(asyncio.BufferedProtocol):
         "_idle_timer",
         "_inbox",
         "_listener",
-        "_memory",
         "_outbox",
         "_reader",
         "_reading",
@@ -78,6 +77,7 @@ class Connection(asyncio.BufferedProtocol):
         "_taken",
         "descriptor",
         "local_address",
+        "memory",
         "peer_host",
         "peer_port",
         "transport",
@@ -87,7 +87,7 @@ class Connection(asyncio.BufferedProtocol):
         self._listener = listener
         self._reader = FrameReader(listener.receive_buffer, listener.limits.frame_bytes_max)
         self._handler: FrameHandler | None = None
-        self._memory = listener.memory
+        self.memory = listener.memory
         self._inbox: Inbox | None = None  # from the first large request on
         self._outbox: Outbox | None = None  # while responses wait for the socket
         self._corked: list[Part] | None = None
@@ -140,7 +140,7 @@ class Connection(asyncio.BufferedProtocol):
         self._end_session()
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        if self._memory.is_tight and not (self._inbox and self._inbox.is_reserved):
+        if self.memory.is_tight and not (self._inbox and self._inbox.is_reserved):
             return self._reader.get_buffer()[:SMALL_BYTES]
         return self._reader.get_buffer()
 
@@ -302,7 +302,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def _open_inbox(self, handler: FrameHandler) -> Inbox:
         if self._inbox is None:
-            self._inbox = Inbox(self._memory, handler.cost, self._drain)
+            self._inbox = Inbox(self.memory, handler.cost, self._drain)
         return self._inbox
 
     def _set_reading(self) -> None:
@@ -334,7 +334,7 @@ class Connection(asyncio.BufferedProtocol):
     def _open_outbox(self) -> Outbox:
         if self._outbox is None:
             assert self.transport is not None
-            self._outbox = Outbox(self._memory, self.transport.get_write_buffer_size(), self._on_stall)
+            self._outbox = Outbox(self.memory, self.transport.get_write_buffer_size(), self._on_stall)
             self._set_reading()
         return self._outbox
 

@@ -16,7 +16,7 @@ from odradek.storage.region import Region
 
 Part = Buffer | Region
 
-DIRECT_BYTES_MAX: Final = 128 * 1024
+DIRECT_BYTES_MAX: Final = 512 * 1024
 """A response up to this size is written at once, so it must have no Region."""
 PIECE_BYTES: Final = 256 * 1024
 _LARGE_PIECE_BYTES: Final = 1024 * 1024 + 4096

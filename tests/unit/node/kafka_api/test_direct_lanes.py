@@ -36,6 +36,7 @@ class Side(World):
     """A node, and the connection of its sessions."""
 
     peer_host, peer_port = "client", 1
+    memory = None
 
     def __init__(self, config, *, has_lanes):
         super().__init__()

@@ -11,10 +11,11 @@ from odradek.node.kafka_api.session import Session
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.listener import ConnectionLimits, Listener
 from odradek.node.runtime.deferred import Deferred
-from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.durations import SUM, new_durations
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
+from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.proto.kafka.messages.produce import ProduceResponse
 
 PRODUCE, FETCH, METADATA = 0, 1, 3
@@ -68,6 +69,7 @@ async def peer():
     listener = Listener(
         "PLAINTEXT", limits, lambda one: Session(one, peer.routes, lambda _, name: name), MemoryLimit(1 << 30)
     )
+    peer.memory = listener.memory
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
     peer.reader, peer.writer = await asyncio.open_connection("127.0.0.1", listener.port)
@@ -157,3 +159,32 @@ async def test_each_request_has_its_client_id_and_is_abandoned_when_the_connecti
     peer.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger_zero)
     peer.writer.transport.abort()
     await until(lambda: len(peer.abandoned) == 3)
+
+
+async def test_a_large_request_counts_with_its_objects_until_it_is_answered(peer):
+    request = MetadataRequest(topics=[MetadataRequest.MetadataRequestTopic(name="t" * 200)] * 200)
+    peer.writer.writelines(encode_request_frame(RequestHeader(METADATA, 9, 0, ""), request) * 2)
+    for place, counted in enumerate((2, 1)):
+        await peer.started(place + 1)
+        assert peer.memory.used_bytes // 900_000 == counted
+        peer.waiting[place].resolve(MetadataResponse())
+    await until(lambda: not peer.memory.used_bytes)
+
+
+async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
+    peer.memory.limit_bytes = 1
+    listing, encoding = Claim(peer.memory), Claim(peer.memory)
+    await listing.reserved(16 << 20, "METADATA")
+    await encoding.reserved(2 << 20, "METADATA response")
+    peer.writer.writelines(
+        encode_request_frame(RequestHeader(METADATA, 9, 0, ""), MetadataRequest(topics=None))
+    )
+    peer.writer.write_eof()
+    await until(lambda: peer.memory.waiters)
+    assert not peer.waiting
+    listing.release()
+    await peer.started(1)
+    peer.waiting[0].resolve(MetadataResponse(topics=[MetadataResponse.MetadataResponseTopic()] * 6000))
+    await until(lambda: peer.memory.waiters)
+    encoding.release()
+    assert await peer.answered() == [0] and not peer.memory.used_bytes

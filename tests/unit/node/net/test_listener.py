@@ -4,13 +4,15 @@ import asyncio
 import logging
 import struct
 from contextlib import asynccontextmanager
+from itertools import count
+from unittest.mock import Mock
 
 import pytest
 import uvloop
 from tests.descriptors import no_descriptors
 from tests.garbage import left_in_cycles
 
-from odradek.node.net.connection import PeerError
+from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.listener import ConnectionLimits, Listener
 from odradek.node.runtime.memory_limit import MemoryLimit
 
@@ -256,3 +258,55 @@ async def test_without_descriptors_connections_are_refused_with_one_line(caplog)
         assert await asyncio.wait_for(later.readexactly(7), 10) == frame(b"two")
         other.close()
         writer.close()
+
+
+async def echoed(listener, data):
+    reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
+    writer.write(data)
+    assert await asyncio.wait_for(reader.readexactly(len(data)), 20) == data
+    writer.close()
+
+
+async def test_frames_that_each_exceed_the_memory_limit_are_all_served():
+    async with listening(ConnectionLimits(10, 10, -1, 10_000_000), 30_000) as (listener, _):
+        data = frame(b"x" * 40_000) * 2 + frame(b"y" * 700_000)
+        await asyncio.gather(*(echoed(listener, data) for _ in range(5)))
+        await until(lambda: not listener.memory.used_bytes)
+
+
+@pytest.mark.parametrize("stall_s", [100, 0.05])
+async def test_stalled_senders_block_no_smaller_frames_and_are_closed(monkeypatch, stall_s):
+    monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", stall_s)
+    async with listening(ConnectionLimits(10, 10, -1, 10_000_000), 100_000) as (listener, _):
+        writers = [(await asyncio.open_connection("127.0.0.1", listener.port))[1] for _ in range(3)]
+        for writer in writers:
+            writer.write(struct.pack(">i", 3_000_000))
+        await came(listener, 12)
+        assert listener.memory.used_bytes == 0
+        for writer in writers:
+            writer.write(bytes(500_000))
+        if stall_s < 1:
+            await until(lambda: not listener.connection_count)
+            assert (listener.memory.stalls, listener.memory.used_bytes) == (3, 0)
+        else:
+            await until(lambda: listener.memory.waiters == 2)
+            await echoed(listener, frame(b"small") + frame(bytes(200_000)))
+            assert listener.bytes_in < 900_000
+        for writer in writers:
+            writer.transport.abort()
+
+
+@pytest.mark.parametrize(("connections", "each"), [(1, 200), (200, 1)])
+async def test_many_requests_that_arrive_together_take_several_turns(connections, each):
+    asyncio.get_running_loop().slice_clock = count().__next__
+    listener = Listener("", ConnectionLimits(200, 200, -1, 1000), Echo, MemoryLimit(1 << 30))
+    transport = Mock(get_extra_info=lambda name: None, is_closing=lambda: False)
+    data = frame(b"x") * each
+    for _ in range(connections):
+        connection = Connection(listener)
+        connection.connection_made(transport)
+        connection.get_buffer(-1)[: len(data)] = data
+        connection.buffer_updated(len(data))
+    assert 0 < listener.bytes_out < 500
+    await until(lambda: listener.bytes_out == 1000)
+    assert transport.pause_reading.call_count == transport.resume_reading.call_count > 0

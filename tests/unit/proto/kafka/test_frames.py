@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from odradek.proto.kafka.frames import FrameError, FrameReader
+from odradek.proto.kafka.frames import FrameError, FrameReader, keep
 
 FRAMES = st.lists(
     st.one_of(st.binary(max_size=200), st.integers(60_000, 300_000).map(lambda size: b"\xab" * size)),
@@ -108,3 +108,16 @@ def test_a_buffer_that_was_asked_for_and_not_filled_belongs_to_whoever_is_filled
     reader.get_buffer()  # and then the socket had nothing
     assert feed(other, wire([b"B" * 20])) == [b"B" * 20]
     assert feed(reader, data[9:]) == [b"A" * 10]
+
+
+def test_a_large_frame_is_not_moved_after_its_first_megabytes():
+    reader, size, moved = FrameReader(memoryview(bytearray(128 * 1024)), 1 << 30), 50 << 20, 0
+    feed(reader, struct.pack(">i", size))
+    owner = None
+    while (frame := reader.next_frame()) is None:
+        buffer, received = reader.get_buffer(), len(reader.partial_frame()[0])
+        moved += received * (buffer.obj is not owner)
+        owner = buffer.obj
+        assert reader.kept_bytes <= 2 * received
+        reader.buffer_updated(len(buffer))
+    assert len(frame) == size and moved < 2 << 20 and keep(frame) is frame

@@ -1,3 +1,5 @@
+import asyncio
+from itertools import count
 from unittest.mock import DEFAULT, Mock
 
 import pytest
@@ -229,3 +231,53 @@ def test_a_disk_that_hangs_does_not_keep_the_records_of_other_partitions(world):
         world.pass_time(ms)
     assert cold.batches == {1: [], 0: [4]}
     world.turn()
+
+
+def test_a_session_that_forgets_everything_ends(world, session):
+    forgotten = [FetchRequest.ForgottenTopic(topic="t", partitions=list(range(20)))]
+    assert world.fetch(session=(session, 1), forgotten_topics_data=forgotten).response.session_id == 0
+    assert len(world.node.fetch.sessions) == 0
+
+
+def test_a_caller_in_the_process_gets_large_records_as_bytes(world):
+    write(world, 1, 1, 1, value=bytes(800_000))
+    assert world.fetch(at(0, 1, max_bytes=1 << 22), at(4)).batches == {1: [0, 2, 4], 0: [4]}
+
+
+async def until(condition):
+    for _ in range(1000):
+        if condition():
+            return
+        await asyncio.sleep(0)
+    raise AssertionError("not within 1000 turns")
+
+
+async def half_read(world, monkeypatch, **fields):
+    """A Fetch at the end of all partitions but the first, which pauses at each step."""
+    monkeypatch.setattr("odradek.node.app.fetch.STEPS_AT_ONCE", 1)
+    asyncio.get_running_loop().slice_clock = count().__next__
+    outcome = world.fetch(*(at(0, index) for index in range(1, 20)), **fields)
+    await until(lambda: world.reads.call_count >= 5)
+    assert world.reads.call_count < 10
+    return outcome
+
+
+@pytest.mark.parametrize(("epoch", "max_wait_ms"), [(-1, 500), (0, 500), (0, 0)])
+async def test_records_that_arrive_behind_a_long_fetch_are_not_missed(world, monkeypatch, epoch, max_wait_ms):
+    outcome = await half_read(world, monkeypatch, session=(0, epoch), max_wait_ms=max_wait_ms)
+    write(world, 1)
+    await until(lambda: outcome.done)
+    if not max_wait_ms:
+        outcome = world.fetch(session=(outcome.response.session_id, 1))
+        await until(lambda: outcome.done)
+    assert outcome.batches[1] == [0]
+
+
+@pytest.mark.parametrize("is_displaced", [False, True])
+async def test_a_long_fetch_that_is_given_up_ends_its_session(world, monkeypatch, is_displaced):
+    outcome = await half_read(world, monkeypatch, session=(0, 0))
+    if not is_displaced:
+        outcome.deferred.abandon()
+    assert world.fetch(session=(1, 1)).response.error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
+    await until(lambda: not world.replicas.watchers._by_partition)
+    assert outcome.done == is_displaced and world.reads.call_count < 10

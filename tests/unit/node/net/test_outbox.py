@@ -1,0 +1,79 @@
+"""A consumer that asks for much and reads late, on a real socket."""
+
+import asyncio
+import socket
+from functools import partial
+
+import pytest
+from tests.unit.node.app.data_path import CONTEXT, World, at, batch, fetch_request
+from tests.unit.node.net.test_listener import until
+
+from odradek.node.app.api import Route
+from odradek.node.kafka_api.session import Session
+from odradek.node.kafka_api.table import TABLE
+from odradek.node.net.listener import ConnectionLimits, Listener
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.proto.durations import new_durations
+from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
+from odradek.proto.kafka.messages.fetch import FetchResponse
+
+SIZE = 4_000_000
+
+
+@pytest.fixture
+async def world():
+    """The consumer has sent two requests for SIZE bytes and many unknown partitions, and its socket is full."""
+    asyncio.get_running_loop().slice_clock = int  # long work never pauses
+    world = World()
+    for number in range(8):
+        world.produce(("t", 0, batch(1, bytes([number]) * (SIZE // 8))))
+    world.flush()
+    routes = {
+        api.key: Route(api, None, new_durations(), partial(api.lane, world.node)) for api in TABLE if api.lane
+    }
+
+    def open_session(connection):
+        connection.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 100_000)
+        return Session(connection, routes, lambda *_: CONTEXT)
+
+    world.memory = MemoryLimit(1 << 30)
+    listener = Listener("", ConnectionLimits(1, 1, -1, 100_000), open_session, world.memory)
+    await listener.bind("127.0.0.1", 0)
+    await listener.accept()
+    world.reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
+    request = fetch_request([at(0, index, max_bytes=2 * SIZE) for index in range(200)], min_bytes=SIZE)
+    writer.writelines(encode_request_frame(RequestHeader(1, 11, 0, ""), request) * 2)
+    await until(lambda: listener.bytes_out)
+    yield world
+    writer.close()
+    listener.stop_accepting()
+    await until(lambda: not listener.connection_count and not world.memory.used_bytes)
+
+
+async def test_it_costs_one_piece_and_gets_everything_even_if_pages_are_evicted(world):
+    assert 0 < world.memory.used_bytes < SIZE / 3
+    records = world.partition().log.read(0, 2 * SIZE, 8)
+    world.disk.evict()
+    for _ in range(2):
+        frame = asyncio.create_task(
+            world.reader.readexactly(int.from_bytes(await world.reader.readexactly(4)))
+        )
+        await until(lambda frame=frame: world.turn() or frame.done())
+        partitions = decode(FetchResponse, 11, frame.result(), 4).responses[0].partitions
+        assert len(partitions) == 200 and bytes(partitions[0].records) == bytes(records)
+
+
+async def test_it_is_closed_if_the_rest_is_deleted(world, caplog):
+    world.partition().log.release()
+    assert len(await asyncio.wait_for(world.reader.read(), 10)) < SIZE
+    assert "deleted" in caplog.text
+
+
+async def test_it_is_closed_if_others_need_its_memory(world, monkeypatch, caplog):
+    monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", 0.01)
+    others = Claim(world.memory)
+    others.hold(world.memory.limit_bytes)
+    await until(lambda: world.memory.used_bytes == others.size)
+    others.release()
+    assert "queued.max.request.bytes" in caplog.text
