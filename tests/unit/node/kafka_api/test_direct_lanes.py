@@ -1,5 +1,6 @@
 """Two nodes get the same seeded frames, whole and damaged. One has the lanes. Both must write the same bytes."""
 
+import asyncio
 from collections import Counter
 from functools import partial
 from random import Random
@@ -127,7 +128,8 @@ def draw_frame(random, world):
         )
     ),
 )
-def test_lanes_and_handlers_give_the_same_bytes(seed, config):
+async def test_lanes_and_handlers_give_the_same_bytes(seed, config):
+    asyncio.get_running_loop().slice_clock = int  # long work never pauses
     random = Random(seed)
     sides = direct, general = Side(config, has_lanes=True), Side(config, has_lanes=False)
     for _ in range(1500):
