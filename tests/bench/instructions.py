@@ -50,7 +50,7 @@ class Round:
         for connection, frame, size in requests:
             connection.get_buffer(-1)[:size] = frame
             connection.buffer_updated(size)
-        await self.done
+        await (asyncio.sleep(0) if self.done.done() else self.done)  # a round is at least one turn
 
 
 class Client(asyncio.Transport):

@@ -24,6 +24,7 @@ from odradek.node.partition.fetch_session import FetchPartition, FetchPlan, Fetc
 from odradek.node.partition.replicas import Partition
 from odradek.node.partition.replication import Replication
 from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED
+from odradek.node.partition.work_queue import begin
 from odradek.node.runtime.alarm import Alarm
 from odradek.node.runtime.deadlines import Deadlines
 from odradek.proto import slices
@@ -81,10 +82,10 @@ class Fetches:
         watch = self._watches.pop(session, None)
         if watch is not None:
             watch.is_ended = True
-            _begin(watch.take_apart())
+            begin(watch.take_apart(), STEPS_AT_ONCE)
 
     def _on_due(self, now_ms: int) -> int | None:
-        _begin(_expire(self.deadlines.pop_due(now_ms), now_ms))
+        begin(_expire(self.deadlines.pop_due(now_ms), now_ms), STEPS_AT_ONCE)
         return self.deadlines.next_deadline_ms()
 
 
@@ -143,7 +144,7 @@ class Fetch:
 
     def run(self, steps: Steps[None]) -> None:
         """Do work that `abandon` cancels."""
-        if (work := _begin(steps)) is not None and not work.done():
+        if (work := begin(steps, STEPS_AT_ONCE)) is not None and not work.done():
             self._work = work
 
     def _serve(self, preparation: Steps[bool]) -> Steps[None]:
@@ -207,6 +208,8 @@ class Fetch:
         for asked in list(watch.session.dirty) if watch and is_incremental else self._asked:
             if room <= 0 and (is_cold or (size and is_incremental)):
                 break  # the rest stays dirty, and comes first in the next answer
+            if asked.partition is None and (loading := reader.look_up(self, asked)):
+                yield from loading
             asked.has_changed = False
             read = reader.read(self, asked, room, not size)
             if read is None:
@@ -365,9 +368,9 @@ class Fetch:
             if self._is_working:  # the session may be half up to date
                 fetches.sessions.remove(self._watch.session.session_id)
         elif self._is_watching:
-            _begin(fetches.watchers.discard(self))
+            begin(fetches.watchers.discard(self), STEPS_AT_ONCE)
         if len(self._asked) > STEPS_AT_ONCE:
-            _begin(slices.release(self._asked))
+            begin(slices.release(self._asked), STEPS_AT_ONCE)
         if self._is_parked:
             fetches.deadlines.discard(self)
             if self.replica_id >= 0:
@@ -418,15 +421,6 @@ class _SessionWatch:
     def _let_go(self, partition: Partition) -> None:
         del self._asked[partition]
         self._watchers.remove(self, partition)
-
-
-def _begin(steps: Steps[None]) -> asyncio.Future[None] | None:
-    left = STEPS_AT_ONCE
-    for _ in steps:
-        left -= 1
-        if not left:
-            return slices.spawn(steps)
-    return None
 
 
 def _expire(due: list[Fetch], now_ms: int) -> Steps[None]:

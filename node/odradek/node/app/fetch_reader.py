@@ -17,6 +17,7 @@ from odradek.node.partition.replicas import Partition
 from odradek.node.partition.replication import Replication
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Buffer
+from odradek.proto.slices import Steps
 from odradek.storage.region import Region
 
 if TYPE_CHECKING:
@@ -52,6 +53,18 @@ class FetchReader:
         self._replication = replication
         self._replicas = replication.replicas
         self._topic_name = topic_name
+
+    def look_up(self, fetch: Fetch, asked: FetchPartition) -> Steps[None] | None:
+        """Before the first `read`. For a partition that is not open, returns the work that loads its log."""
+        topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
+        if topic is None:
+            return None
+        partition = self._replicas.get(topic, asked.index)
+        if partition is None:
+            return self._replicas.prepare(topic, asked.index)
+        if partition.replica.is_leader and not self._replicas.updates:  # spares `read` the same look-up
+            asked.partition = partition
+        return None
 
     def read(self, fetch: Fetch, asked: FetchPartition, room: int, is_first: bool) -> PartitionRead | None:
         """`room`: the bytes left in the response, which the first partition with records may exceed.
@@ -136,7 +149,7 @@ class FetchReader:
         if asked.fetch_offset >= read.end_offset:
             read.is_at_end = True
             return read
-        limit = max(0, min(asked.max_bytes, room))
+        limit = asked.max_bytes if 0 <= asked.max_bytes <= room else max(0, min(asked.max_bytes, room))
         throttle = self._replication.throttle
         if not (limit or is_first) or (is_follower and not throttle.may_send(partition, fetch.replica_id)):
             return read

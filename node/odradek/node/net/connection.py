@@ -153,8 +153,9 @@ class Connection(asyncio.BufferedProtocol):
         handler = self._handler
         if handler is None:
             return
-        is_simple = self._reading and nbytes <= SMALL_BYTES and not must_queue
-        frame = self._reader.sole_frame(nbytes) if is_simple else None
+        frame = None
+        if self._reading and nbytes <= SMALL_BYTES and not must_queue:
+            frame = self._reader.sole_frame(nbytes)
         if frame is None:
             self._reader.buffer_updated(nbytes)
             if self._inbox is not None:
@@ -190,12 +191,13 @@ class Connection(asyncio.BufferedProtocol):
 
     def write(self, parts: Sequence[Part]) -> None:
         """Send one answer, perhaps of no bytes. Answers to frames that arrived together leave in one write."""
-        handler = self._handler
-        if handler is None:
+        handler, transport = self._handler, self.transport
+        if handler is None or transport is None or transport.is_closing():
             return
         if self._inbox is not None:
             self._inbox.on_answered(self._taken - handler.unanswered())
-        size = len(parts[0]) if len(parts) == 1 else sum(map(len, parts))
+        sole: Any = parts[0] if len(parts) == 1 else None
+        size = sum(map(len, parts)) if sole is None else len(sole)
         if self._corked is not None:
             self._corked += parts
             self._corked_bytes += size
@@ -204,7 +206,12 @@ class Connection(asyncio.BufferedProtocol):
             if not self._sending:
                 self._send_soon()
         else:
-            self._transmit(parts, size)
+            if sole is None:
+                self._transmit(parts, size)
+            else:  # most responses, which save a call
+                self._active = True
+                self._listener.bytes_out += size
+                transport.write(sole)
             if self._eof and not handler.unanswered():
                 self.close()  # a half-closed peer has all its answers
 
@@ -324,9 +331,7 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._active = True
         self._listener.bytes_out += size
-        if len(buffers) == 1:
-            transport.write(buffers[0])
-        elif size and self._has_writelines:
+        if size and self._has_writelines:
             transport.writelines(buffers)
         elif size:
             transport.write(b"".join(buffers))

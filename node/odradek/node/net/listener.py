@@ -17,7 +17,7 @@ from odradek.storage.repeats import Repeats
 
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
 _LARGE_READS_PER_TURN = 2
-_READS_PER_CHECK = 16
+_READS_PER_CHECK = 32
 _CROWD_READS = 64
 _CROWD_S = 0.008
 
