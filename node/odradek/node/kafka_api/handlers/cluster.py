@@ -8,9 +8,10 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Mapping
+from functools import cache
 from typing import Final
 
-from odradek.node.app.api import Resource
+from odradek.node.app.api import Api, Resource
 from odradek.node.app.calls import NoAnswerError, after
 from odradek.node.app.context import RequestContext
 from odradek.node.controller.features import SUPPORTED, FeatureUpdate, UpgradeType, is_supported
@@ -43,13 +44,7 @@ def api_versions(
     if version >= 3:
         node.client_metrics.note_software(context, *software)
     response = ApiVersionsResponse(finalized_features_epoch=node.image.applied_index)
-    for api in sorted(node.calls.apis.values()):
-        # Older librdkafka silently stops compressing unless Produce 0 is listed (KAFKA-18659).
-        first = 0 if api.key is ApiKey.PRODUCE else api.min_version
-        if not api.is_inter_broker and (node.config.http_listener or api.key not in _TELEMETRY):
-            response.api_keys.append(
-                response.ApiVersion(api_key=api.key, min_version=first, max_version=api.max_version)
-            )
+    response.api_keys = _advertised(tuple(node.calls.apis.values()), bool(node.config.http_listener))
     response.supported_features = [
         response.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
         for name, levels in sorted(SUPPORTED.items())
@@ -61,6 +56,20 @@ def api_versions(
         if level > 0
     ]
     return response
+
+
+@cache
+def _advertised(table: tuple[Api, ...], has_telemetry: bool) -> list[ApiVersionsResponse.ApiVersion]:
+    return [
+        ApiVersionsResponse.ApiVersion(
+            api_key=api.key,
+            # Older librdkafka silently stops compressing unless Produce 0 is listed (KAFKA-18659).
+            min_version=0 if api.key is ApiKey.PRODUCE else api.min_version,
+            max_version=api.max_version,
+        )
+        for api in sorted(table)
+        if not api.is_inter_broker and (has_telemetry or api.key not in _TELEMETRY)
+    ]
 
 
 def describe_cluster(
