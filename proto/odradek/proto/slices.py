@@ -4,7 +4,7 @@ Long work is a generator. Each `yield` ends a *step* of at most a millisecond, u
 work may pause there, and anything may change during the pause. So it iterates over a copy or an immutable value, and it
 checks a condition in the same step in which it relies on it.
 
-All long work of a loop shares one slice in each turn. So thirty large requests delay others no more than one does.
+All long work of a loop shares one slice at a time. So thirty large requests delay others no more than one does.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ Steps = Generator[None, None, T]
 FIRST_SLICE_S: Final = 0.0005
 """New work runs so long at once, so a small request does not queue behind large ones."""
 SLICE_S: Final = 0.002
-"""Short, because a Produce needs about four turns on each node."""
+_FREE_TURNS: Final = 4
+"""Between two slices, unless they take long. A Produce or a gRPC message needs several turns."""
 _FIRST_SLICES_S: Final = 0.004
 _BRIEF_S: Final = 0.00005
 """The first slice after those of one turn have taken _FIRST_SLICES_S together."""
@@ -105,9 +106,12 @@ class _Queue:
         self.new: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
         self.old: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
 
-    def take_turn(self, loop: asyncio.AbstractEventLoop) -> None:
+    def take_turn(self, loop: asyncio.AbstractEventLoop, free_turns: int = 0, free_until: float = 0) -> None:
         clock = _clock(loop)
         began = clock()
+        if free_turns and began < free_until and not self.new:
+            loop.call_soon(self.take_turn, loop, free_turns - 1, free_until)
+            return
         self.first_slices_s = 0.0
         new, self.new = self.new, deque()
         for works, until in (new, began + SLICE_S / 2), (self.old, began + SLICE_S):
@@ -119,7 +123,7 @@ class _Queue:
                     break
         self.old += new
         if self.new or self.old:
-            loop.call_soon(self.take_turn, loop)
+            loop.call_soon(self.take_turn, loop, _FREE_TURNS, clock() + SLICE_S / 2)
         else:
             del _queues[loop]
 

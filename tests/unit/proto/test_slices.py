@@ -26,7 +26,7 @@ def runner():
         yield runner
 
 
-def test_all_long_work_shares_one_slice_a_turn_and_short_work_does_not_wait(runner):
+def test_all_long_work_shares_one_slice_in_five_turns_and_short_work_does_not_wait(runner):
     async def check(loop):
         endless = slices.run(loop.work(10**9))
         works = asyncio.gather(*(slices.run(loop.work(25)) for _ in range(30)))
@@ -38,7 +38,8 @@ def test_all_long_work_shares_one_slice_a_turn_and_short_work_does_not_wait(runn
         assert short.done()
         while not works.done():
             before = loop.steps
-            await asyncio.sleep(0)
+            for _ in range(5):
+                await asyncio.sleep(0)
             assert loop.steps - before == 10
         assert works.result() == ["done"] * 30
         endless.cancel()
