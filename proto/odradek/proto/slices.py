@@ -27,6 +27,7 @@ FIRST_SLICE_S: Final = 0.0005
 SLICE_S: Final = 0.002
 _FREE_TURNS: Final = 4
 """Between two slices, unless they take long. A Produce or a gRPC message needs several turns."""
+_URGENT_SLICE_S: Final = 0.003
 _FIRST_SLICES_S: Final = 0.004
 _BRIEF_S: Final = 0.00005
 """The first slice after those of one turn have taken _FIRST_SLICES_S together."""
@@ -61,6 +62,17 @@ def later(steps: Steps[None]) -> asyncio.Future[None]:
     future.add_done_callback(_raise_its_error)
     _queue(loop).new.append((steps, future))
     return future
+
+
+def hurry(future: asyncio.Future[Any]) -> None:
+    """Give paused work a slice of its own beside the shared one: for the work that a failover waits for."""
+    if future.done():
+        return
+    queue = _queue(future.get_loop())
+    for works in queue.new, queue.old:
+        for work in [work for work in works if work[1] is future]:
+            works.remove(work)
+            queue.urgent.append(work)
 
 
 def finish(steps: Steps[T]) -> T:
@@ -103,6 +115,7 @@ class _Queue:
 
     def __init__(self) -> None:
         self.first_slices_s = 0.0
+        self.urgent: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
         self.new: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
         self.old: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
 
@@ -122,7 +135,11 @@ class _Queue:
                 if clock() >= until:
                     break
         self.old += new
-        if self.new or self.old:
+        if self.urgent:
+            work = self.urgent.popleft()
+            if not _advance(*work, clock, clock() + _URGENT_SLICE_S):
+                self.urgent.append(work)
+        if self.urgent or self.new or self.old:
             loop.call_soon(self.take_turn, loop, _FREE_TURNS, clock() + SLICE_S / 2)
         else:
             del _queues[loop]

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, hurry
 
 from .applied import Applied
 from .core.messages import Message, SnapshotChunk, TimeoutNow
@@ -47,7 +47,7 @@ class GroupServices:
     writer: WalWriter
     snapshots: SnapshotStore
     snapshot_queue: SnapshotQueue
-    run: Callable[[Steps[None]], None]
+    run: Callable[[Steps[None]], asyncio.Future[None]]
     """Run steps in slices until the host ends."""
     send: Callable[[int, int, Message], None]
     """Have a message (to, group id, message) sent at the end of this turn."""
@@ -65,6 +65,8 @@ class RaftGroup:
     def __init__(self, group_id: int, raft: Raft, machine: StateMachine, services: GroupServices) -> None:
         self.group_id = group_id
         self.raft = raft
+        self.is_urgent = False
+        """Set by the user: entries are applied ahead of other long work."""
         # Set by the host: the deadline under which the group is in its heap.
         self.scheduled_ms: int | None = None
         self._applied = Applied(group_id, machine)
@@ -314,7 +316,9 @@ class RaftGroup:
         self._requests.settle(self.raft)
         self._tell_membership()
         if self._applied.backlog and self._may_apply and not self._is_applying:
-            self._services.run(self._apply_backlog())
+            applying = self._services.run(self._apply_backlog())
+            if self.is_urgent:
+                hurry(applying)
 
     def add_snapshot(self, index: int, data: bytes) -> None:
         """The stored snapshot, before anything else happens."""

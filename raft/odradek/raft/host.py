@@ -399,14 +399,14 @@ class RaftHost:
             # Why ignored: the loop was closed without `stop`; nobody is left who could be told.
             logger.debug("%s: the event loop is closed", self.path)
 
-    def _call_later(self, seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
+    def _call_later(self, seconds: float, callback: Callable[[], object]) -> asyncio.TimerHandle:
         return self._loop.call_later(seconds, self._guard, callback)
 
     def _run_later(self, seconds: float, steps: Steps[None]) -> None:
         self._call_later(seconds, partial(self._run, steps))
 
-    def _run(self, steps: Steps[None]) -> None:
-        slices.run(self._guarded(steps))
+    def _run(self, steps: Steps[None]) -> asyncio.Future[None]:
+        return slices.run(self._guarded(steps))
 
     def _guarded(self, steps: Steps[None]) -> Steps[None]:
         """`_guard` for long work."""
@@ -420,7 +420,7 @@ class RaftHost:
         except Exception as error:
             self._fail(error)
 
-    def _guard(self, callback: Callable[[], None]) -> None:
+    def _guard(self, callback: Callable[[], object]) -> None:
         """The boundary of all work on the loop: whatever escapes ends the host, a failing disk and a broken
         invariant alike."""
         if self._services is None or self.failure is not None:

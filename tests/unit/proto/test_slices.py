@@ -71,3 +71,16 @@ def test_a_sort_in_steps_is_stable(count):
         return number % 7
 
     assert slices.finish(slices.in_order(range(count), key)) == sorted(range(count), key=key)
+
+
+def test_hurried_work_does_not_share_its_slice(runner):
+    async def check(loop):
+        others = [slices.run(loop.work(10**9)) for _ in range(30)]
+        slices.hurry(urgent := slices.run(loop.work(50)))
+        before = loop.steps
+        await urgent
+        assert loop.steps - before <= 100
+        for other in others:
+            other.cancel()
+
+    runner.run(check(runner.get_loop()))

@@ -129,6 +129,7 @@ class Controller:
 
     def attach(self, log: RaftGroup) -> None:
         self._log = log
+        log.is_urgent = True
         self._operations.attach(log)
 
     def open(self) -> None:

@@ -146,6 +146,8 @@ class Operations:
         """Starts the next entry unless one is being made or in flight."""
         if not self._in_flight and (self._judging is None or self._judging.done()):
             self._judging = slices.spawn(self._propose_next())
+        if self._urgent and self._judging is not None:
+            slices.hurry(self._judging)
 
     def _propose_next(self) -> Steps[None]:
         while (self._urgent or self._ordinary) and not self._in_flight:
