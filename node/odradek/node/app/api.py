@@ -11,7 +11,7 @@ from odradek.node.runtime.deferred import Deferred
 from odradek.proto import slices
 from odradek.proto.durations import Durations
 from odradek.proto.kafka.api import ApiKey
-from odradek.proto.kafka.schema import Message
+from odradek.proto.kafka.schema import Buffer, Message
 
 
 class Owner(Enum):
@@ -96,7 +96,7 @@ class CloseConnection(Exception):
 class EncodedResponse(NamedTuple):
     """A response as the active controller has encoded it, from its header on."""
 
-    data: bytes
+    data: Buffer
 
 
 Outcome = Message | CloseConnection | EncodedResponse | None

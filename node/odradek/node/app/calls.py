@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Owner, Route, answer_of, settled
 from odradek.node.app.context import RequestContext
-from odradek.node.app.envelope import wrap
+from odradek.node.app.envelope import unwrap_response, wrap
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.operations import ControllerError, not_controller
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -185,6 +185,9 @@ class Calls:
                     return await settled(self.here(context, request, version))
             sending = self._send(api, target, context, request, version, deadline)
             response = await (self._unless_replaced(sending, target, request) if to is None else sending)
+            if not _is_forwarded(api):
+                return response
+            data = await run(unwrap_response(response))
         except PeerNotReachedError as error:
             raise NoAnswerError(unreached, str(error)) from None
         except (ConnectionError, TimeoutError) as error:
@@ -192,14 +195,11 @@ class Calls:
             raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, reason) from None
         except EncodeError as error:
             raise NoAnswerError(ErrorCode.INVALID_REQUEST, str(error)) from None
-        if not _is_forwarded(api):
-            return response
         if response.error_code:
             raise _rejection(api, ErrorCode(response.error_code))
         with contextlib.suppress(TimeoutError):  # the change is made, even if this node does not see it yet
             async with asyncio.timeout(CATCH_UP_S):
                 await self._catch_up()
-        data = response.response_data
         return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
 
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:

@@ -2,11 +2,16 @@
 
 The identity is Kafka's `DefaultPrincipalData`, with the rest of the `RequestContext` in tagged fields. Pure.
 
+A long response travels deflated. That of a CreateTopics repeats the configs of each topic: 12 MB for 10,000 topics. The
+transport would copy it several times, each time in one turn, and Raft's heartbeats share its connection.
+
 Source: KIP-590; Kafka's `EnvelopeRequest.json`, `DefaultPrincipalData.json`.
 """
 
 from __future__ import annotations
 
+import zlib
+from contextlib import suppress
 from ipaddress import ip_address
 from struct import Struct
 from typing import Final
@@ -14,14 +19,16 @@ from typing import Final
 from odradek.node.app.context import RequestContext
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.headers import RequestHeader, request_frame_steps
-from odradek.proto.kafka.messages.controller import EnvelopeRequest
+from odradek.proto.kafka.messages.controller import EnvelopeRequest, EnvelopeResponse
 from odradek.proto.kafka.primitives import DecodeError
-from odradek.proto.kafka.schema import Message, boolean, int32, string
+from odradek.proto.kafka.schema import Buffer, Message, boolean, int32, string
 from odradek.proto.slices import Steps
 
 _VERSION: Final = Struct(">h")
 _IDENTITY_VERSION: Final = 0
 _NOBODY: Final = -1
+_PLAIN_BYTES_MAX: Final = 256 * 1024
+_STEP_BYTES: Final = 64 * 1024
 
 
 class ForwardedIdentity(Message, versions="0", flexible="0+"):
@@ -61,6 +68,7 @@ def wrap(context: RequestContext, request: Message, version: int, node_id: int) 
         request_data=b"".join(frame)[4:],
         request_principal=_VERSION.pack(_IDENTITY_VERSION) + encode_to_bytes(identity, _IDENTITY_VERSION),
         client_host_address=_packed(context.client_host),
+        accepts_deflated=True,
     )
 
 
@@ -80,6 +88,32 @@ def unwrap(envelope: EnvelopeRequest, carrier: RequestContext) -> RequestContext
         client_host=_host(envelope.client_host_address),
         received_by=None if identity.node_id == _NOBODY else identity.node_id,
     )
+
+
+def wrap_response(envelope: EnvelopeRequest, data: Buffer) -> Steps[EnvelopeResponse]:
+    if len(data) <= _PLAIN_BYTES_MAX or not envelope.accepts_deflated:
+        return EnvelopeResponse(response_data=bytes(data))
+    deflater, pieces = zlib.compressobj(1), []
+    for start in range(0, len(data), _STEP_BYTES):
+        pieces.append(deflater.compress(data[start : start + _STEP_BYTES]))
+        yield
+    return EnvelopeResponse(response_data=b"".join((*pieces, deflater.flush())), inflated_bytes=len(data))
+
+
+def unwrap_response(response: EnvelopeResponse) -> Steps[Buffer]:
+    """The response inside, from its header on. Raises ConnectionError."""
+    rest = response.response_data or b""
+    if not response.inflated_bytes:
+        return rest
+    inflater, data = zlib.decompressobj(), bytearray()
+    with suppress(zlib.error):
+        while len(data) <= response.inflated_bytes and (piece := inflater.decompress(rest, _STEP_BYTES)):
+            data += piece
+            rest = inflater.unconsumed_tail
+            yield
+    if not inflater.eof or len(data) != response.inflated_bytes:
+        raise ConnectionError("the response of the active controller cannot be inflated")
+    return data
 
 
 def _identity(data: bytes | None) -> ForwardedIdentity:

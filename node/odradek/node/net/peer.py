@@ -26,7 +26,7 @@ from odradek.proto.kafka.headers import (
     decode_response_header,
     request_frame_steps,
 )
-from odradek.proto.kafka.schema import Message
+from odradek.proto.kafka.schema import Buffer, Message
 from odradek.proto.slices import Steps
 
 Address = tuple[str, int]
@@ -57,7 +57,7 @@ def encode_request(message: Message, version: int, client_id: str | None) -> Ste
     return b"".join((yield from request_frame_steps(header, message)))[4:]
 
 
-def decode_response(frame: bytes, key: ApiKey, version: int) -> Steps[Message]:
+def decode_response(frame: Buffer, key: ApiKey, version: int) -> Steps[Message]:
     """The response to such a request. Raises PeerUnavailableError."""
     try:
         _, position = decode_response_header(frame, int(key), version)

@@ -10,7 +10,7 @@ from time import perf_counter_ns
 
 from odradek.node.app.api import Owner
 from odradek.node.app.context import RequestContext
-from odradek.node.app.envelope import IdentityError, unwrap
+from odradek.node.app.envelope import IdentityError, unwrap, wrap_response
 from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.services import Services
@@ -42,7 +42,8 @@ async def envelope(
     # The other broker looks for the next controller.
     if await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,))):
         return EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER)
-    return EnvelopeResponse(response_data=await slices.run(_encode(header, response)))
+    data = await slices.run(_encode(header, response))
+    return await slices.run(wrap_response(request, data))
 
 
 async def answer_node(node: Services, frame: bytes) -> bytes:
@@ -56,7 +57,7 @@ async def answer_node(node: Services, frame: bytes) -> bytes:
     elapsed_ns = perf_counter_ns() - started_ns
     node.calls.durations[header.api_key][elapsed_ns.bit_length()] += 1
     node.calls.durations[header.api_key][SUM] += elapsed_ns
-    return await slices.run(_encode(header, response))
+    return bytes(await slices.run(_encode(header, response)))
 
 
 def _decode(node: Services, frame: bytes) -> Steps[tuple[RequestHeader, Message]]:
@@ -73,9 +74,9 @@ def _decode(node: Services, frame: bytes) -> Steps[tuple[RequestHeader, Message]
     return header, (yield from decode_steps(request_class(key), version, memoryview(frame), position))
 
 
-def _encode(header: RequestHeader, response: Message) -> Steps[bytes]:
-    """From its header on, without the size."""
+def _encode(header: RequestHeader, response: Message) -> Steps[memoryview]:
+    """From its header on, without the size. A response without records is one buffer."""
     key, version, correlation_id, _ = header
     response = yield from for_client(response, key, version)
-    first, *rest = yield from response_frame_steps(correlation_id, key, version, response)
-    return b"".join((memoryview(first)[4:], *rest))
+    (frame,) = yield from response_frame_steps(correlation_id, key, version, response)
+    return memoryview(frame)[4:]
