@@ -49,7 +49,7 @@ class Metadata(RuleBasedStateMachine):
         for topic_id in delta.deleted_topics:
             del self.followed[topic_id]
         for topic_id, topic in delta.changed_topics.items():
-            assert (topic_id not in self.followed) == delta.is_new(topic)
+            assert (topic_id not in self.followed) == (topic_id in delta.created_ids)
             self.followed[topic_id] = topic.name
 
     def commit(self, records: Sequence[Record]) -> None:

@@ -66,13 +66,14 @@ class _Move:
 
 
 class MetadataDelta:
-    """Changes from `before` on. `changed_topics` holds topics as they are now, new ones among them;
+    """Changes from `before` on. `changed_topics` holds topics as they are now, those of `created_ids` too;
     `deleted_topics` as they last were. In `changed_configs` and `changed_brokers` None means gone.
     """
 
     def __init__(self, before: MetadataImage, interned: Interned | None = None) -> None:
         self.before = before
         self.changed_topics: dict[bytes, TopicImage] = {}
+        self.created_ids: set[bytes] = set()
         self.deleted_topics: dict[bytes, TopicImage] = {}
         self.changed_configs: dict[ConfigResource, Configs | None] = {}
         self.changed_brokers: dict[int, BrokerImage | None] = {}
@@ -85,10 +86,6 @@ class MetadataDelta:
         self._layouts = defaultdict(int, before.layouts)
         self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
         """By the id of a run, which is unique as long as the run is kept here."""
-
-    def is_new(self, topic: TopicImage) -> bool:
-        """Whether a changed topic was created by this delta."""
-        return topic.topic_id not in self.before.topics_by_id
 
     def replay(self, record: Record, index: int) -> Steps[None]:
         """Takes over a record of the entry `index`."""
@@ -195,6 +192,7 @@ class MetadataDelta:
         self.changed_brokers[record.broker_id] = broker
 
     def _replay_topic(self, record: TopicRecord, index: int) -> Steps[None]:
+        self.created_ids.add(record.topic_id)
         self.changed_topics[record.topic_id] = TopicImage(
             record.name, record.topic_id, (yield from self._partitions(record.partitions))
         )
@@ -246,6 +244,7 @@ class MetadataDelta:
         for partition in topic.partitions:
             self._layouts[partition.layout] -= 1
             yield
+        self.created_ids.discard(record.topic_id)
         self.changed_topics.pop(record.topic_id, None)
         earlier = self.before.topics_by_id.get(record.topic_id)
         if earlier is not None:
@@ -302,13 +301,16 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
     delta.next_producer_id = after.next_producer_id
     for topic in after.topics_by_id.values():
         yield
-        if before.topics_by_id.get(topic.topic_id) != topic:
+        earlier = before.topics_by_id.get(topic.topic_id)
+        if earlier is None:
+            delta.created_ids.add(topic.topic_id)
+        if earlier is None or earlier != topic:
             delta.changed_topics[topic.topic_id] = topic
     for topic_id, topic in before.topics_by_id.items():
         yield
         if topic_id not in after.topics_by_id:
             delta.deleted_topics[topic_id] = topic
-    for resource, configs in after.configs.items():
+    for resource, configs in zip(after.configs, after.configs.values(), strict=True):
         yield
         if before.configs.get(resource) != configs:
             delta.changed_configs[resource] = configs

@@ -94,11 +94,9 @@ class Assignments:
     def on_image(self, delta: MetadataDelta, image: object) -> None:
         """Every image, in order; the first is what was there before this life of the node."""
         is_first, self._is_first = self._is_first, False
-        known = delta.before.topics_by_id
         deleted = list(delta.deleted_topics.values())
         if not is_first:
-            created = [one for topic_id, one in delta.changed_topics.items() if topic_id not in known]
-            self._replicas.on_topics_created(created)
+            self._replicas.on_topics_created(delta.created_ids)
         reconfigured = self._reconfigured(delta)
         if deleted or reconfigured:
             self._replicas.on_topics_changed(deleted, reconfigured)

@@ -339,9 +339,9 @@ class Replicas:
 
     # -- image and failures
 
-    def on_topics_created(self, created: Iterable[TopicImage]) -> None:
+    def on_topics_created(self, topic_ids: Iterable[bytes]) -> None:
         """Topics that did not exist before, in no life of this node."""
-        self._created.update(topic.topic_id for topic in created)
+        self._created.update(topic_ids)
 
     def close(self, partition: Partition, error: ErrorCode) -> None:
         """The partition is no longer here; whoever waits for it gets `error`. Its log is the caller's."""

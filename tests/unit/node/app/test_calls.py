@@ -11,7 +11,7 @@ from odradek.node.app import calls
 from odradek.node.app.api import CloseConnection, settled
 from odradek.node.app.calls import Calls, after
 from odradek.node.app.context import RequestContext
-from odradek.node.app.envelope import unwrap, wrap
+from odradek.node.app.envelope import unwrap, unwrap_response, wrap
 from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.handlers.envelope import answer_node
 from odradek.node.kafka_api.table import TABLE
@@ -167,6 +167,7 @@ def test_an_envelope_has_the_client_in_the_format_of_kafka(host):
 
 
 async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
+    monkeypatch.setattr("odradek.node.app.envelope._PLAIN_BYTES_MAX", 0)
     async with Broker(grpc=False, settings={"delete.topic.enable": False}) as broker:
         node = broker._node._services
 
@@ -176,7 +177,7 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
                 setattr(envelope, name, value)
             response = await settled(node.calls.here(context, envelope))
             return response.error_code or finish(
-                decode_response(response.response_data, request.INFO.key, version)
+                decode_response(finish(unwrap_response(response)), request.INFO.key, version)
             )
 
         for version, error in ((2, E.INVALID_REQUEST), (3, E.TOPIC_DELETION_DISABLED)):

@@ -120,7 +120,7 @@ def test_partition_changes_share_what_is_equal():
     assert partitions[0] is before.topics_by_name["a"].partitions[0]
     assert (partitions[1].leader_epoch, partitions[1].partition_epoch) == (1, 1)
     assert list(delta.changed_topics) == [ID]
-    assert not delta.is_new(delta.changed_topics[ID])
+    assert not delta.created_ids
 
 
 @pytest.mark.parametrize(

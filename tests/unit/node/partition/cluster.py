@@ -84,6 +84,7 @@ class Delta:
     deleted_topics: dict[bytes, Topic]
     changed_configs: dict[tuple[int, str], object]
     changed_brokers: dict[int, object]
+    created_ids: set[bytes]
 
 
 def delta_between(before, after):
@@ -94,6 +95,7 @@ def delta_between(before, after):
         {topic_id: topic for topic_id, topic in old.items() if topic_id not in new},
         {(2, name): None for name, config in after.configs.items() if before.configs.get(name) != config},
         {one: broker for one, broker in after.brokers.items() if before.brokers.get(one) != broker},
+        new.keys() - old.keys(),
     )
 
 
