@@ -15,7 +15,9 @@ import sys
 from typing import Final
 
 INTERVAL_S: Final = 0.02
-UNFROZEN_MAX: Final = 10_000
+BUSY_INTERVAL_S: Final = 0.003
+"""After a pass, because long work makes a thousand objects in a millisecond."""
+UNFROZEN_MAX: Final = 5_000
 START_S: Final = 5.0
 """No pass runs for so long while the node starts, because nearly all objects of a start stay."""
 FULL_INTERVAL_S: Final = 3600.0
@@ -49,17 +51,19 @@ class GarbageCollector:
         self._tick()
 
     def _tick(self) -> None:
-        self._timer = self._loop.call_later(INTERVAL_S, self._tick)
         self._ticks += 1
         # Python's count is cheap, but it misses new objects that replace frozen ones.
         if gc.get_count()[0] > UNFROZEN_MAX or (
             self._ticks % _COUNT_EVERY == 0 and _unfrozen() > UNFROZEN_MAX
         ):
+            self._ticks = 0
             gc.collect(0)
             if _unfrozen() > UNFROZEN_MAX // 2:
                 # Not generation 2: its pass untracks dicts of plain values, which then escape the freeze.
                 gc.collect(1)
                 gc.freeze()
+        interval_s = BUSY_INTERVAL_S if self._ticks < _COUNT_EVERY else INTERVAL_S
+        self._timer = self._loop.call_later(interval_s, self._tick)
         if self._loop.time() >= self._full_at_s:
             self._full_at_s = self._loop.time() + FULL_INTERVAL_S
             if sys.getallocatedblocks() > FULL_GROWTH * self._blocks:
