@@ -1,4 +1,4 @@
-"""ListOffsets and Fetch as the gRPC services and Consume send them, for any number of partitions."""
+"""What the gRPC services, Publish and Consume share to ask about any number of partitions."""
 
 from __future__ import annotations
 
@@ -12,13 +12,19 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from odradek.proto.slices import Steps, release, run
+from odradek.proto.slices import Steps, finish, release, run
 
 PARTITIONS_MAX: Final = 500
 """In one ListOffsets or Produce, so that the time for an answer does not grow with the client's request."""
+FEW: Final = 8
 
 Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 T = TypeVar("T")
+
+
+async def work_on(count: int, steps: Steps[T]) -> T:
+    """`run` for work that grows only with `count` partitions. For a few, slices would cost more than the work."""
+    return finish(steps) if count <= FEW else await run(steps)
 
 
 def drained(items: list[T]) -> Iterator[T]:
@@ -95,7 +101,8 @@ async def fetch_within_limit(
         request.max_wait_ms, request.max_bytes = 0, size // copies
         response = await ask(request)
         claim.hold(held + copies * _records_size(response))
-    await run(release(request.topics))
+    if len(request.topics) > PARTITIONS_MAX:
+        await run(release(request.topics))
     return response
 
 

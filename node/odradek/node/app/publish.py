@@ -36,7 +36,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.partitioner import CACHED_KEY_SIZE, partition_for
 from odradek.proto.kafka.record_batch import Entry, new_batch_steps
-from odradek.proto.slices import Steps, run
+from odradek.proto.slices import Steps, finish, run
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producer_entry import BATCHES_RETAINED
 
@@ -46,7 +46,9 @@ BATCH_SLACK_BYTES: Final = 1024
 RECORD_OVERHEAD_BYTES: Final = 21
 HEADER_OVERHEAD_BYTES: Final = 10
 RECORDS_PER_STEP: Final = 64
-"""A step for each small record would cost a tenth of the throughput."""
+"""A step for each small record would cost throughput."""
+SHORT_BYTES: Final = 4096
+"""A single record of this size is handled without the cost of slices."""
 RETRY_PAUSE_S: Final = 0.1
 GRACE_S: Final = 2.0
 """Beyond the deadline, for the leader's response: it may say that nothing was written."""
@@ -102,6 +104,7 @@ class _Job(NamedTuple):
     identity: Identity | None
     deadline: float
     offsets: list[int]
+    is_short: bool
 
 
 class PublishService:
@@ -127,12 +130,14 @@ class PublishService:
     ) -> tuple[list[int], list[int]]:
         """Returns the partition and the offset of each record. Raises PublishError."""
         topic = self._controller.image.topic(command.topic) or await self._create(command.topic, deadline)
-        chosen, writes = await run(self._plan(command, len(topic.partitions)))
+        is_short = len(command.records) == 1 and size_of(command.records[0]) <= SHORT_BYTES
+        planning = self._plan(command, len(topic.partitions))
+        chosen, writes = finish(planning) if is_short else await run(planning)
         name = command.producer_name
         identity = Identity(producer_id_of(name), command.sequence) if name else self._pool.borrow()
         offsets = [-1] * len(chosen)
         try:
-            await self._write(_Job(context, command, identity, deadline, offsets), writes)
+            await self._write(_Job(context, command, identity, deadline, offsets, is_short), writes)
         finally:
             if identity is not None and not name:
                 self._pool.give_back(identity, len(chosen))
@@ -224,7 +229,8 @@ class PublishService:
             if len(writes) > 1 and len(parts := await run(self._divide(job.command.topic, writes))) > 1:
                 await asyncio.gather(*(self._write(job, part) for part in parts))
                 return
-            request = await run(_request(job, writes))
+            building = _request(job, writes)
+            request = finish(building) if job.is_short else await run(building)
             try:
                 response = await self._calls.attempt(job.context, request, job.deadline + GRACE_S)
             except NoAnswerError as failure:

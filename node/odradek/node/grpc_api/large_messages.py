@@ -38,15 +38,23 @@ def parse(message_class: Any, data: bytes) -> Steps[Any]:
     return message
 
 
+def long_lists(response: Any) -> list[tuple[Any, Any]]:
+    """The fields that `encode` needs steps for, with their values."""
+    return [
+        (field, value)
+        for field, value in response.ListFields()
+        if field.is_repeated and len(value) > ENCODED_AT_ONCE and field.message_type
+    ]
+
+
 def encode(response: Any) -> Steps[bytes]:
     """Takes long lists of messages out of `response`, and encodes them one by one. The order of fields is free."""
     lists = bytearray()
-    for field, value in response.ListFields():
-        if field.is_repeated and field.message_type and len(value) > ENCODED_AT_ONCE:
-            key = uvarint(field.number << 3 | _WITH_LENGTH)
-            for one in value:
-                data = one.SerializeToString()
-                lists += key + uvarint(len(data)) + data
-                yield
-            response.ClearField(field.name)
+    for field, value in long_lists(response):
+        key = uvarint(field.number << 3 | _WITH_LENGTH)
+        for one in value:
+            data = one.SerializeToString()
+            lists += key + uvarint(len(data)) + data
+            yield
+        response.ClearField(field.name)
     return b"".join((response.SerializeToString(), lists))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from odradek.node.app.own_requests import PARTITIONS_MAX, drained, fetch_within_limit
+from odradek.node.app.own_requests import PARTITIONS_MAX, drained, fetch_within_limit, work_on
 from odradek.node.controller.topics import name_error
 from odradek.node.grpc_api.arguments import chosen, some
 from odradek.node.grpc_api.log_messages import ProduceBatches, encode_fetched
@@ -68,6 +68,7 @@ def timestamp_of(position: record_pb2.Position) -> int:
 
 async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
     some(request.partitions, "partitions")
+    count = len(request.partitions)
     asked = ProduceRequest(acks=acks_of(request.acks), timeout_ms=call.timeout_ms())
 
     def add_batches() -> Steps[None]:
@@ -76,7 +77,7 @@ async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
             asked.topic_data.append(asked.TopicProduceData(name=name, partition_data=[partition]))
             yield
 
-    await run(add_batches())
+    await work_on(count, add_batches())
     answer = pb.ProduceResponse()
     response = await call.ask_here(asked)
 
@@ -95,7 +96,7 @@ async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
                 )
                 yield
 
-    await run(add_results())
+    await work_on(count, add_results())
     return answer
 
 
@@ -105,7 +106,7 @@ async def fetch(call: Call, request: pb.FetchRequest) -> bytes:
         raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
     bytes_max = TIGHT_BYTES_MAX if call.node.memory.is_tight else RESPONSE_BYTES_MAX
     asked = FetchRequest(
-        topics=await run(collect(map(_to_fetch, request.partitions))),
+        topics=await work_on(len(request.partitions), collect(map(_to_fetch, request.partitions))),
         max_wait_ms=min(request.max_wait_ms, FETCH_WAIT_MS_MAX),
         min_bytes=request.min_bytes or 1,
         max_bytes=request.max_bytes or FETCH_BYTES_MAX,
@@ -122,7 +123,7 @@ async def fetch(call: Call, request: pb.FetchRequest) -> bytes:
         for topic in drained(response.responses)
         for one in drained(topic.partitions)
     )
-    return await run(encode_fetched(partitions))
+    return await work_on(len(request.partitions), encode_fetched(partitions))
 
 
 def _to_fetch(one: pb.FetchPartition) -> FetchRequest.FetchTopic:

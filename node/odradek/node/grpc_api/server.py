@@ -23,7 +23,7 @@ from grpc_reflection.v1alpha import reflection
 from odradek.node.app.cluster import GRPC_LISTENER
 from odradek.node.app.context import RequestContext
 from odradek.node.config.listeners import format_address
-from odradek.node.grpc_api.large_messages import encode
+from odradek.node.grpc_api.large_messages import encode, long_lists
 from odradek.node.grpc_api.methods import Call, Method, Servicer, Shape
 from odradek.node.grpc_api.refusal import DETAILS_KEY, RefusalError, details, refused
 from odradek.node.grpc_api.transfers import Transfers
@@ -130,9 +130,12 @@ class GrpcServer:
             response = await method.call(call, given)
             if response is None:  # the method has written its responses
                 return None
-            data = response if type(response) is bytes else await run(encode(response))
-            transfers.hold(call, data, call.claim)
-            return data
+            if type(response) is not bytes:
+                response = (
+                    await run(encode(response)) if long_lists(response) else response.SerializeToString()
+                )
+            transfers.hold(call, response, call.claim)
+            return response
         except RefusalError as refusal:
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
@@ -147,8 +150,10 @@ class GrpcServer:
             await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, message))
         finally:
             self._calls.discard(task)
-            # gRPC sends the response in this task.
-            task.add_done_callback(lambda _: call.claim.release())
+            if call.claim.size:  # gRPC sends the response later in this task
+                task.add_done_callback(lambda _: call.claim.release())
+            else:
+                call.claim.release()
 
     def _call(self, context: Any) -> Call:
         metadata = dict(context.invocation_metadata() or ())

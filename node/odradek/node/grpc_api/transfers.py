@@ -25,10 +25,12 @@ from odradek.node.grpc_api.methods import RESPONSE_COPIES, Call, Method
 from odradek.node.grpc_api.refusal import RefusalError, invalid, refused
 from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, run, spawn
+from odradek.proto.slices import Steps, finish, run, spawn
 
 REQUEST_COPIES: Final = 4
 """Of a Publish request: its bytes, the message, the records and the batches."""
+SHORT_BYTES: Final = 1024
+"""Such a request is parsed without the cost of slices."""
 WAITING_PART: Final = 0.25
 """The part of the limit that requests may take while they wait for room."""
 
@@ -51,7 +53,8 @@ class Transfers:
             raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
         if len(data) > SMALL_BYTES:
             await self._reserve(method, len(data), claim)
-        return await run(_parse(method, data))
+        parsing = _parse(method, data)
+        return finish(parsing) if len(data) <= SHORT_BYTES else await run(parsing)
 
     async def _reserve(self, method: Method, size: int, claim: Claim) -> None:
         has_room = asyncio.Event()

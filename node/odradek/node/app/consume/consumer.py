@@ -34,6 +34,7 @@ from odradek.node.app.consume.subscription import (
     partition_count,
 )
 from odradek.node.app.context import RequestContext
+from odradek.node.app.own_requests import work_on
 from odradek.node.controller.controller import Controller
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
@@ -358,7 +359,9 @@ class Consumer:
     async def _fetch(self) -> None:
         if not self._delivery.has_credit:
             return
-        retry_at_s = await run(self._fetcher.follow(self._progress, self._loop.time()))
+        retry_at_s = await work_on(
+            len(self._progress), self._fetcher.follow(self._progress, self._loop.time())
+        )
         if retry_at_s:
             if self._retry is not None:
                 self._retry.cancel()

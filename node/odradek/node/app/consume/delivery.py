@@ -21,7 +21,7 @@ from odradek.node.app.consume.subscription import (
     ConsumeError,
     TopicPartition,
 )
-from odradek.node.app.own_requests import drained
+from odradek.node.app.own_requests import drained, work_on
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
@@ -109,7 +109,7 @@ class Delivery:
             self._keep_records()
             self._claim.release()
             self._claim = fetch.claim
-            await run(self._sift(fetch.offsets, fetch.response.result()))
+            await work_on(len(fetch.offsets), self._sift(fetch.offsets, fetch.response.result()))
         message = pb.ConsumeResponse()
         await run(self._fill(message))
         if self._message_bytes:
