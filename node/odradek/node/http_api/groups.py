@@ -34,7 +34,7 @@ def write_groups(
 
     def write_topic(series: str, topic: str, committed: Mapping[int, CommittedOffset]) -> Iterator[None]:
         seen = total = total_lag = 0
-        for partition, commit in list(committed.items()):
+        for partition, commit in committed.items():
             yield
             high_watermark = high_watermarks.get((topic, partition))
             if high_watermark is None:
@@ -52,11 +52,14 @@ def write_groups(
             lag_sums.add(total_lag, series)
 
     for shard in node.coordinators.state_machines():
+        if shard.is_loading:  # its old offsets would show as lag
+            continue
         machine = shard.machine(GroupShard)
-        for group_id, stored in list(machine.stored.groups.items()):
-            for topic, committed in list(stored.offsets.items()):
+        for group_id in list(machine.stored.groups):
+            for topic, committed in machine.committed_offsets(group_id).items():
                 yield from write_topic(labels(consumergroup=group_id, topic=topic), topic, committed)
             yield
-        for group_id, live in list(machine.groups.items()):
-            members.add(len(live.members), labels(consumergroup=group_id))
+        for group_id in list(machine.groups):
+            if (live := machine.groups.get(group_id)) is not None:
+                members.add(len(live.members), labels(consumergroup=group_id))
             yield

@@ -166,8 +166,12 @@ class Delivery:
         key, limit, partition = progress.key, MESSAGE_BYTES_MAX // self._divisor, None
         self._progress[key] = self._progress.pop(key)  # the others come first next time
         try:
-            for records, behind in self._reader.read(key, fetched.records or b"", progress.position):
-                count, size = fitting(records[: self._credit], limit - self._message_bytes)
+            for records, behind in self._reader.read(
+                key, fetched.records or b"", progress.position, self._credit
+            ):
+                count, size = (
+                    fitting(records[: self._credit], limit - self._message_bytes) if records else (0, 0)
+                )
                 if records and not count and not self._message_bytes:
                     count, size = 1, size_of(records[0])
                 if count:
@@ -186,7 +190,6 @@ class Delivery:
                 progress.position = behind
                 yield
         except InvalidBatchError as error:
-            self._reader.drop()
             raise _damaged(progress, str(error)) from None
         return True
 

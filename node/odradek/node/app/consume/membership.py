@@ -15,7 +15,6 @@ import asyncio
 import zlib
 from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import replace
-from functools import cache
 from typing import Any, Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
@@ -36,7 +35,7 @@ from odradek.node.coordinator.group.consumer_protocol import (
     encode_assignment,
     encode_subscription,
 )
-from odradek.node.coordinator.group.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics
+from odradek.node.coordinator.group.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
     HeartbeatRequest,
@@ -195,11 +194,13 @@ class Membership:
         changed while it was away.
         """
         subscriptions, order, wanted = {}, {}, set[str]()
-        decode = cache(subscribed_topics)  # most members have the same
+        decoded: dict[bytes, Set[str]] = {}  # most members have the same
         for one in joined.members:
-            subscriptions[one.member_id] = decode(bytes(one.metadata)) or frozenset()
+            if (metadata := bytes(one.metadata)) not in decoded:
+                decoded[metadata] = (yield from subscribed_topics_steps(metadata)) or frozenset()
+                wanted |= decoded[metadata]
+            subscriptions[one.member_id] = decoded[metadata]
             order[one.member_id] = place_of(one.member_id, one.group_instance_id)
-            wanted |= subscriptions[one.member_id]
             yield
         self.counted = yield from partition_counts(self._controller.image, wanted)
         assignments = {}

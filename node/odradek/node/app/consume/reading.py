@@ -8,13 +8,15 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from odradek.proto.kafka.record_batch import (
+    BatchHeader,
     InvalidBatchError,
     Record,
     compute_crc,
     iter_headers,
+    iter_records,
     record_runs,
 )
 
@@ -22,6 +24,9 @@ if TYPE_CHECKING:
     from odradek.v1.record_service_pb2 import PartitionRecords
 
 Buffer = bytes | bytearray | memoryview
+SMALL_BATCH_BYTES: Final = 2048
+GATHERED_MAX: Final = 64
+"""Small batches share a run until it has so many records. A run for each would double their cost."""
 _offset = attrgetter("offset")
 
 
@@ -39,35 +44,62 @@ class Reader:
         self._run: list[Record] | None = []
         self._start = 0  # from this offset on, `_run` and `_runs` have all records of the batch
 
-    def read(self, partition: object, batches: Buffer, position: int) -> Iterator[tuple[list[Record], int]]:
+    def read(
+        self, partition: object, batches: Buffer, position: int, wanted: int = GATHERED_MAX
+    ) -> Iterator[tuple[list[Record], int]]:
         """Runs of the records at or behind `position`, each with the position behind it. A run is one step of work.
 
         Control batches have no records for readers, and a batch may have lost some to compaction: an empty run passes
-        them. Raises InvalidBatchError at a damaged batch.
+        them. `wanted` is the number of records that the caller can take. Raises InvalidBatchError at a damaged batch.
         """
-        for at, header in iter_headers(batches):
-            end = header.last_offset + 1
-            if position < end and not header.is_control:
-                batch = partition, header.base_offset, header.crc
-                if batch != self._batch or position < self._start:
-                    # A node leaves this check to the readers, and here it is one.
-                    if compute_crc(batches, at, header.size) != header.crc:
-                        raise InvalidBatchError(
-                            f"the batch at offset {header.base_offset} has a wrong checksum"
-                        )
-                    self._batch, self._runs, self.kept_bytes = batch, record_runs(batches, at), len(batches)
-                    self._start, self._run = position, next(self._runs, None)
-                while (records := self._run) is not None:
-                    if records and records[0].offset < position:
-                        records = records[bisect_left(records, position, key=_offset) :]
-                    if records:
-                        position = records[-1].offset + 1
-                    yield records, position
-                    self._start, self._run = position, next(self._runs, None)
-                self.drop()
-            if position != end:
-                position = max(position, end)
-                yield [], position
+        gathered: list[Record] = []
+        wanted = min(wanted, GATHERED_MAX)
+        try:
+            for at, header in iter_headers(batches):
+                is_small = (
+                    header.size <= SMALL_BATCH_BYTES and header.record_count <= wanted and not header.codec
+                )
+                if is_small and position <= header.base_offset and not header.is_control:
+                    _check(batches, at, header)
+                    gathered += iter_records(batches, at)
+                    position = header.last_offset + 1
+                    if len(gathered) < wanted:
+                        continue
+                yield gathered, position
+                gathered = []
+                if position <= header.last_offset:
+                    if not header.is_control:
+                        yield from self._read_batch(partition, batches, at, header, position)
+                    position = header.last_offset + 1
+        except InvalidBatchError:
+            self.drop()
+            if gathered:
+                yield gathered, position
+            raise
+        yield gathered, position
+
+    def _read_batch(
+        self, partition: object, batches: Buffer, at: int, header: BatchHeader, position: int
+    ) -> Iterator[tuple[list[Record], int]]:
+        batch = partition, header.base_offset, header.crc
+        if batch != self._batch or position < self._start:
+            _check(batches, at, header)
+            self._batch, self._runs, self.kept_bytes = batch, record_runs(batches, at), len(batches)
+            self._start, self._run = position, next(self._runs, None)
+        while (records := self._run) is not None:
+            if records and records[0].offset < position:
+                records = records[bisect_left(records, position, key=_offset) :]
+            if records:
+                position = records[-1].offset + 1
+            yield records, position
+            self._start, self._run = position, next(self._runs, None)
+        self.drop()
+
+
+def _check(batches: Buffer, at: int, header: BatchHeader) -> None:
+    """A node leaves this to the readers, and here it is one."""
+    if compute_crc(batches, at, header.size) != header.crc:
+        raise InvalidBatchError(f"the batch at offset {header.base_offset} has a wrong checksum")
 
 
 def fitting(records: Sequence[Record], room: int) -> tuple[int, int]:

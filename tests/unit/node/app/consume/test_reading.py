@@ -33,7 +33,7 @@ def log(*batches):
 
 def take(batches, position, credit, reader=None, partition=None):
     found, behind = [], position
-    for run, behind in (reader or Reader()).read(partition, batches, position):  # noqa: B007
+    for run, behind in (reader or Reader()).read(partition, batches, position, credit):  # noqa: B007
         found += run
         if len(found) > credit:
             return found[:credit], found[credit - 1].offset + 1
