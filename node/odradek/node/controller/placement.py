@@ -12,7 +12,7 @@ Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from random import Random
 from typing import Final
@@ -36,8 +36,8 @@ class Load:
     def __init__(
         self, replicas: Mapping[int, int] | None = None, preferred: Mapping[int, int] | None = None
     ) -> None:
-        self.replicas = Counter(replicas)
-        self.preferred = Counter(preferred)
+        self.replicas = defaultdict(int, replicas or {})
+        self.preferred = defaultdict(int, preferred or {})
 
     def add(self, placement: tuple[int, ...], count: int = 1) -> None:
         self.preferred[placement[0]] += count
@@ -85,10 +85,11 @@ class _Dealer:
         self._topic = Load(topic.replicas, topic.preferred)
         self._cluster = cluster
         self._random = random
-        self._successors: Counter[tuple[int, ...]] = Counter()
-        self._sizes = Counter(broker.rack for broker in brokers if broker.is_active)
-        self._of_racks: Counter[str | None] = Counter()
-        self._cluster_of_racks: Counter[str | None] = Counter()
+        self._successors: dict[tuple[int, ...], int] = defaultdict(int)
+        racks = [broker.rack for broker in brokers if broker.is_active]
+        self._sizes = {rack: racks.count(rack) for rack in racks}
+        self._of_racks: dict[str | None, int] = defaultdict(int)
+        self._cluster_of_racks: dict[str | None, int] = defaultdict(int)
         for broker in brokers:
             self._of_racks[broker.rack] += topic.replicas[broker.broker_id]
             self._cluster_of_racks[broker.rack] += cluster.replicas[broker.broker_id]
@@ -129,7 +130,7 @@ class _Dealer:
     def _order(self, broker: BrokerImage, chosen: list[BrokerImage]) -> tuple[float, ...]:
         """The least comes first: live ones, other racks, racks and brokers with less."""
         rack, number = broker.rack, broker.broker_id
-        size = self._sizes[rack] or 1
+        size = self._sizes.get(rack, 1)
         led, led_in_cluster = self._led(broker)
         # A broker that leads little is put together with others that lead much, so that it will lead.
         sign = -1 if chosen else 1

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import lru_cache, partial
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
 from odradek.node.config.describe import ConfigEntry, broker_entries, cluster_entries, topic_entries
@@ -20,13 +20,14 @@ from odradek.node.controller.topics import name_error
 from odradek.node.services import Services
 from odradek.proto import slices
 from odradek.proto.kafka.config_types import ConfigDefinition, format_value
-from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import (
     AlterConfigsRequest,
+    AlterConfigsResponse,
     DescribeConfigsRequest,
     DescribeConfigsResponse,
     IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
     ListConfigResourcesRequest,
     ListConfigResourcesResponse,
 )
@@ -142,14 +143,14 @@ async def alter_configs(
 ) -> Message:
     """AlterConfigs replaces all configs of a resource. IncrementalAlterConfigs has an operation for each."""
     asked_node = node.node_id if context.received_by is None else context.received_by
-    response = await slices.run(error_response_steps(request, ErrorCode.NONE))
-    alterations, results = await slices.run(_alterations(asked_node, request, response))
     replaces = isinstance(request, AlterConfigsRequest)
+    response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
+    alterations, results = await slices.run(_alterations(asked_node, request, response))
     alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
     outcomes = await alter(alterations, validate_only=request.validate_only)
     await slices.run(_fill_in(results, outcomes))
     await slices.run(release(alterations))
-    return cast(Message, response)
+    return response
 
 
 def _alterations(
@@ -157,8 +158,12 @@ def _alterations(
 ) -> Steps[tuple[list[ConfigAlteration], list[Any]]]:
     """The changes for the controller, and their elements of the response. The other elements get their errors."""
     alterations, results = [], []
-    for resource, result in zip(request.resources, response.responses, strict=True):
+    for resource in request.resources:
         yield
+        result = response.AlterConfigsResourceResponse(
+            resource_type=resource.resource_type, resource_name=resource.resource_name
+        )
+        response.responses.append(result)
         if refusal := _refusal(asked_node, resource.resource_type, resource.resource_name):
             result.error_code, result.error_message = refusal
             continue
