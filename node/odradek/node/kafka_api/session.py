@@ -23,7 +23,6 @@ from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of, set
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.replies import Reply, SessionRoute
 from odradek.node.net.connection import Connection, PeerError
-from odradek.node.net.outbox import Part
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import Claim
@@ -229,10 +228,14 @@ class Session:
             elapsed_ns, durations = perf_counter_ns() - reply.started_ns, reply.route.durations
             durations[elapsed_ns.bit_length()] += 1
             durations[SUM] += elapsed_ns
-            buffers: list[Part] = []
-            while replies and (ready := replies[0].buffers) is not None:
-                buffers += ready
-                replies.popleft()
+            buffers = reply.buffers
+            if len(replies) == 1 and replies[0] is reply:
+                replies.pop()
+            else:
+                buffers = []
+                while replies and (ready := replies[0].buffers) is not None:
+                    buffers += ready
+                    replies.popleft()
             if self._listing is not None:
                 self._listing.release()
                 self._listing = None

@@ -64,6 +64,7 @@ class Connection(asyncio.BufferedProtocol):
         "_draining",
         "_eof",
         "_handler",
+        "_has_leftover",
         "_has_writelines",
         "_idle_timer",
         "_inbox",
@@ -92,6 +93,7 @@ class Connection(asyncio.BufferedProtocol):
         self._outbox: Outbox | None = None  # while responses wait for the socket
         self._corked: list[Part] | None = None
         self._corked_bytes = 0
+        self._has_leftover = False  # the reader keeps a part of the stream
         self._taken = 0  # frames
         self._draining = False  # long work takes the frames that have arrived
         self._sending = False  # long work empties the outbox, or waits for the disk
@@ -142,7 +144,7 @@ class Connection(asyncio.BufferedProtocol):
     def get_buffer(self, sizehint: int) -> memoryview:
         if self.memory.is_tight and not (self._inbox and self._inbox.is_reserved):
             return self._reader.get_buffer()[:SMALL_BYTES]
-        return self._reader.get_buffer()
+        return self._reader.get_buffer() if self._has_leftover else self._listener.receive_buffer
 
     def buffer_updated(self, nbytes: int) -> None:
         listener = self._listener
@@ -180,10 +182,12 @@ class Connection(asyncio.BufferedProtocol):
 
     def pause_writing(self) -> None:
         self._choked = True
-        self._open_outbox()
+        self._open_outbox().claim.watch(self._on_stall)
 
     def resume_writing(self) -> None:
         self._choked = False
+        if self._outbox is not None:
+            self._outbox.claim.unwatch()
         if not self._sending:
             self._send_soon()
 
@@ -302,6 +306,7 @@ class Connection(asyncio.BufferedProtocol):
     def _settle(self) -> None:
         reader, handler = self._reader, self._handler
         reader.settle()
+        self._has_leftover = not reader.is_empty
         if handler is not None and (self._inbox is not None or reader.kept_bytes > SMALL_BYTES):
             awaits_peer = not (self._busy or self._draining or self._outbox)
             self._open_inbox(handler).count(reader, self._on_stall if awaits_peer else None)
@@ -339,7 +344,7 @@ class Connection(asyncio.BufferedProtocol):
     def _open_outbox(self) -> Outbox:
         if self._outbox is None:
             assert self.transport is not None
-            self._outbox = Outbox(self.memory, self.transport.get_write_buffer_size(), self._on_stall)
+            self._outbox = Outbox(self.memory, self.transport.get_write_buffer_size())
             self._set_reading()
         return self._outbox
 

@@ -29,7 +29,7 @@ _PART_OBJECT_BYTES: Final = 100
 class Outbox:
     """Its memory counts until `claim.release`. `buffered_bytes` are in the transport already."""
 
-    def __init__(self, memory: MemoryLimit, buffered_bytes: int, on_stall: Callable[[], None]) -> None:
+    def __init__(self, memory: MemoryLimit, buffered_bytes: int) -> None:
         self.parts: deque[Part] = deque()
         self._piece_bytes = PIECE_BYTES
         if memory.is_tight:
@@ -38,7 +38,6 @@ class Outbox:
             self._piece_bytes = _LARGE_PIECE_BYTES
         self.claim = Claim(memory)
         self.claim.hold(max(buffered_bytes, self._piece_bytes))
-        self.claim.watch(on_stall)
 
     def add(self, parts: Sequence[Part]) -> None:
         self.parts += parts
@@ -64,5 +63,4 @@ class Outbox:
                     return piece, True
             piece.append(part)
             room -= len(part)
-            self.claim.moved_bytes += len(part)
         return piece, False

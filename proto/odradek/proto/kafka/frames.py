@@ -135,6 +135,11 @@ class FrameReader:
             self._start, self._end = 0, kept
 
     @property
+    def is_empty(self) -> bool:
+        """After `settle`: whether the next bytes belong at the start of the shared buffer."""
+        return self._window is None and self._large is None
+
+    @property
     def kept_bytes(self) -> int:
         """The memory that the reader has, after `settle`."""
         return len(self._window or b"") if self._large is None else min(len(self._large), 2 * self._have)
