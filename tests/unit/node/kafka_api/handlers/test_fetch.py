@@ -240,8 +240,8 @@ def test_a_session_that_forgets_everything_ends(world, session):
 
 
 def test_a_caller_in_the_process_gets_large_records_as_bytes(world):
-    write(world, 1, 1, 1, value=bytes(400_000))
-    assert world.fetch(at(0, 1, max_bytes=1 << 22), at(4)).batches == {1: [0, 2, 4], 0: [4]}
+    write(world, *[1] * 22, value=bytes(50_000))
+    assert world.fetch(at(0, 1, max_bytes=1 << 22), at(4)).batches == {1: [*range(0, 44, 2)], 0: [4]}
 
 
 async def until(condition):
