@@ -18,9 +18,9 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Iterator, MutableMapping
-from functools import partial
 from typing import Final
 
+from odradek.proto.slices import Steps
 from odradek.storage.chores import Chores, beside, do_now
 from odradek.storage.disk import Disk, MissingFileError, write_file
 from odradek.storage.flusher import NameSync
@@ -126,9 +126,14 @@ class OffsetFile(MutableMapping[str, int]):
         self._writes = number = self._writes + 1
         text = "\n".join([_VERSION, str(len(self)), *self._lines.values(), ""])
         write_file(disk, temporary, text.encode())
-        yield from beside(self._directory, NameSync(disk, temporary).sync)
+        yield from beside(self._directory, _syncing(NameSync(disk, temporary)))
         if number != self._writes:  # the other write has taken the temporary file, and may have failed
             do_now(self.write())
             return
         disk.rename(temporary, self._path)
-        yield from beside(self._directory, partial(disk.sync_dir, self._directory))
+        yield from beside(self._directory, _syncing(NameSync(disk, self._directory, is_directory=True)))
+
+
+def _syncing(target: NameSync) -> Steps[None]:
+    target.sync()
+    yield from ()

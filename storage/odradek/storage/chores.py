@@ -6,27 +6,28 @@ such a call in the directory's worker, and resumes the work afterwards.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from dataclasses import dataclass
 
+from odradek.proto.slices import Steps, finish
 from odradek.storage.disk import DiskError
 
 
 @dataclass(slots=True)
 class Blocking:
-    """A call that any thread may make. The code that runs it stores what it raised in `error`."""
+    """A job for a `Worker`. The code that runs it stores what it raised in `error`."""
 
     directory: str
-    call: Callable[[], None]
+    job: Steps[None]
     error: Exception | None = None
 
 
 Chores = Generator[Blocking | None, None, None]
 
 
-def beside(directory: str, call: Callable[[], None]) -> Chores:
-    """Pause until `call` has run in the worker of the log directory. Raises what it raised."""
-    blocking = Blocking(directory, call)
+def beside(directory: str, job: Steps[None]) -> Chores:
+    """Pause until `job` has run in the worker of the log directory. Raises what it raised."""
+    blocking = Blocking(directory, job)
     yield blocking
     if blocking.error is not None:
         raise blocking.error
@@ -36,6 +37,6 @@ def do_now(chores: Chores) -> None:
     """Do everything in this thread, without a pause."""
     for blocking in filter(None, chores):
         try:
-            blocking.call()
+            finish(blocking.job)
         except DiskError as error:
             blocking.error = error

@@ -30,10 +30,13 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
+import google_crc32c
+
 from odradek.proto.kafka.record_batch import (
     HEADER_SIZE,
     LOG_OVERHEAD,
     MAGIC,
+    OFFSET_OF_ATTRIBUTES,
     BatchHeader,
     compute_crc,
     parse_header,
@@ -122,22 +125,26 @@ def end_of_whole_batches(segment: Segment, position: int, last_offset: int = sys
     The checksum does not cover a batch's offset, but each begins where the one before ends, as in `_scan`.
     """
     end = segment.base_offset
-    for at, header in scan_checked(segment, position):
+    for found in scan_checked(segment, position):
+        yield
+        if found is None:
+            continue
+        at, header = found
         if header.base_offset != end and (at != position or not position):
             break
         end = header.last_offset + 1
         if end > last_offset:
             break
-        yield
     return end
 
 
 def scan_checked(
     segment: Segment, position: int, synced_offset: int = 0
-) -> Iterator[tuple[int, BatchHeader]]:
+) -> Iterator[tuple[int, BatchHeader] | None]:
     """Position and header of each batch from `position` on, up to the first that is not whole and intact.
 
     Below `synced_offset` the checksum does not end it: what was synced is rot, not a torn tail, if it is wrong now.
+    None ends a step inside a large batch.
     """
     file = segment.open()
     size = segment.size
@@ -160,11 +167,13 @@ def scan_checked(
             at += header.size
         if not at:  # a batch larger than a chunk
             header = parse_header(chunk)
-            batch = file.pread(position, header.size)
-            if len(batch) < header.size:
-                return
-            if header.base_offset >= synced_offset and compute_crc(batch, 0, header.size) != header.crc:
-                return
+            if header.base_offset >= synced_offset:
+                crc, end = 0, position + header.size
+                for piece_at in range(position + OFFSET_OF_ATTRIBUTES, end, _SCAN_BYTES):
+                    crc = google_crc32c.extend(crc, file.pread(piece_at, min(_SCAN_BYTES, end - piece_at)))
+                    yield None
+                if crc != header.crc:
+                    return
             yield position, header
             at = header.size
         position += at

@@ -11,7 +11,7 @@ Promises that the callers build on:
   nothing (the kernel marks the pages clean). Whoever sees `DiskSyncError` gives the directory up.
 * One thread uses a disk, except for `File.sync`, `Disk.sync_file`, `Disk.sync_dir` and `Disk.warm`, which any thread
   may call at any time, also on a file that is being closed or whose directory is gone. Any thread may also
-  `remove` and `remove_tree` what no log uses any more.
+  `scandir`, `remove` and `remove_tree` what no log uses any more.
 """
 
 from __future__ import annotations
@@ -137,6 +137,9 @@ class Disk(Protocol):
 
     def listdir(self, path: str) -> list[str]:
         """Names in a directory, unordered. Raises MissingFileError, DiskError."""
+
+    def scandir(self, path: str) -> Iterator[str]:
+        """`listdir`, read piece by piece. It may miss names that come or go meanwhile."""
 
     def makedirs(self, path: str) -> None:
         """Make the directory and its parents; it may exist. Raises DiskError."""

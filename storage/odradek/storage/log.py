@@ -43,7 +43,7 @@ __all__ = ["AppendResult", "PartitionLog"]
 _NONE: Final = ErrorCode.NONE
 _STORAGE_ERROR: Final = ErrorCode.KAFKA_STORAGE_ERROR
 _QUICK_BYTES: Final = 128 * 1024
-_SMALL_LOAD_STEPS: Final = 16
+_SMALL_LOAD_STEPS: Final = 24
 
 
 class PartitionLog:

@@ -21,12 +21,11 @@ import logging
 from bisect import insort
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, finish
+from odradek.proto.slices import Steps
 from odradek.storage.backlog import Backlog
 from odradek.storage.checkpoints import (
     CLEAN_SHUTDOWN,
@@ -75,6 +74,7 @@ RETRY_MS: Final = 1000
 """After which a checkpoint that found the disk full is tried again."""
 MANY_LOGS: Final = 64
 """With more changed logs, checkpoints and a clean end write no files for those that are quick to recover."""
+_FILES_PER_JOB: Final = 256
 _MAX_NAME: Final = 255
 
 
@@ -371,17 +371,15 @@ class LogDir:
     def chores(self, now_ms: int, budget: int) -> Chores:
         """Remove up to `budget` files or directories, and write the checkpoints that are due. DiskError."""
         # Removals first: where the disk is full, they make the room that the checkpoints need.
-        while self.removals and self.removals[0][0] <= now_ms and budget:
-            _, path = self.removals.pop(0)
-            budget -= 1
-            remove = (
-                self.disk.remove_tree if path.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)) else self.disk.remove
-            )
+        if paths := [path for due_ms, path in self.removals[:budget] if due_ms <= now_ms]:
+            del self.removals[: len(paths)]
+            again_ms = now_ms + RETRY_MS  # if there is no descriptor to list a directory
             try:
-                yield from beside(self.path, partial(remove, path))
-            except DiskFullError:  # no descriptor to list its files
-                self.remove_later(now_ms + RETRY_MS, path)
-                raise
+                yield from beside(self.path, self._removing(paths))
+                again_ms = 0
+            finally:
+                for path in list(paths):
+                    self.remove_later(again_ms, path)
         if self._start_offsets_due_ms is not None and self._start_offsets_due_ms <= now_ms:
             # A full disk must neither lose this nor make it spin.
             self._start_offsets_due_ms = now_ms + RETRY_MS
@@ -391,6 +389,24 @@ class LogDir:
         if self._changed_bytes > self._remembered_bytes and now_ms >= self._checkpoint_due_ms:
             self._checkpoint_due_ms = now_ms + self.limits.checkpoint_interval_ms
             yield from self.save_recovery_points(with_indexes=self._changed_bytes >= CHECKPOINT_BYTES)
+
+    def _removing(self, paths: list[str]) -> Steps[None]:
+        """The worker's job, a file a step. It ends at a directory with many files, and leaves the rest in `paths`."""
+        while paths:
+            path = paths[0]
+            if path.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)):
+                with suppress(MissingFileError):
+                    numbered = (name for name in self.disk.scandir(path) if name[:20].isdecimal())
+                    for number, name in enumerate(numbered):
+                        if number == _FILES_PER_JOB:
+                            return
+                        self.disk.remove(f"{path}/{name}")
+                        yield
+                self.disk.remove_tree(path)
+            else:
+                self.disk.remove(path)
+            del paths[0]
+            yield
 
     def remove_later(self, due_ms: int, path: str) -> None:
         """Remove a file or directory that nothing uses any more."""
@@ -450,20 +466,14 @@ class LogDir:
 
     def partition_age(self, name: str) -> Steps[tuple[int, int]]:
         """(ms of the oldest segment's last write, bytes of all) of a log that need not be loaded. DiskError."""
-        path, found = f"{self.path}/{name}", []
-        try:
-            files = self.disk.listdir(path) if name in self.names else []
-        except MissingFileError:
-            return 0, 0
-        for file in sorted(file for file in files if file.endswith(".log")):
-            with suppress(MissingFileError):  # deleted during a pause
-                found.append(self.disk.stat(f"{path}/{file}"))
-            yield
-        return (found[0].modified_ms if found else 0), sum(entry.size for entry in found)
-
-    def partition_size(self, name: str) -> int:
-        """The bytes alone, without a pause. Raises DiskError."""
-        return finish(self.partition_age(name))[1]
+        path, found = f"{self.path}/{name}", {}
+        with suppress(MissingFileError):
+            for file in self.disk.scandir(path) if name in self.names else ():
+                if file.endswith(".log"):
+                    with suppress(MissingFileError):  # deleted during a pause
+                        found[file] = self.disk.stat(f"{path}/{file}")
+                yield
+        return (found[min(found)].modified_ms if found else 0), sum(entry.size for entry in found.values())
 
 
 def moved_name(directory: str) -> str:

@@ -21,7 +21,7 @@ import logging
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import NamedTuple
 
-from odradek.proto.slices import Steps, in_order
+from odradek.proto.slices import Steps, finish, in_order
 from odradek.storage.chores import do_now
 from odradek.storage.clean_stop import close_directory
 from odradek.storage.disk import Disk, DiskError, DiskFullError, DiskLockedError
@@ -208,7 +208,7 @@ class LogDirs:
         sizes = {}
         for home in homes:
             try:
-                sizes[home] = -1 if home.error is not None else home.partition_size(name)
+                sizes[home] = -1 if home.error is not None else finish(home.partition_age(name))[1]
             except DiskError as error:
                 home.fail(error)
                 sizes[home] = -1

@@ -17,7 +17,7 @@ Faults, all of them set by plain attributes and methods:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from random import Random
 from typing import Final
@@ -306,6 +306,10 @@ class MemoryDisk:
         prefix = f"{path}/"
         skip = len(prefix)
         return [name[skip:] for name in self._names if name.startswith(prefix) and "/" not in name[skip:]]
+
+    def scandir(self, path: str) -> Iterator[str]:
+        """See `Disk.scandir`."""
+        return iter(self.listdir(path))
 
     def makedirs(self, path: str) -> None:
         """See `Disk.makedirs`."""

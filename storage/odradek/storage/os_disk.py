@@ -20,7 +20,7 @@ import os
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from odradek.storage import page_cache
@@ -372,8 +372,13 @@ class OsDisk:
 
     def listdir(self, path: str) -> list[str]:
         """See `Disk.listdir`."""
+        return list(self.scandir(path))
+
+    def scandir(self, path: str) -> Iterator[str]:
+        """See `Disk.scandir`."""
         try:
-            return os.listdir(path)
+            with os.scandir(path) as entries:
+                yield from (entry.name for entry in entries)
         except OSError as error:
             raise _translate(path, error) from error
 

@@ -119,7 +119,7 @@ def _list(home: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
         return None
     path = f"{home.path}/{name}"
     try:
-        files = home.disk.listdir(path)
+        files = yield from collect(home.disk.scandir(path))
     except MissingFileError:
         home.forget(name, None)
         return None
@@ -313,7 +313,11 @@ class _Loader:
         is_first, start = True, position
         # Beside what is damaged there may be more: what is kept of this segment is fetched by nothing else.
         synced_offset = 0 if self._is_mending else self._recovery_point
-        for at, header in scan_checked(segment, position, synced_offset):
+        for found in scan_checked(segment, position, synced_offset):
+            yield
+            if found is None:
+                continue
+            at, header = found
             if header.base_offset != segment.next_offset and (at != start or not start):
                 break  # no log is compacted: each batch begins where the one before ends
             segment.note(at, header, self._interval)
@@ -324,7 +328,6 @@ class _Loader:
             is_first = False
             self._assign_epoch(header)
             position = at + header.size
-            yield
         return position
 
     def _drop_after(self, number: int) -> Steps[None]:

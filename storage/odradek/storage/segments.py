@@ -85,11 +85,6 @@ class Segments:
     def __getitem__(self, index: int) -> Segment:
         return self._list[index]
 
-    @property
-    def size(self) -> int:
-        """Bytes in all data files. Raises DiskError."""
-        return sum(segment.size for segment in self._list)
-
     def all(self) -> list[Segment]:
         """Oldest first."""
         return list(self._list)

@@ -12,7 +12,7 @@ import pytest
 from odradek.proto.kafka import record_batch as rb
 from odradek.proto.kafka.compression import compress, decompress_steps
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import Record, build_batch, iter_records, parse_header
+from odradek.proto.kafka.record_batch import Record, build_batch, build_new_batch, iter_records, parse_header
 from odradek.proto.kafka.records import encode_records
 from odradek.storage import batch_validator, record_checks
 from odradek.storage.batch_validator import Rejected, Validated, validate, validate_follower
@@ -463,3 +463,12 @@ def test_follower_refuses_damage():
         result = validate_follower(data)
         assert isinstance(result, Rejected)
         assert result.error == ErrorCode.CORRUPT_MESSAGE
+
+
+@pytest.mark.parametrize("codec", range(5))
+def test_a_long_scan_has_steps_and_sees_the_last_record(codec):
+    entries = [(TIME, b"k", bytes(300), ())] * 2999 + [(TIME, None, b"", ())]
+    batch, config = build_new_batch(entries, codec=codec), LogConfig(cleanup_policy=frozenset({"compact"}))
+    assert batch_validator.takes_long(batch, config, TIME)
+    assert len(list(batch_validator.validate_steps(batch, config, 0, 0, TIME, 9))) >= 26
+    assert [fault.batch_index for fault in validate(batch, config, 0, 0, TIME).record_errors] == [2999]

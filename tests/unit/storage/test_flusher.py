@@ -3,6 +3,7 @@
 import threading
 from functools import partial
 from queue import Queue
+from unittest.mock import Mock
 
 import pytest
 
@@ -233,3 +234,10 @@ def test_a_listener_that_raises_does_not_keep_the_others_waiting():
     with pytest.raises(ValueError, match="listener 1"):
         flusher.step()
     assert log.flushed == [(3, 0)] and not flusher.failed
+
+
+def test_a_long_round_shows_progress():
+    flusher, seen = ThreadFlusher("d", print, print), set()
+    flusher._sync([Mock(sync=lambda: seen.add(flusher.progress)) for _ in range(20)])
+    flusher.close()
+    assert len(seen) > 1

@@ -1,5 +1,7 @@
 """One log directory: clean ends, recovery points, and what a failed sync leaves for the next process."""
 
+from itertools import chain
+
 import pytest
 from tests.unit.storage.kit import NOW_MS, SMALL, Storage, append
 
@@ -256,3 +258,27 @@ def test_removals_go_on_when_there_is_no_room_for_checkpoints():
     assert not [name for name in storage.disk.listdir("data") if name.endswith("-delete")]
     storage.dirs.run_maintenance(NOW_MS + SMALL.file_delete_delay_ms)
     assert storage.disk.read(f"data/{LOG_START_OFFSETS}") == b"0\n0\n"
+
+
+def test_a_paused_checkpoint_does_not_bring_back_the_recovery_point_of_a_truncated_log(storage):
+    log = storage.open()
+    for _ in range(3):
+        append(log)
+    storage.flush()
+    chores = log.home.save_recovery_points()
+    sync = next(filter(None, chores))
+    log.truncate_to(1)
+    do_now(chain([sync], chores))
+    storage.kill()
+    assert (storage.open().log_end_offset, storage.open().damaged_offset) == (1, -1)
+
+
+def test_a_start_offset_that_moves_during_its_checkpoint_is_written_again(storage):
+    log = storage.open()
+    append(log, 3)
+    log.advance_log_start_offset(1)
+    chores = log.home.write_start_offsets()
+    sync = next(chores)
+    log.advance_log_start_offset(2)
+    do_now(chain([sync], chores))
+    assert not log.home.may_drop_files(log) and log.home.next_deadline_ms(NOW_MS) == 0

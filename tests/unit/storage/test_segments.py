@@ -51,7 +51,7 @@ def test_both_ends():
     assert segments.active.base_offset == 40
     assert [segment.base_offset for segment in segments.take_from(0)] == [30, 40]
     assert [segment.base_offset for segment in segments.replace_all(99, NOW_MS)] == [20]
-    assert (segments.active.base_offset, segments.active.next_offset, segments.size) == (99, 99, 0)
+    assert (segments.active.base_offset, segments.active.next_offset, segments.active.size) == (99, 99, 0)
 
 
 def _rolls(config, *, size=70, last_offset=10, age_ms=0, now_ms=NOW_MS):

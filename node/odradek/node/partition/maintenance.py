@@ -79,16 +79,12 @@ class Maintenance:
         home = next(home for home in self._logs.dirs if home.path == blocking.directory)
         ended = asyncio.get_running_loop().create_future()
 
-        def job() -> Steps[None]:
-            blocking.call()
-            yield from ()
-
         def on_done(error: Exception | None) -> None:
             blocking.error = error
             ended.set_result(None)
             if isinstance(error, DiskSyncError):  # also if the schedule has gone on
                 home.fail(error)
 
-        home.worker.run(job(), on_done)
+        home.worker.run(blocking.job, on_done)
         while not ended.done() and home.responds:
             await asyncio.wait([ended], timeout=_HANG_CHECK_S)

@@ -1,5 +1,8 @@
 """What images do to a node: lead, follow, let go."""
 
+import asyncio
+import itertools
+
 from tests.unit.node.partition.cluster import ClusterWorld, batch
 
 from odradek.proto.kafka.errors import ErrorCode
@@ -127,4 +130,28 @@ async def test_a_log_in_a_failed_directory_is_not_tried_again():
     assignments = node.replication.assignments
     assert not assignments._failed_to_open and not assignments._to_open
     assert node.replicas.get("t", 0) is None
+    cluster.stop()
+
+
+async def test_a_request_sees_an_image_that_has_not_reached_its_partition():
+    cluster = ClusterWorld(1)
+    node = cluster.nodes[1]
+    cluster.create(partitions=40, replicas=(1,))
+    cluster.create("u", replicas=(1,))
+    await cluster.result(node.produce(batch(), index=39))
+    await cluster.result(node.produce(batch(), "u"))
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
+    cluster.delete()
+    cluster.create(partitions=40, replicas=(1,))
+    cluster.configure("u", LogConfig(max_message_bytes=1))
+    assert node.partition(index=39).log.log_end_offset == 1
+    written = node.produce(batch(), index=39)
+    assert node.produce(batch(), "u").value[0].error is ErrorCode.MESSAGE_TOO_LARGE
+    cluster.elect(-1, (1,), "u")
+    assert node.replicas.find("u", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    await cluster.until(lambda: not node.replicas.updates)
+    assert (await cluster.result(written)).base_offset == 0 and len(node.content(index=39)) == 1
+    cluster.delete()
+    node.replication.assignments.stop()
+    assert list(node.dirs.on_disk()) == [("u", 0)], "a stop completes the deletion"
     cluster.stop()

@@ -139,3 +139,11 @@ def test_unknown_codec():
             decompress(codec, b"", 10)
         with pytest.raises(CompressionError):
             compress(codec, b"")
+
+
+def test_a_large_raw_snappy_block():
+    data = bytes(range(256)) * 20_000
+    block = bytes(cramjam.snappy.compress_raw(data))
+    assert decompress(SNAPPY, block, len(data)) == data
+    with pytest.raises(CompressionError):
+        decompress(SNAPPY, block[:-5], len(data))

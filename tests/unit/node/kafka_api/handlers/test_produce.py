@@ -1,8 +1,11 @@
 import asyncio
+import itertools
 
 import pytest
-from tests.unit.node.app.data_path import NOW_MS, World, batch
+from tests.unit.node.app.data_path import NOW_MS, Place, World, batch, produce_request
 
+from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
+from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log_config import LogConfig
 
 
@@ -133,3 +136,44 @@ def test_every_failure_tells_where_the_log_starts(world):
         "NOT_ENOUGH_REPLICAS",
     ]
     assert {one.partitions[0].log_start_offset for one in outcomes} == {2}
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_long_append_is_refused_if_the_partition_goes_meanwhile(world, is_deleted):
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
+    world.topics.config = LogConfig(max_message_bytes=1 << 30)
+    outcome = world.produce(("t", 0, batch(value=bytes(2 << 20))))
+    partition = world.partition()
+    for _ in range(99):
+        if world.disk.used_bytes < 100_000:
+            await asyncio.sleep(0)
+    if is_deleted:
+        world.replicas.on_topics_changed([world.topics.known.pop("t")], [])
+    else:
+        world.replicas.apply(partition, Place(leader=2, leader_epoch=1))
+    await world.node.produce.drain()
+    assert outcome.errors == ["UNKNOWN_TOPIC_OR_PARTITION" if is_deleted else "NOT_LEADER_OR_FOLLOWER"]
+    assert partition.log.log_end_offset == 0 and (is_deleted or world.disk.used_bytes < 1000)
+
+
+async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
+    await kafka.create("t", *[[1]] * 40, configs={"max.message.bytes": "9000000"})
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__  # each step ends a slice
+    requests = [[("t", index, batch(1)) for index in range(40)], [("t", 39, batch(2))]]
+    requests += [[("t", 39, batch(3, bytes(500_000)))], [("t", 39, batch(4))]]
+    log = kafka.node.replicas.find("t", 39).log
+    reader, writer = await asyncio.open_connection(*kafka.broker._node.addresses[0].split(":"))
+    for number, batches in enumerate(requests):
+        writer.writelines(
+            encode_request_frame(RequestHeader(0, 9, number, "a"), produce_request(batches, -1, 9000))
+        )
+    for number in range(len(requests)):
+        response = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+        assert int.from_bytes(response[:4]) == number
+    writer.close()
+    assert [header.record_count for _, header in iter_headers(log.read(0, 1 << 30, log.high_watermark))] == [
+        1,
+        2,
+        3,
+        4,
+    ]
