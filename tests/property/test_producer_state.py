@@ -176,7 +176,7 @@ def test_a_snapshot_and_the_rest_of_the_log_are_the_same_state(
     resumed = ProducerState()
     assert resumed.load_snapshot(replayed(log[:split], ProducerState()).snapshot()) is None
     replayed(log[split:], resumed)
-    assert resumed.active_producers() == whole.active_producers()
+    assert list(resumed.active_producers()) == list(whole.active_producers())
     assert resumed.first_undecided_offset == whole.first_undecided_offset
 
     kept = [(h, m) for h, m in log if h.last_offset < cut]

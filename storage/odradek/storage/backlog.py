@@ -36,7 +36,7 @@ class Backlog:
             self._submit_some()
 
     def clear(self) -> None:
-        """Submit nothing more: the logs are about to be closed, which syncs them."""
+        """Submit nothing more: the directory has failed, or its logs are about to be closed."""
         self._waiting.clear()
 
     def _submit_some(self) -> None:

@@ -17,7 +17,8 @@ from __future__ import annotations
 
 import base64
 import binascii
-from collections.abc import Iterator, MutableMapping
+import re
+from collections.abc import Iterator, Mapping, MutableMapping
 from typing import Final
 
 from odradek.proto.slices import Steps
@@ -32,30 +33,21 @@ LEADER_EPOCHS: Final = "leader-epoch-checkpoint"
 PARTITION_METADATA: Final = "partition.metadata"
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 _VERSION: Final = "0"
+_NUMBER: Final = re.compile(r"-?[0-9]{1,19}")
 
 
-def _lines(text: str) -> list[str] | None:
-    """The entries of a checkpoint file, None if its frame is wrong."""
-    lines = text.split("\n")
-    if len(lines) < 2 or lines[0].strip() != _VERSION or not lines[1].strip().isdecimal():
+def _lines(data: bytes) -> dict[str, str] | None:
+    """The lines of an offset checkpoint by partition name, None if it is damaged.
+
+    It has no loop in Python, because a start reads up to three lines for each partition.
+    """
+    words = data.decode("utf-8", "replace").split()
+    topics, partitions, offsets = words[2::3], words[3::3], words[4::3]
+    if words[:2] != [_VERSION, str(len(topics))] or len(offsets) != len(topics):
         return None
-    entries = [line for line in lines[2:] if line.strip()]
-    return entries if len(entries) == int(lines[1]) else None
-
-
-def decode_offsets(data: bytes) -> dict[str, int] | None:
-    """Offsets by partition name, or None if the file is damaged."""
-    lines = _lines(data.decode("utf-8", "replace"))
-    if lines is None:
+    if not all(map(_NUMBER.fullmatch, {*partitions, *offsets})):
         return None
-    offsets: dict[str, int] = {}
-    try:
-        for line in lines:
-            topic, partition, offset = line.split()
-            offsets[f"{topic}-{int(partition)}"] = int(offset)
-    except ValueError:
-        return None
-    return offsets
+    return dict(zip(map("-".join, zip(topics, partitions)), map(" ".join, zip(topics, partitions, offsets))))
 
 
 def encode_partition_metadata(topic_id: bytes) -> bytes:
@@ -77,12 +69,11 @@ def decode_partition_metadata(data: bytes) -> bytes | None:
     return topic_id if len(topic_id) == 16 and fields.get("version") == "0" else None
 
 
-def read_offsets(disk: Disk, path: str) -> dict[str, int] | None:
+def read_offsets(disk: Disk, path: str) -> Mapping[str, int] | None:
     """Offsets of a checkpoint file; None if it is missing or damaged. Raises DiskError."""
-    try:
-        return decode_offsets(disk.read(path))
-    except MissingFileError:
-        return None
+    directory, _, name = path.rpartition("/")
+    file = OffsetFile(disk, directory, name)
+    return file if file.read() else None
 
 
 class OffsetFile(MutableMapping[str, int]):
@@ -108,6 +99,9 @@ class OffsetFile(MutableMapping[str, int]):
     def __delitem__(self, name: str) -> None:
         del self._lines[name]
 
+    def __contains__(self, name: object) -> bool:
+        return name in self._lines
+
     def __iter__(self) -> Iterator[str]:
         return iter(self._lines)
 
@@ -116,9 +110,12 @@ class OffsetFile(MutableMapping[str, int]):
 
     def read(self) -> bool:
         """False if the file is missing or damaged. Raises DiskError."""
-        offsets = read_offsets(self._disk, self._path)
-        self.update(offsets or {})
-        return offsets is not None
+        try:
+            lines = _lines(self._disk.read(self._path))
+        except MissingFileError:
+            return False
+        self._lines = lines or {}
+        return lines is not None
 
     def write(self) -> Chores:
         """Replace the file, durably. Only `do_now` may run another write meanwhile. Raises DiskError."""

@@ -200,7 +200,7 @@ def make_directory(disk: Disk, path: str) -> None:
     if disk.exists(path):
         # Why errors do not count: the node may lack the right to open the parent of a directory made for it.
         with contextlib.suppress(DiskError):
-            if not disk.listdir(path):  # a process may have ended between the two steps below
+            if not any(disk.scandir(path)):  # a process may have ended between the two steps below
                 disk.sync_dir(holder)
         return
     if parent:

@@ -35,6 +35,8 @@ NAME_MAX: Final = 255
 TAIL_BYTES_MAX: Final = 256 * 1024
 """What may be missing when `complete` is called."""
 _CHUNK_BYTES: Final = 256 * 1024
+_SEGMENTS_PER_STEP: Final = 4
+_SMALL_FILES: Final = (*SEGMENT_FILES[1:], ".snapshot")
 _SYNCED_FILES: Final = (".snapshot", LEADER_EPOCHS)
 
 
@@ -60,6 +62,7 @@ class FutureLog:
         self._woken = asyncio.Event()  # a sync or a cold read has ended, or the move is over
         self._disk = target.disk
         self._sizes: dict[int, int] = {}  # bytes copied, by the base offset of the segment
+        self._whole: set[int] = set()  # closed segments that are copied with their small files
         self._file: File | None = None  # of the segment that is being copied
         self._generation = -1
         self._caught_up_at = 0  # where the log ended when the copy had all of it
@@ -85,7 +88,8 @@ class FutureLog:
         """Whether little is missing, and the rest is durable. Raises SourceGoneError, DiskError."""
         local = self._local()
         is_current = self.is_synced and local.generation == self._generation
-        return is_current and self.lag_bytes() <= TAIL_BYTES_MAX
+        is_near = len(local.segments) - len(self._whole) <= _SEGMENTS_PER_STEP
+        return is_current and is_near and self.lag_bytes() <= TAIL_BYTES_MAX
 
     def lag_bytes(self) -> int:
         """Bytes not copied yet. Raises SourceGoneError, DiskError."""
@@ -112,12 +116,12 @@ class FutureLog:
         while not self.is_ready():
             before = self._total
             try:
-                self.step(step_bytes, may_block=False)
+                self.step(step_bytes, may_block=False, segments=_SEGMENTS_PER_STEP)
             except NotCachedError as miss:
                 miss.length = step_bytes - (self._total - before)  # the rest of this step
                 self.source.home.warm(miss, self._woken.set)
                 await self._wait()
-                self.step(miss.length)
+                self.step(miss.length, segments=_SEGMENTS_PER_STEP)
             if self._total - before < step_bytes:
                 self.submit()
                 await self._wait()
@@ -128,8 +132,8 @@ class FutureLog:
         self._woken.clear()
         await self._woken.wait()
 
-    def step(self, budget: int, *, may_block: bool = True) -> int:
-        """Copy up to `budget` bytes more; how many it were.
+    def step(self, budget: int, *, may_block: bool = True, segments: int | None = None) -> int:
+        """Copy up to `budget` bytes more, of at most so many `segments`; how many it were.
 
         Raises SourceGoneError, DiskError, and NotCachedError unless it `may_block`.
         """
@@ -138,13 +142,26 @@ class FutureLog:
             self._begin_anew(local)
         self._drop_what_retention_dropped(local)
         copied = 0
-        for segment in local.segments:
+        for number, segment in enumerate(local.segments.all()[len(self._whole) :]):
+            if number == segments:
+                return copied
             copied += self._copy(segment, budget - copied, may_block)
             if copied >= budget:
-                break
-        if copied < budget:
-            self._caught_up_at = local.end_offset
+                return copied
+            if segment is not local.active and not self._is_completing:
+                self._copy_small_files(segment)
+        self._caught_up_at = local.end_offset
         return copied
+
+    def _copy_small_files(self, segment: Segment) -> None:
+        stem = f"{self.path}/{segment_name(segment.base_offset)}"
+        for suffix in _SMALL_FILES:
+            self._copy_small(f"{segment.path}{suffix}", f"{stem}{suffix}", sync=False)
+        self.target.flusher.submit(
+            self, self._submitted, self._attempt, NameSync(self._disk, f"{stem}.snapshot")
+        )
+        self._total += 1  # not `is_synced` before the next `submit` is
+        self._whole.add(segment.base_offset)
 
     def _local(self) -> LocalLog:
         local = self.source.load()
@@ -157,6 +174,7 @@ class FutureLog:
         self._disk.remove_tree(self.path)
         self._disk.makedirs(self.path)
         self._sizes.clear()
+        self._whole.clear()
         self._caught_up_at = 0
         self._generation = local.generation
         self._attempt += 1
@@ -166,7 +184,9 @@ class FutureLog:
         for base in [base for base in self._sizes if base < first]:
             self._close()
             del self._sizes[base]
-            self._disk.remove(f"{self.path}/{segment_name(base)}.log")
+            self._whole.discard(base)
+            for suffix in (".log", *_SMALL_FILES):
+                self._disk.remove(f"{self.path}/{segment_name(base)}{suffix}")
 
     def _copy(self, segment: Segment, budget: int, may_block: bool) -> int:
         base, size = segment.base_offset, segment.size
@@ -241,8 +261,9 @@ class FutureLog:
         assert self.lag_bytes() == 0, f"{self.path}: {self.lag_bytes()} bytes behind"
         self._close()
         disk, source = self._disk, self.source.path
+        whole = set(map(segment_name, self._whole))
         for name in self._files(source):
-            if not name.endswith(".log") and name.endswith((*SEGMENT_FILES, *_SYNCED_FILES)):
+            if name.partition(".")[0] not in whole and name.endswith((*_SMALL_FILES, LEADER_EPOCHS)):
                 self._copy_small(f"{source}/{name}", f"{self.path}/{name}", sync=name.endswith(_SYNCED_FILES))
         metadata = encode_partition_metadata(self.source.topic_id)
         replace_file(disk, f"{self.path}/{PARTITION_METADATA}", metadata, sync=False)

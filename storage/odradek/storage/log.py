@@ -2,8 +2,8 @@
 
 An append validates the batch, checks the producer's sequence, begins a new segment if the last one is full, and
 writes to the page cache. It is durable when `flush_listener` reports a `flushed_offset` beyond it. A failed append
-changes nothing. The replica decides who may append and up to where clients read, `log_dirs` when maintenance runs. A
-log is loaded at its first use, and one that was never written has no directory.
+changes nothing. The replica decides who may append and up to where clients read, `log_schedule` when maintenance runs.
+A log is loaded at its first use, and one that was never written has no directory.
 
 Errors are values. A full disk gives KAFKA_STORAGE_ERROR, which is retriable. Any other failed write takes the whole
 log directory offline, and every later call gives that error. Damage that a read finds gives CORRUPT_MESSAGE.
@@ -13,7 +13,7 @@ Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterable
 from typing import Final
 
 from odradek.proto.kafka.errors import ErrorCode
@@ -172,7 +172,7 @@ class PartitionLog:
         end = self.log_end_offset
         return self.epochs.cache.end_offset_for(epoch, end) if self._local else EpochEndOffset(-1, -1)
 
-    def active_producers(self) -> list[ActiveProducer]:
+    def active_producers(self) -> Iterable[ActiveProducer]:
         """Every known producer id."""
         return self.producers.state.active_producers() if self._found() is not None else []
 
@@ -231,6 +231,7 @@ class PartitionLog:
         if local.damaged_offset < local.segments[0].base_offset:
             return truncate(self, local, local.damaged_offset, fully=True) is _NONE
         self.home.before_mending(self.name, local.damaged_offset)
+        self.home.is_synced &= not local.needs_flush
         self.unload()
         self._loading = self._load(0, is_mending=True)
         return self.load() is not None

@@ -165,7 +165,7 @@ class LogDir:
         if not self.log_start_offsets.read():
             self.log_start_offsets.update({name: self._first_offset(name) for name in self.names})
             with suppress(DiskFullError):  # the next start looks at the files again
-                do_now(self.write_start_offsets())
+                do_now(self.log_start_offsets.write())
         known = self.names.union(map(moved_name, self.moved))
         # Deleted just before the process was killed, or lost: the metadata tells.
         self.lost_names = {*self.recovery_points, *self.log_start_offsets, *self.high_watermarks} - known
@@ -199,6 +199,7 @@ class LogDir:
         """Take the directory offline. Idempotent."""
         if self.error is None:
             self.error = error
+            self.backlog.clear()
             if isinstance(error, DiskSyncError):
                 leave_warning(self.disk, self.path)
             self._on_failure(self, error)
@@ -265,7 +266,7 @@ class LogDir:
         if fully and name in self.names and self.log_start_offsets.get(name, 0) < offset:
             self.log_start_offsets[name] = offset
             with suppress(DiskFullError):  # what is cut makes room
-                do_now(self.write_start_offsets())
+                do_now(self.log_start_offsets.write())
         if self.recovery_points.get(name, 0) > offset:
             self.recovery_points[name] = end_min
             do_now(self.recovery_points.write())
@@ -303,7 +304,7 @@ class LogDir:
         stale, written = self._stale_names, self._stale_names.copy()
         yield from self.recovery_points.write()
         yield from self.high_watermarks.write()
-        yield from self.write_start_offsets()
+        yield from self.log_start_offsets.write()
         if stale is self._stale_names:  # otherwise another write came between, and a name may be stale again
             self._stale_names = stale - written
 
@@ -432,7 +433,8 @@ class LogDir:
     def remember(self, log: PartitionLog, flushed_offset: int) -> None:
         """Put the offsets of a log into the next checkpoints."""
         self.recovery_points[log.name] = flushed_offset
-        self.log_start_offsets[log.name] = log.log_start_offset
+        if log.log_start_offset or log.name in self.log_start_offsets:  # no entry means 0
+            self.log_start_offsets[log.name] = log.log_start_offset
         if log.high_watermark >= 0:
             self.high_watermarks[log.name] = log.high_watermark
 

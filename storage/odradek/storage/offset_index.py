@@ -90,13 +90,26 @@ class OffsetIndex:
         index._positions = pairs[1::2]
         index.written = len(index)
         if not index or (
-            _grows(index._offsets) and _grows(index._positions) and index._positions[-1] < log_size
+            index._positions[-1] < log_size and ascends(data, b"\0\0\0\1" * 2, b"\x80\0\0\0" * 2)
         ):
             return index
         return None
 
 
-def _grows(column: array[int]) -> bool:
-    # Strict growth means that sorting changes nothing and nothing is there twice; both run in C.
-    values = column.tolist()
-    return values == sorted(values) and len(set(values)) == len(values)
+def ascends(data: bytes, step: bytes, signs: bytes) -> bool:
+    """Whether no field of an index file is negative, and each grows from entry to entry by its value in `step` or more.
+
+    `signs` is an entry with only its sign bits set. A segment of 1 GiB has up to 262,144 entries, so many are compared
+    by one subtraction of long integers: a field that grows too little borrows the sign bit that was set before.
+    """
+    size = len(step)
+    count = steps = mask = 0
+    for at in range(0, len(data), 1024 * size):
+        piece = data[at : at + 1025 * size]
+        if count != len(piece) // size:
+            count = len(piece) // size
+            steps, mask = int.from_bytes(step * (count - 1)), int.from_bytes(signs * count)
+        entries = int.from_bytes(piece)
+        if entries & mask or ((entries | mask) - (entries >> 8 * size) - steps) & mask != mask:
+            return False
+    return True

@@ -69,6 +69,21 @@ def _sync_descriptor(fd: int) -> None:
         fcntl.fcntl(fd, _FULL_SYNC)
 
 
+def _sync_path(path: str, flags: int, sync: Callable[[int], None]) -> None:
+    try:
+        fd = open_to_sync(path, flags | os.O_CLOEXEC)
+    except FileNotFoundError as error:
+        raise MissingFileError(path, str(error)) from error
+    except OSError as error:
+        raise DiskSyncError(path, error.strerror or str(error)) from error
+    try:
+        sync(fd)
+    except OSError as error:
+        raise DiskSyncError(path, error.strerror or str(error)) from error
+    finally:
+        os.close(fd)
+
+
 class OsFile:
     """A file of `OsDisk`; `size` is kept here, nobody else writes the file."""
 
@@ -372,7 +387,10 @@ class OsDisk:
 
     def listdir(self, path: str) -> list[str]:
         """See `Disk.listdir`."""
-        return list(self.scandir(path))
+        try:
+            return os.listdir(path)
+        except OSError as error:
+            raise _translate(path, error) from error
 
     def scandir(self, path: str) -> Iterator[str]:
         """See `Disk.scandir`."""
@@ -438,33 +456,11 @@ class OsDisk:
 
     def sync_dir(self, path: str) -> None:
         """See `Disk.sync_dir`. Any thread."""
-        try:
-            fd = open_to_sync(path, os.O_RDONLY | os.O_CLOEXEC)
-        except FileNotFoundError as error:
-            raise MissingFileError(path, str(error)) from error
-        except OSError as error:
-            raise DiskSyncError(path, error.strerror or str(error)) from error
-        try:
-            os.fsync(fd)
-        except OSError as error:
-            raise DiskSyncError(path, error.strerror or str(error)) from error
-        finally:
-            os.close(fd)
+        _sync_path(path, os.O_RDONLY, os.fsync)
 
     def sync_file(self, path: str) -> None:
         """See `Disk.sync_file`. Any thread."""
-        try:
-            fd = open_to_sync(path, os.O_RDWR | os.O_CLOEXEC)
-        except FileNotFoundError as error:
-            raise MissingFileError(path, str(error)) from error
-        except OSError as error:
-            raise DiskSyncError(path, error.strerror or str(error)) from error
-        try:
-            _sync_descriptor(fd)
-        except OSError as error:
-            raise DiskSyncError(path, error.strerror or str(error)) from error
-        finally:
-            os.close(fd)
+        _sync_path(path, os.O_RDWR, _sync_descriptor)
 
     def boot_id(self) -> str:
         """See `Disk.boot_id`."""

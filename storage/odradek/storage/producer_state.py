@@ -22,7 +22,7 @@ has the last batch of each producer only; `refill` brings back the other four fr
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from odradek.proto.kafka.errors import ErrorCode
@@ -324,9 +324,9 @@ class ProducerState:
 
     # ---- views and snapshots
 
-    def active_producers(self) -> list[ActiveProducer]:
+    def active_producers(self) -> Iterator[ActiveProducer]:
         """Every known producer, for DescribeProducers, by producer id."""
-        return [
+        return (
             ActiveProducer(
                 entry.producer_id,
                 entry.epoch,
@@ -335,8 +335,8 @@ class ProducerState:
                 entry.coordinator_epoch,
                 entry.txn_first_offset,
             )
-            for _, entry in sorted(self._entries.items())
-        ]
+            for entry in filter(None, map(self._entries.get, sorted(self._entries)))
+        )
 
     def snapshot(self) -> bytes:
         """The state as a Kafka `.snapshot` file."""

@@ -10,9 +10,12 @@ Invariants: T grows strictly, O does not shrink. Source: Kafka's TimeIndex (KIP-
 from __future__ import annotations
 
 import struct
+import sys
 from array import array
 from bisect import bisect_left
 from typing import Final
+
+from odradek.storage.offset_index import ascends
 
 _ENTRY: Final = struct.Struct(">qI")
 ENTRY_SIZE: Final = _ENTRY.size
@@ -71,16 +74,17 @@ class TimeIndex:
     @classmethod
     def decode(cls, base_offset: int, data: bytes) -> TimeIndex | None:
         """The index in a file of this content, or None if it cannot be one."""
-        if len(data) % ENTRY_SIZE:
+        if len(data) % ENTRY_SIZE or not ascends(
+            data, _ENTRY.pack(1, 0), b"\x80" + bytes(7) + b"\x80" + bytes(3)
+        ):
             return None
-        index = cls(base_offset)
-        last_timestamp, last_offset = -1, 0
-        for timestamp, offset in _ENTRY.iter_unpack(data):
-            if timestamp <= last_timestamp or offset < last_offset:
-                return None
-            index._timestamps.append(timestamp)
-            index._offsets.append(offset)
-            last_timestamp, last_offset = timestamp, offset
+        index, words = cls(base_offset), array("I", data)
+        index._offsets.frombytes(words[2::3].tobytes())
+        del words[2::3]
+        index._timestamps.frombytes(words.tobytes())
+        if sys.byteorder == "little":
+            index._offsets.byteswap()
+            index._timestamps.byteswap()
         index.written = len(index)
         return index
 

@@ -6,13 +6,19 @@ from hypothesis import strategies as st
 
 from odradek.storage.checkpoints import (
     OffsetFile,
-    decode_offsets,
     decode_partition_metadata,
     encode_partition_metadata,
     read_offsets,
 )
 from odradek.storage.chores import do_now
 from odradek.storage.memory_disk import MemoryDisk
+
+
+def decode_offsets(data):
+    disk = MemoryDisk()
+    disk.makedirs("d")
+    disk.open("d/f", create=True).append([data])
+    return read_offsets(disk, "d/f")
 
 
 def write_offsets(disk, offsets):

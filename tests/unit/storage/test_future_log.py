@@ -55,7 +55,7 @@ def move(storage, log, budget=700):
 def test_everything_is_there_afterwards(budget):
     storage, log = filled()
     batches, end = read_all(log), log.log_end_offset
-    producers, epochs = log.active_producers(), log.end_offset_for_epoch(3)
+    producers, epochs = list(log.active_producers()), log.end_offset_for_epoch(3)
     assert log.advance_log_start_offset(3) is ErrorCode.NONE
     log.offsets.high_watermark = 20
     moved = move(storage, log, budget)
@@ -63,7 +63,7 @@ def test_everything_is_there_afterwards(budget):
     assert (moved.log_start_offset, moved.log_end_offset, moved.flushed_offset) == (3, end, end)
     assert moved.high_watermark == 20
     assert read_all(moved) == batches[1:]
-    assert (moved.active_producers(), moved.end_offset_for_epoch(3)) == (producers, epochs)
+    assert (list(moved.active_producers()), moved.end_offset_for_epoch(3)) == (producers, epochs)
     assert log.is_offline
     assert storage.disk.listdir("b/t-0") and not storage.disk.exists("a/t-0")
     assert not storage.disk.exists("b/t-0/.odradek-moved")

@@ -112,7 +112,7 @@ def test_a_follower_takes_the_leaders_batches(storage):
         result = follower.append_as_follower(bytes(data) + b"cut off", NOW_MS)
         assert result.error == ErrorCode.NONE, result
     assert read_all(follower) == read_all(leader)
-    assert follower.active_producers() == leader.active_producers()
+    assert list(follower.active_producers()) == list(leader.active_producers())
     assert [follower.end_offset_for_epoch(e) for e in range(3)] == [(0, 21), (1, 42), (2, 60)]
     assert finish(search_newest(follower, 99)) == finish(search_newest(leader, 99))
     storage.flush()
@@ -156,7 +156,7 @@ def test_starting_over_at_the_leaders_start(storage):
     log = _filled(storage)
     assert log.truncate_fully_to(1000) == ErrorCode.NONE
     assert (log.log_start_offset, log.log_end_offset, log.latest_epoch) == (1000, 1000, -1)
-    assert log.active_producers() == []
+    assert list(log.active_producers()) == []
     storage.kill()
     log = storage.open()
     assert (log.log_start_offset, log.log_end_offset) == (1000, 1000)
@@ -197,9 +197,9 @@ def test_producers_expire(storage):
     log = _filled(storage)
     log.update_config(LogConfig(retention_ms=-1))
     storage.dirs.run_maintenance(NOW_MS + 86_000_000)
-    assert log.active_producers()
+    assert list(log.active_producers())
     storage.dirs.run_maintenance(NOW_MS + 87_100_000)
-    assert not log.active_producers()
+    assert not list(log.active_producers())
 
 
 def test_jitter_spreads_the_rolls(storage):
@@ -262,7 +262,7 @@ def test_a_full_disk_is_an_answer_and_a_line_and_then_service_goes_on(storage, l
     result = log.append_as_leader(batch(1, producer=(1, 0, 0)), 0, NOW_MS)
     assert result.error == ErrorCode.KAFKA_STORAGE_ERROR and result.error_message
     assert not log.is_offline and not storage.failures
-    assert (log.log_end_offset, log.active_producers()) == (1, [])
+    assert (log.log_end_offset, list(log.active_producers())) == (1, [])
     assert log.append_as_leader(batch(1), 0, NOW_MS).error == ErrorCode.KAFKA_STORAGE_ERROR
     (line,) = caplog.messages
     assert "no space left" in line and log.home.path in line

@@ -52,7 +52,7 @@ def test_a_replay_begins_at_the_newest(monkeypatch):
     storage.kill()
     log = storage.open()
     storage.memory.log = []
-    (producer,) = log.active_producers()
+    (producer,) = list(log.active_producers())
     assert producer.last_sequence == 19
     read = {call for call in storage.memory.log if call.startswith("pread")}
     assert len(read) == 4, "the active segment, two before it for earlier batches, the first for its epoch"
@@ -62,7 +62,7 @@ def test_truncation_drops_later_ones_and_goes_back_in_time(storage, log):
     _append(log, 20)
     log.truncate_to(9)
     assert all(offset <= 9 for offset in _snapshots(storage))
-    (producer,) = log.active_producers()
+    (producer,) = list(log.active_producers())
     assert producer.last_sequence == 8
     log.truncate_fully_to(50)
-    assert _snapshots(storage) == [] and log.active_producers() == []
+    assert _snapshots(storage) == [] and list(log.active_producers()) == []

@@ -73,7 +73,7 @@ def test_sequences_wrap(last):
 
 def test_update_takes_anything_because_a_replica_has_no_say():
     state = state_of(batch(0, 0), batch(1, 500), batch(2, 3, epoch=5), batch(3, 9, epoch=4))
-    assert state.active_producers() == [ActiveProducer(PID, 4, 9, TIME, -1, -1)]
+    assert list(state.active_producers()) == [ActiveProducer(PID, 4, 9, TIME, -1, -1)]
 
 
 def test_the_producer_silent_longest_is_forgotten_first_unless_in_a_transaction():
@@ -83,7 +83,7 @@ def test_the_producer_silent_longest_is_forgotten_first_unless_in_a_transaction(
         state.update(batch(pid, 0, pid=pid))
     state.update(batch(10, 1, pid=2))
     state.update(batch(11, 0, pid=4))
-    assert [producer.producer_id for producer in state.active_producers()] == [1, 2, 4]
+    assert [producer.producer_id for producer in list(state.active_producers())] == [1, 2, 4]
 
 
 # ---- transactions
@@ -203,7 +203,7 @@ def test_snapshot_round_trip():
     state = _busy_state()
     copy = state_of(batch(0, 77, pid=99))
     assert copy.load_snapshot(state.snapshot()) is None
-    assert copy.active_producers() == state.active_producers()
+    assert list(copy.active_producers()) == list(state.active_producers())
     assert (copy.first_undecided_offset, copy.next_deadline(0)) == (8, TIME)
     assert copy.check(batch(13, 5, 3)) == Duplicate(5, 7, TIME)
     assert copy.check(batch(13, 8)) is None

@@ -27,7 +27,7 @@ def _whole(end, start=0):
 def _check(log, end):
     assert log.log_end_offset == log.flushed_offset == end
     assert read_all(log) == _whole(end)
-    (producer,) = log.active_producers()
+    (producer,) = list(log.active_producers())
     assert producer.last_sequence == end - 1
 
 
@@ -213,7 +213,7 @@ def test_a_lost_snapshot_or_epoch_file_comes_back(storage):
     log = storage.open(SMALL)
     assert log.end_offset_for_epoch(0) == (0, 60)
     assert (log.latest_epoch, log.log_end_offset) == (4, 62)
-    (producer,) = log.active_producers()
+    (producer,) = list(log.active_producers())
     assert producer.last_sequence == 59
     assert b"4 60" in storage.disk.read("data/t-0/leader-epoch-checkpoint")
 

@@ -1,5 +1,8 @@
 """The time index: the first batch that may have a time, its file, and damaged files."""
 
+import struct
+
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -59,3 +62,17 @@ def test_any_bytes_are_an_index_or_nothing(data):
     index = TimeIndex.decode(0, data)
     if index is not None:
         assert index.encode() == data
+
+
+@pytest.mark.parametrize("at", [1, 1023, 1024, 1025, 2048])
+def test_one_wrong_entry_among_many_is_found(at):
+    entries = [struct.pack(">qi", number << 31, number) for number in range(2049)]
+    for timestamp, offset, is_valid in (
+        (at, at - 1, True),
+        (at - 1, at, False),
+        (at, at - 2, False),
+        (-1, at, False),
+    ):
+        entries[at] = struct.pack(">qi", timestamp << 31, offset)
+        index = TimeIndex.decode(0, b"".join(entries))
+        assert index.encode() == b"".join(entries) if is_valid else index is None

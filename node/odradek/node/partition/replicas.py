@@ -26,7 +26,7 @@ from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED, 
 from odradek.node.partition.work_queue import WorkQueue, begin
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, finish
 from odradek.storage.batch_validator import Rejected, Validated
 from odradek.storage.log import AppendResult, PartitionLog
 from odradek.storage.log_dirs import LogDirs
@@ -74,7 +74,10 @@ class Replicas:
         self.on_outdated: Callable[[Partition], None] = lambda partition: None
         """Hears of a partition that a request needs before `updates` has reached it."""
         self.on_closed: Callable[[Partition], None] = lambda partition: None
-        self._deleted: dict[str, set[int]] = {}  # partitions of deleted topics that may still have a log
+        self._deletions = WorkQueue(
+            _UNPAUSED_STEPS
+        )  # apart, so that a change of leader does not wait for them
+        self._deleted: dict[str, bytearray] = {}  # by topic: 1 for each partition that is still to be deleted
         self.traffic = Traffic()
         self.isr_expands = 0
         self.isr_shrinks = 0
@@ -83,7 +86,11 @@ class Replicas:
 
     def find(self, topic: str, index: int) -> Partition | ErrorCode:
         """The partition this node leads, opened at its first use; or why there is none."""
-        partition = self._updated(topic, index) if self.updates else self._partitions.get((topic, index))
+        partition = (
+            self._updated(topic, index)
+            if self.updates or self._deleted
+            else self._partitions.get((topic, index))
+        )
         if partition is not None and partition.replica.is_leader:
             return partition
         found = self.open(topic, index, as_follower=False) if partition is None else partition
@@ -93,7 +100,11 @@ class Replicas:
 
     def find_readable(self, topic: str, index: int) -> Partition | ErrorCode:
         """The same, or a partition that this node follows."""
-        partition = self._updated(topic, index) if self.updates else self._partitions.get((topic, index))
+        partition = (
+            self._updated(topic, index)
+            if self.updates or self._deleted
+            else self._partitions.get((topic, index))
+        )
         return partition if partition is not None else self.find(topic, index)
 
     def find_own(self, topic: str, index: int) -> Partition | ErrorCode:
@@ -101,8 +112,8 @@ class Replicas:
         return self._updated(topic, index) or self.open(topic, index, as_follower=True)
 
     def _updated(self, topic: str, index: int) -> Partition | None:
+        self.purge(topic, index)
         if self.updates:
-            self.purge(topic, index)
             self._reconfigure(topic, index)
             if (partition := self._partitions.get((topic, index))) is not None:
                 self.on_outdated(partition)
@@ -355,15 +366,20 @@ class Replicas:
         """The image has changed: topics are gone, or the settings of some are different."""
         for topic in deleted:
             self._created.discard(topic.topic_id)
-            self._deleted.setdefault(topic.name, set()).update(range(len(topic.partitions)))
+            count = max(len(topic.partitions), len(self._deleted.get(topic.name, b"")))
+            self._deleted[topic.name] = bytearray(b"\1" * count)
             self.traffic.forget(topic.name)
-        self.updates.add(self._change_topics(deleted, reconfigured))
+        self._deletions.add(self._delete_topics(topic.name for topic in deleted))
+        self.updates.add(self._reconfigure_topics(reconfigured))
 
-    def _change_topics(self, deleted: Sequence[TopicImage], reconfigured: Sequence[str]) -> Steps[None]:
-        for topic in deleted:
-            for index in range(len(topic.partitions)):
-                self.purge(topic.name, index)
+    def _delete_topics(self, names: Iterable[str]) -> Steps[None]:
+        for name in names:
+            while (index := self._deleted.get(name, b"").find(1)) >= 0:
+                self.purge(name, index)
                 yield
+            self._deleted.pop(name, None)
+
+    def _reconfigure_topics(self, reconfigured: Sequence[str]) -> Steps[None]:
         for name in reconfigured:
             placement = self._ports.image().topic(name)
             for index in range(len(placement.partitions) if placement is not None else 0):
@@ -373,18 +389,15 @@ class Replicas:
     def purge(self, topic: str, index: int) -> None:
         """Delete the partition if it is left of a deleted topic. A new topic of that name must not find it."""
         left = self._deleted.get(topic)
-        if left is not None and index in left:
-            left.remove(index)
-            if not left:
-                del self._deleted[topic]
+        if left is not None and 0 <= index < len(left) and left[index]:
+            left[index] = 0
             self.remove(topic, index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
     def stop(self) -> None:
         """Drop the updates, except deletions: the next start would keep those logs."""
         self.updates.stop()
-        for topic, left in list(self._deleted.items()):
-            for index in list(left):
-                self.purge(topic, index)
+        self._deletions.stop()
+        finish(self._delete_topics(list(self._deleted)))
 
     def _reconfigure(self, topic: str, index: int) -> None:
         log, partition = self._logs.get(topic, index), self._partitions.get((topic, index))

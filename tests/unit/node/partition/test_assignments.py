@@ -149,7 +149,7 @@ async def test_a_request_sees_an_image_that_has_not_reached_its_partition():
     assert node.produce(batch(), "u").value[0].error is ErrorCode.MESSAGE_TOO_LARGE
     cluster.elect(-1, (1,), "u")
     assert node.replicas.find("u", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    await cluster.until(lambda: not node.replicas.updates)
+    await cluster.until(lambda: not node.replicas.updates and not node.replicas._deleted)
     assert (await cluster.result(written)).base_offset == 0 and len(node.content(index=39)) == 1
     cluster.delete()
     node.replication.assignments.stop()

@@ -52,10 +52,6 @@ def produce(
     node: Services, context: RequestContext, request: ProduceRequest, version: int
 ) -> Deferred[Outcome]:
     """The buffers of the batches must stay valid until the response."""
-    for topic in request.topic_data[:256]:  # the session copies a frame with more elements
-        for asked in topic.partition_data[:256]:
-            if isinstance(asked.records, memoryview) and len(memoryview(asked.records.obj)) <= 2 << 20:
-                asked.records = bytearray(asked.records)
     pending = _PendingProduce(node, context, request, version)
     node.produce.in_order(context.connection_id, pending.guarded(pending.append_all(request)))
     return pending
@@ -108,8 +104,9 @@ class _PendingProduce(Deferred[Outcome]):
                 else:
                     seen.add(partition)
                     if records and produces.takes_long(partition, records):
-                        append = partial(self._append, partition, records)
+                        append, place = partial(self._append, partition, records), len(self._results)
                         yield from produces.append_long(partition, records, self._version, append)
+                        assert len(self._results) > place, f"{partition}: failed in another request's step"
                     else:
                         self._append(partition, records, None)
                 if not self._is_small or len(records or ()) > 8 * _SMALL_BYTES:
