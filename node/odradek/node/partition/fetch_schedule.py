@@ -36,10 +36,8 @@ class Followed:
         "fetch_offset",
         "held_until_ms",
         "high_watermark",
-        "in_session",
         "index",
         "is_delayed",
-        "is_told",
         "key",
         "last_epoch",
         "leader_epoch",
@@ -61,10 +59,6 @@ class Followed:
         self.log_start_offset = 0
         self.high_watermark = -1
         """Of the source's last answer."""
-        self.is_told = False
-        """The source knows this very position."""
-        self.in_session = False
-        """The source answers for it, told or not."""
         self.is_delayed = False
         self.backoff_ms = BACKOFF_MS_MIN
         self.rounds: Rounds | None = None
@@ -89,12 +83,11 @@ class FetchSchedule:
         self._wait_ms_max = wait_ms_max
         self._backoff_ms_max = backoff_ms_max
         self._followed: dict[Key, Followed] = {}
-        self._ready: dict[Followed, None] = {}
-        """Those that may be asked for."""
+        # A partition that may be asked for is in one of these three.
+        self._told: dict[Followed, None] = {}
         self._untold: dict[Followed, None] = {}
-        """Ready, and in the session with another position."""
+        """In the session with another position."""
         self._to_add: dict[Followed, None] = {}
-        """Ready, and not in the session."""
         self._forgotten: dict[Key, None] = {}
         self._delayed: Deadlines[Followed] = Deadlines()
         self._is_session_refused = False
@@ -106,6 +99,10 @@ class FetchSchedule:
 
     def get(self, key: Key) -> Followed | None:
         return self._followed.get(key)
+
+    def is_told(self, followed: Followed) -> bool:
+        """Whether the source knows this very position."""
+        return followed in self._told
 
     def add(self, followed: Followed) -> None:
         """It follows this source from now on; asked for once it is `moved` to a position."""
@@ -157,14 +154,15 @@ class FetchSchedule:
             self._make_ready(one)
         # The source watches the partitions of a session until the last of them is forgotten.
         ends_session = not self._followed and self._forgotten and self._session_epoch
-        if not self._ready and not ends_session:
+        if not (self._told or self._untold or self._to_add or ends_session):
             return None
         if self._session_epoch == 0:
             self._forgotten.clear()
-            self._untold.clear()
-            self._to_add = self._ready.copy()
-            for one in self._ready:
-                one.is_told = one.in_session = False
+            # The largest is kept, because this repeats for as long as the source is down.
+            *smaller, self._to_add = sorted((self._told, self._untold, self._to_add), key=len)
+            for some in smaller:
+                self._to_add.update(some)
+            self._told, self._untold = {}, {}
         added = list(islice(self._to_add, None if self._is_session_refused else ADDED_MAX))
         for one in added:
             del self._to_add[one]
@@ -172,7 +170,7 @@ class FetchSchedule:
             self._to_add.clear()  # an iterator would walk over the deleted entries for each request
         mentioned = [*self._untold, *added]
         for one in mentioned:
-            one.is_told = one.in_session = True
+            self._told[one] = None
             self._forgotten.pop(one.key, None)
         self._untold.clear()
         forgotten = list(self._forgotten)
@@ -206,17 +204,14 @@ class FetchSchedule:
 
     def _make_ready(self, followed: Followed) -> None:
         self._withdraw(followed)
-        self._ready[followed] = None
         (self._untold if followed.key in self._forgotten else self._to_add)[followed] = None
 
     def _withdraw(self, followed: Followed) -> None:
-        followed.is_told = False
-        self._ready.pop(followed, None)
         self._untold.pop(followed, None)
         self._to_add.pop(followed, None)
         if followed.is_delayed:
             followed.is_delayed = False
             self._delayed.discard(followed)
-        if followed.in_session:
-            followed.in_session = False
+        if followed in self._told:
+            del self._told[followed]
             self._forgotten[followed.key] = None

@@ -298,7 +298,7 @@ class SourceFetcher:
             for answer in topic.partitions:
                 yield
                 followed = self.schedule.get((topic.topic_id, answer.partition_index))
-                if followed is None or not followed.is_told:
+                if followed is None or not self.schedule.is_told(followed):
                     continue  # asked for when it followed otherwise
                 partition = self._partitions[followed]
                 is_new_log = bool(answer.records) and partition.log.is_blank
@@ -330,7 +330,7 @@ class SourceFetcher:
         if records:
             self._ports.throttle.on_received(partition, len(records))
         work = self._ports.catch_up.take(partition, records, high_watermark, answer.log_start_offset, bulk)
-        step = yield from _while_told(followed, work)
+        step = yield from self._while_told(followed, work)
         if step is Step.MOVED or step is Step.STAYED:
             end = partition.log.log_end_offset
             if self._pace is not None and followed.high_watermark >= 0:
@@ -340,6 +340,18 @@ class SourceFetcher:
             if followed.track is not self._track:
                 step = Step.MOVED
         self._settle(partition, followed, step)
+
+    def _while_told(self, followed: Followed, work: Steps[Step]) -> Steps[Step | None]:
+        """Change the log as long as the leader's answer counts. None if the partition left during a pause."""
+        with closing(work):
+            while self.schedule.is_told(followed):
+                try:
+                    next(work)
+                except StopIteration as end:
+                    step: Step = end.value
+                    return step
+                yield
+        return None
 
     def _on_error(self, partition: Partition, followed: Followed, error: ErrorCode) -> None:
         if error in _OF_A_MOVE:
@@ -359,7 +371,7 @@ class SourceFetcher:
 
     def _cut(self, partition: Partition, followed: Followed, work: Steps[Step]) -> Steps[None]:
         before = partition.log.log_end_offset
-        step = yield from _while_told(followed, work)
+        step = yield from self._while_told(followed, work)
         if step is Step.MOVED:
             followed.rounds = followed.rounds or Rounds(self._ports.config.backoff_ms_max)
             pause_ms = followed.rounds.on_cut(before, partition.log.log_end_offset)
@@ -367,7 +379,7 @@ class SourceFetcher:
         self._settle(partition, followed, step)
 
     def _start_at(self, partition: Partition, followed: Followed, offset: int) -> Steps[None]:
-        step = yield from _while_told(followed, self._ports.catch_up.start_at(partition, offset))
+        step = yield from self._while_told(followed, self._ports.catch_up.start_at(partition, offset))
         self._settle(partition, followed, step)
 
     async def _find_range(self, followed: Followed) -> None:
@@ -405,16 +417,3 @@ class SourceFetcher:
         response = await ports.peers.request(self.source_id, request, LIST_OFFSETS_VERSION, timeout_ms)
         assert isinstance(response, ListOffsetsResponse), f"{response!r} to a ListOffsets"
         return listed_offset(response)
-
-
-def _while_told(followed: Followed, work: Steps[Step]) -> Steps[Step | None]:
-    """Change the log as long as the leader's answer counts. None if the partition left during a pause."""
-    with closing(work):
-        while followed.is_told:
-            try:
-                next(work)
-            except StopIteration as end:
-                step: Step = end.value
-                return step
-            yield
-    return None

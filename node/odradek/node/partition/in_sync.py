@@ -70,7 +70,8 @@ class InSync:
         if replica.is_leader and len(replica.isr) <= len(replica.followers):
             now_ms = self._alarm.monotonic_ms()
             for broker_id in replica.followers:
-                self._consider(partition, broker_id, now_ms, is_asking=False)
+                if broker_id not in replica.isr:
+                    self._consider(partition, broker_id, now_ms, is_asking=False)
 
     def on_brokers_changed(self, broker_ids: Collection[int]) -> None:
         """Brokers came, went, or were fenced or unfenced."""
@@ -93,7 +94,7 @@ class InSync:
                     check(partition)
                 yield
 
-        begin(steps(), 4)
+        begin(steps(), unpaused=4)
 
     def on_answer(self, partition: Partition, proposal: IsrProposal, answer: IsrAnswer) -> bool:
         """The controller's word on a proposal. True when it is to be asked again."""

@@ -43,7 +43,7 @@ AlterPartition = Callable[[AlterPartitionRequest], Awaitable[AlterPartitionRespo
 
 def build_request(
     broker_id: int, broker_epoch: int, waiting: dict[Key, tuple[Partition, IsrProposal]]
-) -> AlterPartitionRequest:
+) -> Steps[AlterPartitionRequest]:
     topics: dict[bytes, AlterPartitionRequest.TopicData] = {}
     for (topic_id, index), (_, proposal) in waiting.items():
         topic = topics.get(topic_id)
@@ -61,6 +61,7 @@ def build_request(
                 partition_epoch=proposal.partition_epoch,
             )
         )
+        yield
     return AlterPartitionRequest(broker_id=broker_id, broker_epoch=broker_epoch, topics=list(topics.values()))
 
 
@@ -117,7 +118,7 @@ class IsrPublisher:
 
     async def _ask(self, sent: dict[Key, tuple[Partition, IsrProposal]]) -> None:
         """Leaves in `sent` what has to be sent again."""
-        request = build_request(self._node_id, self._broker_epoch(), sent)
+        request = await slices.run(build_request(self._node_id, self._broker_epoch(), sent))
         try:
             response = await self._alter_partition(request)
         except (ConnectionError, TimeoutError) as error:

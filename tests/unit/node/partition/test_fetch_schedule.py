@@ -64,18 +64,18 @@ def test_what_leaves_and_comes_back_is_mentioned_and_not_forgotten():
     plan.on_answer(77, is_session_lost=False)
     plan.remove(first)
     again = followed(plan, 0, offset=9, epoch=2)
-    assert not again.is_told
+    assert not plan.is_told(again)
     found = ask(plan)
-    assert (indices(found), found.forgotten) == ([0], []) and again.is_told
+    assert (indices(found), found.forgotten) == ([0], []) and plan.is_told(again)
 
 
 def test_an_answer_is_not_for_whoever_has_not_asked_with_its_position():
     plan = schedule()
     first = followed(plan, 0)
     ask(plan)
-    assert first.is_told
+    assert plan.is_told(first)
     plan.moved(first, 1, 5, 1, 0)
-    assert not first.is_told
+    assert not plan.is_told(first)
 
 
 def test_a_lost_session_begins_anew():
@@ -97,7 +97,7 @@ def test_a_source_without_a_session_to_spare_is_asked_for_everything_each_time()
     plan.on_answer(0, is_session_lost=False)
     for _ in range(3):
         found = ask(plan)
-        assert found[:2] == (0, 0) and found.mentioned == every and every[-1].is_told
+        assert found[:2] == (0, 0) and set(found.mentioned) == set(every) and plan.is_told(every[-1])
         plan.on_answer(0, is_session_lost=False)
 
 
@@ -164,14 +164,14 @@ def test_a_session_grows_bit_by_bit_and_its_partitions_do_not_wait_for_that():
         plan.start_over()
         first = ask(plan)
         assert (len(first.mentioned), first.max_wait_ms) == (ADDED_MAX, 0)
-        assert sum(one.is_told for one in every) == ADDED_MAX
+        assert sum(plan.is_told(one) for one in every) == ADDED_MAX
         plan.on_answer(77, is_session_lost=False)
         busy = first.mentioned[0]
         plan.hold(busy)
         plan.moved(busy, 1, 5, 1, 0)
         assert busy in ask(plan).mentioned
         plan.on_answer(77, is_session_lost=False)
-        assert ask(plan).max_wait_ms == 500 and all(one.is_told for one in every)
+        assert ask(plan).max_wait_ms == 500 and all(plan.is_told(one) for one in every)
 
 
 def test_a_session_ends_with_its_last_partition():

@@ -202,7 +202,7 @@ async def test_a_throttle_that_is_removed_holds_nothing_back(cluster, is_rate):
     schedule = next(iter(replication.fetchers._sources.values())).tracks[0].schedule
     await cluster.until(lambda: (schedule.next_deadline_ms() or 0) > cluster.now_ms + 10**7)
     if is_rate:
-        delta = Delta(cluster.image, {}, {}, {(BROKER, "3"): None}, {})
+        delta = Delta(cluster.image, {}, {}, {(BROKER, "3"): None}, {}, set())
         replication.on_image(delta, cluster.image)
     else:
         cluster.configure("t", free)

@@ -9,6 +9,7 @@ from odradek.node.partition.isr_publisher import IsrPublisher, build_request
 from odradek.proto.kafka.codec import decode, encode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest, AlterPartitionResponse
+from odradek.proto.slices import finish
 
 
 class Channel:
@@ -146,7 +147,7 @@ def test_topics_are_told_apart():
     world = World()
     proposal = IsrProposal(0, 0, (IsrMember(1, -1),))
     waiting = {(name.encode() * 16, 0): (world.partition(name), proposal) for name in ("t", "u")}
-    request = build_request(1, 2, waiting)
+    request = finish(build_request(1, 2, waiting))
     assert [topic.topic_id for topic in request.topics] == [b"t" * 16, b"u" * 16]
 
 
