@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from typing import Any, Final, TypeVar
+from contextlib import suppress
+from typing import Any, Final, TypeVar, cast
 
 from odradek.node.app.calls import NoAnswerError
+from odradek.node.app.fetch import DISK_GRACE_MS
 from odradek.node.controller.image import NO_LEADER, MetadataImage
 from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from odradek.proto.slices import Steps, finish, release, run
+from odradek.storage.region import Region, RegionGoneError
 
 PARTITIONS_MAX: Final = 500
 """In one ListOffsets or Produce, so that the time for an answer does not grow with the client's request."""
 FEW: Final = 8
+READ_BYTES_MAX: Final = 4 * 1024 * 1024
+"""In one step. A response of the usual size needs one read, and no second copy."""
 
 Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 T = TypeVar("T")
@@ -87,8 +92,8 @@ async def fetch_within_limit(
 ) -> FetchResponse:
     """A response for whose records `claim` holds memory, `copies` times their size.
 
-    A parked Fetch must not have a reservation, so the records are read first. If there is no room for them, they are
-    dropped, and read again when there is.
+    A parked Fetch must not have a reservation, so the response comes first. If there is no room for its records, it is
+    dropped, and asked for again when there is. Large records of this node stay in their files until then.
     """
     held = claim.size
     claim.release()
@@ -101,9 +106,49 @@ async def fetch_within_limit(
         request.max_wait_ms, request.max_bytes = 0, size // copies
         response = await ask(request)
         claim.hold(held + copies * _records_size(response))
+    if size > SMALL_BYTES:
+        await _read_regions(response)
     if len(request.topics) > PARTITIONS_MAX:
         await run(release(request.topics))
     return response
+
+
+async def _read_regions(response: FetchResponse) -> None:
+    """Replace the regions by their bytes. A partition whose records are gone, or whose disk hangs, gets none."""
+    unread: list[tuple[FetchResponse.PartitionData, Region, bytearray]] = []
+
+    def find() -> Steps[None]:
+        for topic in response.responses:
+            for one in topic.partitions:
+                if isinstance(region := cast(object, one.records), Region):
+                    one.records = b""
+                    unread.append((one, region, bytearray()))
+                yield
+        unread.reverse()
+
+    def read_until_cold() -> Steps[None]:
+        while unread:
+            (one, region, records), data = unread[-1], b""
+            with suppress(RegionGoneError):
+                while region:
+                    if not (data := region.take(READ_BYTES_MAX, is_cached.set)):
+                        return
+                    if records or region:
+                        records += data
+                    yield
+                one.records = records or data
+            unread.pop()
+
+    await run(find())
+    while unread:
+        is_cached = asyncio.Event()  # a new one, because a disk that was given up may still answer
+        await run(read_until_cold())
+        try:
+            if unread:
+                async with asyncio.timeout(DISK_GRACE_MS / 1000):
+                    await is_cached.wait()
+        except TimeoutError:
+            unread.pop()
 
 
 def _records_size(response: FetchResponse) -> int:

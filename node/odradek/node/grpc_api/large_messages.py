@@ -11,7 +11,7 @@ from typing import Any, Final
 from odradek.proto.kafka.primitives import read_uvarint, uvarint
 from odradek.proto.slices import Steps
 
-WHOLE_BYTES_MAX: Final = 2 * 1024 * 1024
+WHOLE_BYTES_MAX: Final = 1024 * 1024
 """To find the fields costs more than to parse them, so only larger messages are cut."""
 PIECE_BYTES: Final = 16 * 1024
 ENCODED_AT_ONCE: Final = 1000

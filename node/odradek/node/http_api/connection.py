@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator
 from http import HTTPStatus
 from typing import Final, NamedTuple, cast
 
@@ -41,7 +41,7 @@ class Response(NamedTuple):
 
     status: HTTPStatus
     content_type: str
-    chunks: Sequence[bytes]
+    chunks: list[bytes]
     claim: Claim | None = None
 
 

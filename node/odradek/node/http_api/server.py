@@ -21,7 +21,7 @@ from odradek.node.http_api.families import write_all
 from odradek.node.http_api.sources import Sources
 from odradek.node.http_api.text import Page
 from odradek.node.runtime.memory_limit import Claim
-from odradek.proto.slices import Steps, run
+from odradek.proto.slices import Steps, release, run, spawn
 from odradek.storage.repeats import Repeats
 
 CONNECTIONS_MAX: Final = 64
@@ -37,6 +37,7 @@ class _Scrape:
         self.filling = filling
         self.readers: set[asyncio.Task[Any]] = set()
         self._claim = claim
+        self._chunks: list[bytes] = []
 
     async def read(self) -> Response:
         reader = asyncio.current_task()
@@ -45,6 +46,7 @@ class _Scrape:
         reader.add_done_callback(self._on_reader_done)
         # Why shielded: one scraper that goes away must not end it for the others.
         response = await asyncio.shield(self.filling)
+        self._chunks = response.chunks
         self._claim.watch(self._cancel_readers)
         return response
 
@@ -57,6 +59,7 @@ class _Scrape:
         if not self.readers:
             self.filling.cancel()
             self._claim.release()
+            spawn(release(self._chunks))
 
 
 class HttpServer:

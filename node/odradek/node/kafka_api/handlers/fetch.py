@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from struct import Struct
 from typing import Any, cast
 
+from odradek.node.app.cluster import GRPC_LISTENER
 from odradek.node.app.context import RequestContext
 from odradek.node.app.fetch import Fetch
 from odradek.node.app.fetch_reader import FIRST_WITH_RACK, FIRST_WITH_TOPIC_IDS, READ_COMMITTED
@@ -45,9 +46,9 @@ def fetch(
 
 
 class _PendingFetch(Fetch):
-    """For callers in this process, which need the records as bytes."""
+    """For callers in this process. They get bytes, but a gRPC call reads its regions: see `app/own_requests`."""
 
-    copied_bytes_max = 2 * 1024 * 1024
+    copied_bytes_max = 64 * 1024
 
     def __init__(self, node: Services, context: RequestContext) -> None:
         self._node = node
@@ -58,7 +59,7 @@ class _PendingFetch(Fetch):
         self.run(self._respond())
 
     def _respond(self) -> slices.Steps[None]:
-        for read in self.reads:
+        for read in () if self._context.listener == GRPC_LISTENER else self.reads:
             if isinstance(read.records, Region):
                 read.records = yield from _copy(read.records)
         response = FetchResponse()
