@@ -203,11 +203,13 @@ class Fetch:
         room, min_bytes = min(self.request.max_bytes, self._fetches.bytes_max), self.request.min_bytes
         self.copy_room = self.copied_bytes_max
         size = unknown = 0
-        must_answer = is_cold = False
+        must_answer = is_cold = is_full = False
         reads = []
         for asked in list(watch.session.dirty) if watch and is_incremental else self._asked:
             if room <= 0 and (is_cold or (size and is_incremental)):
                 break  # the rest stays dirty, and comes first in the next answer
+            if is_full and asked.is_reported:
+                continue  # likewise, but a follower's new positions may move the high watermark
             if asked.partition is None and (loading := reader.look_up(self, asked)):
                 yield from loading
             asked.has_changed = False
@@ -228,6 +230,8 @@ class Fetch:
                 if found := len(read.records):
                     size, room, self.copy_room = size + found, room - found, self.copy_room - found
                     must_answer = must_answer or size >= min_bytes or _is_cut_short(read)
+                elif size >= min_bytes and size and room < asked.max_bytes and not read.is_at_end:
+                    is_full = is_incremental
             if watch is not None:
                 watch.track(asked)
             elif not (must_answer or self._is_due) and asked.partition is not None:

@@ -90,3 +90,17 @@ def test_the_lagging_track_asks_for_more_only_while_it_gains_too_little():
         pace.note(100, produced)
         sizes.append(pace.next_bytes() / LAGGING_BYTES_MIN)
     assert sizes == [1, 1, 2, 4, 4, 3]
+
+
+async def test_a_leader_does_not_read_every_lagging_partition_for_each_response(cluster, monkeypatch):
+    leader, names, reads = cluster.nodes[1], [f"lags{number}" for number in range(30)], []
+    for name in names:
+        cluster.create(name, replicas=(1,))
+        await cluster.result(leader.produce(batch(), name))
+    read = leader.fetches.reader.read
+    monkeypatch.setattr(leader.fetches.reader, "read", lambda *asked: reads.append(1) or read(*asked))
+    monkeypatch.setattr("odradek.node.partition.fetch_tracks.LAGGING_BYTES_MIN", len(batch()) + 1)
+    for name in names:
+        cluster.change(name, replicas=(1, 3))
+    await cluster.until(lambda: all(3 in cluster.place(name).isr for name in names), ms_per_turn=1)
+    assert len(reads) < 6 * len(names)
