@@ -43,11 +43,13 @@ class CorruptCheckpoint(NamedTuple):
 class LeaderEpochCache:
     """The epochs of one partition log."""
 
-    __slots__ = ("_epochs", "_starts")
+    __slots__ = ("_epochs", "_starts", "latest_epoch")
 
     def __init__(self, entries: Iterable[EpochEntry] = ()) -> None:
         self._epochs: list[int] = []
         self._starts: list[int] = []
+        self.latest_epoch = UNDEFINED_EPOCH
+        """Epoch of the newest entry. Every append reads it."""
         for epoch, start_offset in entries:
             self.assign(epoch, start_offset)
 
@@ -55,11 +57,6 @@ class LeaderEpochCache:
     def entries(self) -> list[EpochEntry]:
         """All entries, oldest first."""
         return [EpochEntry(epoch, start) for epoch, start in zip(self._epochs, self._starts, strict=True)]
-
-    @property
-    def latest_epoch(self) -> int:
-        """Epoch of the newest entry, or -1."""
-        return self._epochs[-1] if self._epochs else UNDEFINED_EPOCH
 
     def assign(self, epoch: int, start_offset: int) -> bool:
         """The batch at `start_offset` has `epoch`. True when that made an entry, to be checkpointed.
@@ -74,6 +71,7 @@ class LeaderEpochCache:
             return False
         keep = min(bisect_left(epochs, epoch), bisect_left(starts, start_offset))
         del epochs[keep:], starts[keep:]
+        self.latest_epoch = epoch
         epochs.append(epoch)
         starts.append(start_offset)
         return True
@@ -118,6 +116,7 @@ class LeaderEpochCache:
         if keep == len(self._starts):
             return False
         del self._epochs[keep:], self._starts[keep:]
+        self.latest_epoch = self._epochs[-1] if keep else UNDEFINED_EPOCH
         return True
 
     def truncate_from_start(self, start_offset: int) -> bool:
@@ -133,8 +132,7 @@ class LeaderEpochCache:
         return True
 
     def clear(self) -> None:
-        self._epochs.clear()
-        self._starts.clear()
+        self.truncate_from_end(0)
 
     def encode(self) -> bytes:
         """The entries as the text of `leader-epoch-checkpoint`."""

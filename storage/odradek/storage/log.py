@@ -392,7 +392,7 @@ class PartitionLog:
             local.open_active()
 
     def _after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
-        self.producers.on_appended(size)
+        self.producers.unsaved_bytes += size
         self.home.on_appended(self, size)
         if self.offsets.waits_for_sync:
             if bulk is None:

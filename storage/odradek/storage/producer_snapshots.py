@@ -51,10 +51,6 @@ class StoredProducers:
         else:
             self.unsaved_bytes = active.size - active.offsets.lookup(max(self.offset, active.base_offset))
 
-    def on_appended(self, size: int) -> None:
-        """The log grew by `size` bytes."""
-        self.unsaved_bytes += size
-
     def expire(self, now_ms: int, expiration_ms: int) -> int:
         """Forget who has sent nothing for so long; when to look again (ms)."""
         self.state.expire(now_ms, expiration_ms)

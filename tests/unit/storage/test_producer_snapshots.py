@@ -36,7 +36,7 @@ def test_a_new_one_inside_the_active_segment_replaces_the_one_before(storage, lo
     log = storage.open()
     assert _snapshots(storage)[-2:] == [active, 5]
     _append(log, 1)
-    log.producers.on_appended(SNAPSHOT_BYTES)
+    log.producers.unsaved_bytes += SNAPSHOT_BYTES
     log.checkpoint()
     assert _snapshots(storage)[-2:] == [active, 6]
     log.checkpoint()

@@ -80,8 +80,12 @@ class Assignments:
         replicas.on_outdated, replicas.on_closed = self._on_outdated, self._forget
 
     def applied_index(self) -> int:
-        """Of the newest image that has reached every partition."""
-        return (self._deltas[0].before if self._deltas else self._image()).applied_index
+        """For heartbeats. The controller must not unfence this node before the fence has reached every partition."""
+        return (self._deltas[0].before if self._is_rejoining() else self._image()).applied_index
+
+    def _is_rejoining(self) -> bool:
+        broker = self._image().brokers.get(self._node_id)
+        return bool(self._deltas) and (broker is None or broker.fenced)
 
     def stop(self) -> None:
         """Place and open nothing more."""
@@ -119,6 +123,7 @@ class Assignments:
             self._parked_followers.expect(expected, self._alarm.monotonic_ms())
         finally:
             self._deltas.popleft()
+        self._begin_opening()
 
     def on_damaged(self, topic: TopicImage, index: int) -> None:
         """The log of a replica of this node lost a part, and a read has found it."""
@@ -224,7 +229,12 @@ class Assignments:
 
     def _open_soon(self, key: tuple[str, int]) -> None:
         self._to_open[key] = None
-        if self._opening is None or self._opening.done():
+        self._begin_opening()
+
+    def _begin_opening(self) -> None:
+        """A fenced node gives all its slices to the deltas, because it serves nothing before they are done."""
+        is_idle = self._opening is None or self._opening.done()
+        if self._to_open and is_idle and not self._is_rejoining():
             self._fetchers.hurry(_WAIT_WHILE_OPENING_MS)
             self._opening = slices.later(self._open_all())
 

@@ -74,9 +74,8 @@ class Replicas:
         self.on_outdated: Callable[[Partition], None] = lambda partition: None
         """Hears of a partition that a request needs before `updates` has reached it."""
         self.on_closed: Callable[[Partition], None] = lambda partition: None
-        self._deletions = WorkQueue(
-            _UNPAUSED_STEPS
-        )  # apart, so that a change of leader does not wait for them
+        # A queue of their own, so that a change of leader does not wait for them.
+        self._deletions = WorkQueue(_UNPAUSED_STEPS)
         self._deleted: dict[str, bytearray] = {}  # by topic: 1 for each partition that is still to be deleted
         self.traffic = Traffic()
         self.isr_expands = 0
@@ -97,6 +96,13 @@ class Replicas:
         if isinstance(found, Partition) and not found.replica.is_leader:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         return found
+
+    def led(self, topic: str, index: int) -> Partition | None:
+        """What `find` would return, if it has nothing to open or update."""
+        partition = self._partitions.get((topic, index))
+        if partition is None or self.updates or self._deleted or not partition.replica.is_leader:
+            return None
+        return partition
 
     def find_readable(self, topic: str, index: int) -> Partition | ErrorCode:
         """The same, or a partition that this node follows."""

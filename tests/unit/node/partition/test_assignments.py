@@ -3,7 +3,8 @@
 import asyncio
 import itertools
 
-from tests.unit.node.partition.cluster import ClusterWorld, batch
+import pytest
+from tests.unit.node.partition.cluster import ClusterWorld, Image, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk import DiskError
@@ -154,4 +155,19 @@ async def test_a_request_sees_an_image_that_has_not_reached_its_partition():
     cluster.delete()
     node.replication.assignments.stop()
     assert list(node.dirs.on_disk()) == [("u", 0)], "a stop completes the deletion"
+    cluster.stop()
+
+
+@pytest.mark.parametrize("fenced", [False, True])
+async def test_a_fenced_node_reports_an_image_when_it_has_reached_every_partition(monkeypatch, fenced):
+    monkeypatch.setattr(
+        Image, "applied_index", property(lambda image: len(image.topics_by_id)), raising=False
+    )
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__
+    cluster = ClusterWorld(1)
+    cluster.fence(1, fenced=fenced)
+    cluster.create(partitions=40, replicas=(1,))
+    applied_index = cluster.nodes[1].replication.assignments.applied_index
+    assert applied_index() == (0 if fenced else 1)
+    await cluster.until(lambda: applied_index() == 1)
     cluster.stop()

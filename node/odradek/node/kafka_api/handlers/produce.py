@@ -236,8 +236,8 @@ def lane(node: Services, route: SessionRoute) -> Lane | None:
     # How this version writes a null string and a count of one, and how many counts of tagged fields end it.
     null, one, tags = (0, 2, 3) if is_flexible else (-1, 1, 0)
     length_at = body_at + (8 if is_flexible else 13)
-    produces, find, topic_name = node.produce, node.replicas.find, node.topic_name
-    appending, opened, connection_id = produces.appending, node.replicas.opened(), route.context.connection_id
+    produces, led, topic_name = node.produce, node.replicas.led, node.topic_name
+    appending, connection_id = produces.appending, route.context.connection_id
     last_topic: bytes | None = None
     name: str | None = None
 
@@ -265,8 +265,8 @@ def lane(node: Services, route: SessionRoute) -> Lane | None:
         end = at + size
         if size < 0 or end + tags != len(frame) or (tags and (frame[-3] or frame[-2] or frame[-1])):
             return None
-        partition = find(name, index) if name and (name, index) in opened else None
-        if not isinstance(partition, Partition) or (by_id and partition.topic_id != topic):
+        partition = led(name or "", index)
+        if partition is None or (by_id and partition.topic_id != topic):
             last_topic = None  # the id may be of a deleted topic, or of one that is not known yet
             return None
         if appending and (connection_id in appending or partition.long_append):
