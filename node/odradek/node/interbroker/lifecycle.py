@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 _SOON_MS = 20
 _RETRY_MS = 50
 _FAILED_MS = 1_000
-_HEARTBEAT_TIMEOUT_S = 1
+_HEARTBEAT_TIMEOUT_S_MIN = 1
 _REGISTRATION_TIMEOUT_S = 5
 _GONE = (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED)
 
@@ -184,8 +184,9 @@ class Lifecycle:
             unwritable_log_dirs=obstacles.unwritable,
             lease_ms=self._lease.length_ms,
         )
+        timeout_s = max(_HEARTBEAT_TIMEOUT_S_MIN, self._lease.length_ms / 2 / 1000)
         try:
-            answer = await self._calls.attempt(self._calls.own, request, after(_HEARTBEAT_TIMEOUT_S))
+            answer = await self._calls.attempt(self._calls.own, request, after(timeout_s))
         except NoAnswerError as error:
             self._on_silence(str(error))
             return _RETRY_MS
@@ -214,7 +215,10 @@ class Lifecycle:
         if answer.should_shut_down:
             self._let_go.set()
         is_near = answer.is_fenced and not obstacles.is_blind
-        return _SOON_MS if is_near or self._wants_to_leave else self._interval_ms
+        if is_near or self._wants_to_leave:
+            return _SOON_MS
+        # The lease counts from `sent_ms`, so a slow answer has used up a part of it.
+        return max(0, sent_ms + self._interval_ms - self._elapsed_ms())
 
     def _on_silence(self, reason: str) -> None:
         """A heartbeat was not confirmed, which matters once the lease is over: elections take less."""

@@ -47,6 +47,7 @@ class Controller:
                 error_code=error, broker_epoch=self.epoch, coordinator_shards=self.shards
             )
         self.heard.append(message)
+        self.timeout_s = deadline - asyncio.get_running_loop().time()
         self.on_heartbeat()
         return next_of(self.heartbeats)
 
@@ -251,3 +252,12 @@ async def test_heartbeats_are_frequent_enough_for_the_lease(
     )
     assert lifecycle._interval_ms == sent_every_ms
     assert len(caplog.records) == warnings
+
+
+async def test_a_slow_answer_is_awaited_for_half_the_lease_and_shortens_the_next_pause():
+    controller, now_ms = Controller(), [0]
+    lifecycle, _ = made(controller, {"broker.heartbeat.interval.ms": "250"})
+    lifecycle._elapsed_ms = lambda: now_ms[-1]
+    controller.on_heartbeat = lambda: now_ms.append(200)
+    assert await lifecycle._beat_once() == 50
+    assert 20 < controller.timeout_s < 31
