@@ -62,9 +62,9 @@ class HostSettings:
 
     raft: RaftConfig = field(default_factory=RaftConfig)
     segment_bytes: int = DEFAULT_SEGMENT_BYTES
-    segments_max: int = 8
+    segments_max: int = 4
     """Beyond this number of files, groups that hold the oldest one are made to take a snapshot. The log may always be
-    as large as the snapshots, so that their cost for each entry does not grow with the state."""
+    half as large as the snapshots, so that their cost for each entry does not grow with the state."""
     snapshot_log_bytes: int = 4 * MIB
     """A snapshot is taken after this much log, or after as much as the last snapshot was long, if that is
     more."""
@@ -375,7 +375,7 @@ class RaftHost:
         self._send_queued()
         if holders := services.wal.groups_to_snapshot(self.settings.segments_max):
             snapshots = (group.raft.snapshot for group in self._groups.values())
-            if services.wal.size_bytes > sum(snapshot.size for snapshot in snapshots if snapshot):
+            if 2 * services.wal.size_bytes > sum(snapshot.size for snapshot in snapshots if snapshot):
                 for group_id in holders:
                     if group_id in self._groups:
                         self._groups[group_id].take_snapshot()

@@ -30,7 +30,7 @@ from .wal_format import (
 from .wal_recovery import Recovery, Segment, recover
 
 DEFAULT_SEGMENT_BYTES: Final = 4 * 1024 * 1024
-"""A start reads all files before the node serves. Eight files of small entries take about a second."""
+"""A start reads all files before the node serves. A file of small entries takes about 0.1 s."""
 _SUFFIX: Final = ".wal"
 
 
