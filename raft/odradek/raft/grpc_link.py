@@ -14,6 +14,7 @@ be told to stop waiting.
 import asyncio
 import logging
 import re
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
@@ -36,7 +37,7 @@ from .message_codec import (
 from .outbox import Outbox
 from .peer_addresses import PeerAddresses
 from .ports import CannotBeAskedError, NotAskedError
-from .transport_limits import TransportLimits
+from .transport_limits import BATCHES_PER_RECEIPT, WANTS_RECEIPTS, TransportLimits
 
 if TYPE_CHECKING:
     from .grpc_transport import GrpcTransport
@@ -253,7 +254,7 @@ class PeerLink:
         """Returns why a stream that was up ended; raises _LinkBrokenError when there was none."""
         channel = grpc.aio.insecure_channel(_target(self.address), options=_options(self._limits))
         try:
-            call: Any = channel.stream_stream(METHOD)()
+            call: Any = channel.stream_stream(METHOD)(metadata=(WANTS_RECEIPTS,))
             welcome = await self._greet(call)
             try:
                 self._begin(channel, welcome)
@@ -303,21 +304,38 @@ class PeerLink:
         self._owner.on_link_up(welcome)
 
     async def _write_all(self, call: Any) -> _LinkBrokenError:
-        """Until the stream breaks."""
-        # The only thing that still comes from the other side is the end.
+        """Until the stream breaks.
+
+        The peer needs several turns of its event loop for each batch, and gRPC's flow control counts only bytes. So at
+        most two receipts are outstanding, and a busy peer gets fewer and larger batches.
+        """
         call.add_done_callback(lambda _: self._work.set())
         outbox, work, write_bytes_max = self._outbox, self._work, self._limits.write_bytes_max
+        written = receipts = 0
+
+        async def count_receipts() -> None:
+            nonlocal receipts
+            with suppress(grpc.aio.AioRpcError):  # the writer reports it
+                while await call.read() is not grpc.aio.EOF:
+                    receipts += 1
+                    work.set()
+
+        counting = self._loop.create_task(count_receipts())
         try:
             while not call.done():
-                batch = outbox.take(write_bytes_max)
-                if batch:
+                may_write = not receipts or written < (receipts + 1) * BATCHES_PER_RECEIPT
+                if may_write and (batch := outbox.take(write_bytes_max)):
+                    written += 1
                     await call.write(encode_batch(batch))
                     continue
-                self._lost_before = outbox.lost
+                if not outbox:
+                    self._lost_before = outbox.lost
                 work.clear()
                 await work.wait()
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
             return await _reason(call, error)
+        finally:
+            counting.cancel()
         return await _reason(call, None)
 
     def _now_ms(self) -> int:

@@ -8,7 +8,9 @@ Source: `proto/odradek/proto/v1/raft.proto`.
 import asyncio
 import logging
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import dataclass
+from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
@@ -23,7 +25,7 @@ from .message_codec import (
     encode_answer,
     encode_welcome,
 )
-from .transport_limits import TransportLimits
+from .transport_limits import BATCHES_PER_RECEIPT, WANTS_RECEIPTS, TransportLimits
 
 if TYPE_CHECKING:
     from .grpc_transport import GrpcTransport
@@ -163,7 +165,14 @@ class RaftServer:
     async def _hand_on(self, stream: _Stream, context: Any) -> None:
         read, on_batch, ended = context.read, self._owner.on_batch, stream.ended
         try:
-            while (data := await read()) is not grpc.aio.EOF:
+            wants_receipts = WANTS_RECEIPTS in tuple(context.invocation_metadata())
+            for number in count():
+                if wants_receipts and number % BATCHES_PER_RECEIPT == 0:
+                    # If the stream has ended, `read` tells so.
+                    with suppress(grpc.aio.BaseError):
+                        await context.write(b"")
+                if (data := await read()) is grpc.aio.EOF:
+                    return
                 batch = decode_batch(data, stream.node_id, self.node_id)
                 if ended.done():
                     return

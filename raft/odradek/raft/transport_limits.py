@@ -1,8 +1,14 @@
 """Limits and timeouts of the transport between nodes. Each has a unit, and what cannot work is refused here."""
 
 from dataclasses import dataclass
+from typing import Final
 
 from .core.config import MIB
+
+WANTS_RECEIPTS: Final = ("odradek-receipts", "1")
+"""Metadata of a stream. The callee then sends an empty response after its welcome, and after each BATCHES_PER_RECEIPT
+batches. A callee of an earlier release sends none."""
+BATCHES_PER_RECEIPT: Final = 4
 
 
 @dataclass(frozen=True, slots=True)

@@ -322,3 +322,34 @@ async def test_a_node_of_a_release_that_takes_no_requests(pair, monkeypatch):
     monkeypatch.setattr(grpc_link, "ASK_METHOD", "/odradek.proto.v1.RaftTransportService/Unknown")
     with pytest.raises(CannotBeAskedError):
         await pair[0].transport.ask(2, b"", 10_000)
+
+
+async def test_a_peer_that_owes_two_receipts_gets_the_rest_in_one_batch():
+    resume, sizes = asyncio.Event(), asyncio.Queue()
+
+    async def busy(context):
+        await welcome(context)
+        await context.write(b"")
+        for number in range(9):
+            if number == 8:
+                await resume.wait()
+                await context.write(b"")
+            sizes.put_nowait(len(decode_batch(await context.read(), 1, 2)))
+        await context.read()
+
+    async with peer(busy) as port, link_to(port) as (link, owner):
+        await owner.heard("up")
+        for number in range(20):
+            link.send([chunk(number)])
+            await (sizes.get() if number < 8 else asyncio.sleep(0.001))
+        resume.set()
+        assert await sizes.get() == 12
+
+
+async def test_a_node_sends_receipts_for_what_it_has_read():
+    peers = addresses(1, 2)
+    async with Node(1, peers) as one, Node(2, peers) as two, asyncio.timeout(20):
+        await one.record.heard("found 2")
+        for term in range(20):
+            one.say(2, term)
+            await two.hears(term)

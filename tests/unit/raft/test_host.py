@@ -402,3 +402,17 @@ async def test_a_read_waits_for_the_machine_and_not_for_the_log():
     assert await read == 60
     assert seen == [(80, 80)] and machine.restored == 2
     await host.stop()
+
+
+@in_virtual_time
+async def test_the_log_may_grow_to_half_the_size_of_the_snapshots():
+    host = host_on(new_disk(), SMALL)
+    group, _ = await open_one(host)
+    await group.propose(bytes(40_000))
+    snapshots = set()
+    for _ in range(50):
+        await group.propose(bytes(600))
+        await asyncio.sleep(0.01)
+        snapshots.add(group.raft.snapshot.index)
+    assert len(snapshots) == 3
+    await host.stop()
