@@ -23,6 +23,7 @@ from odradek.node.config.identity import METADATA_FOLDER
 from odradek.node.config.known_voters import KnownVoters, read_known_voters, write_known_voters
 from odradek.node.config.listeners import Voter, cannot_listen, format_address
 from odradek.node.config.shard_count import check_shard_count, note_shard_count
+from odradek.node.coordinator.loading import ShardLoading
 from odradek.node.interbroker.leader_watch import LeaderWatch
 from odradek.node.interbroker.voter_setting import VoterSetting
 from odradek.node.interbroker.voters import VoterChanges, follow
@@ -49,8 +50,6 @@ _SETTLED_S: Final = 20.0
 """How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
 
 
-_LOAD_AFTER_S: Final = 3.0
-"""When large shards begin to load on a node that has not joined yet. It may have been elected to lead them."""
 _WATCH_S: Final = 3.0
 """How long a forced node listens for a leader: two election timeouts at least, and the time to connect."""
 _PATIENCE_S: Final = 30.0
@@ -115,8 +114,7 @@ class Quorum:
         self.voter_changes: VoterChanges | None = None
         """Changes the voters, once the groups are open; None where there is only one voter."""
         self._balancing: asyncio.TimerHandle | None = None
-        self._late_load: asyncio.TimerHandle | None = None
-        """Set if the shards load after the start, so that partitions are served first."""
+        self._loading: ShardLoading | None = None
         self._announced_id: int | None = None
         """The active controller that the log names."""
         self.balance_interval_s = _BALANCE_INTERVAL_S
@@ -235,10 +233,7 @@ class Quorum:
         self._metadata, self._shards = groups[0], groups[1:]
         self._compare_voters(self._metadata)
         # With the default limit, the start waits about a third of a second at most.
-        if sum(map(_stored_bytes, self._shards)) > self._host.settings.snapshot_log_bytes // 2:
-            self._late_load = self._loop.call_later(_LOAD_AFTER_S, self._load_shards)
-        else:
-            self._load_shards()
+        self._loading = ShardLoading(self._shards, self._host.settings.snapshot_log_bytes // 2)
         if not self.is_alone:
             reached = frozenset(voter.node_id for voter in self._config.quorum_voters)
             self.voter_changes = VoterChanges(self._metadata, reached | self._known.named, self._shards)
@@ -257,11 +252,8 @@ class Quorum:
     def on_joined(self) -> None:
         """This node belongs to the cluster, which has as many shards. Raises DiskError."""
         note_shard_count(self._disk, self._host.path, len(self._shards))
-        self._load_shards()
-
-    def _load_shards(self) -> None:
-        for group in self._shards:
-            group.load()
+        if self._loading is not None:
+            self._loading.load()
 
     def _compare_voters(self, metadata: RaftGroup) -> None:
         """The setting with the stored voters. Raises ConfigError where those can never agree to it."""
@@ -285,7 +277,7 @@ class Quorum:
         The only voter also waits for small shards. It raises what stopped its groups, such as a DiskError."""
         if self.is_alone:
             try:
-                for group in self.groups if self._late_load is None else [self.metadata]:
+                for group in self.groups if self._loading and self._loading.is_small else [self.metadata]:
                     await group.wait_until_leader()
             except RaftStoppedError as error:
                 raise error.__cause__ or error from None
@@ -349,9 +341,10 @@ class Quorum:
 
     async def stop(self) -> None:
         """Make everything durable, end. Raises DiskError."""
-        for timer in (self._balancing, self._late_load):
-            if timer is not None:
-                timer.cancel()
+        if self._balancing is not None:
+            self._balancing.cancel()
+        if self._loading is not None:
+            self._loading.stop()
         if self.voter_changes is not None:
             self.voter_changes.stop()
         try:
@@ -378,6 +371,8 @@ class Quorum:
     def _receive(self, batch: Batch) -> None:
         if self._watch is not None:
             self._watch.on_batch(batch)
+        if self._loading is not None:
+            self._loading.on_batch(batch)
         self._host.receive(batch)
 
     def _found(self, node_id: int) -> None:
@@ -473,11 +468,6 @@ def _host_settings(config: NodeConfig, ports: NodePorts) -> HostSettings:
         inflight_bytes_max=min(ports.raft_limits.raft.inflight_bytes_max, _INFLIGHT_BYTES),
     )
     return replace(ports.raft_limits, raft=raft, threaded=ports.is_threaded)
-
-
-def _stored_bytes(group: RaftGroup) -> int:
-    snapshot, entries = group.raft.snapshot, group.raft.log.all_entries()
-    return (0 if snapshot is None else snapshot.size) + sum(len(entry.data) for entry in entries)
 
 
 def _addresses(voters: Iterable[Voter]) -> dict[int, Address]:

@@ -70,7 +70,7 @@ class RaftGroup:
         # Set by the host: the deadline under which the group is in its heap.
         self.scheduled_ms: int | None = None
         self._applied = Applied(group_id, machine)
-        self._may_apply = False
+        self.may_apply = False  # see `load`; to reset it pauses the machine
         self.commit_at_start = raft.log.commit
         self._is_applying = False
         self._services = services
@@ -315,7 +315,7 @@ class RaftGroup:
                 self._perform(ready)
         self._requests.settle(self.raft)
         self._tell_membership()
-        if self._applied.backlog and self._may_apply and not self._is_applying:
+        if self._applied.backlog and self.may_apply and not self._is_applying:
             applying = self._services.run(self._apply_backlog())
             if self.is_urgent:
                 hurry(applying)
@@ -328,7 +328,7 @@ class RaftGroup:
         """Begin to give the machine its snapshot and the committed entries. `at_once` raises ApplyError."""
         while at_once and self._applied.backlog:
             self._applied.step()
-        self._may_apply = True
+        self.may_apply = True
         self._services.wake(self)
 
     def stop(self, failure: BaseException) -> None:
@@ -368,7 +368,7 @@ class RaftGroup:
 
     def _apply_backlog(self) -> Steps[None]:
         self._is_applying = True
-        while self._applied.backlog and self._failure is None:
+        while self._applied.backlog and self.may_apply and self._failure is None:
             self._step()
             if self._applied.backlog:
                 yield

@@ -394,6 +394,22 @@ async def test_large_shards_load_when_the_node_has_joined_or_fails_to(joins):
     assert not machine.applied and not quorum.shards[0].is_leader
     if joins:
         quorum.on_joined()
-    await asyncio.sleep(0.1 if joins else 3)
+    await asyncio.sleep(0.1 if joins else 10)
     assert machine.applied and quorum.shards[0].is_leader
     await quorum.stop()
+
+
+@in_virtual_time
+async def test_a_starting_node_applies_much_from_the_leader_only_when_it_has_joined():
+    _, quorums = await three_voters(1)
+    await asyncio.sleep(3)
+    leader, follower, _ = quorums
+    leader.on_joined()
+    index = await leader.shards[0].propose(bytes(3 << 20))
+    await asyncio.sleep(1)
+    assert follower.shards[0].applied_index < index
+    follower.on_joined()
+    await asyncio.sleep(0.1)
+    assert follower.shards[0].applied_index == index
+    for quorum in quorums:
+        await quorum.stop()
