@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from odradek.proto.slices import Steps, hurry
 
 from .applied import Applied
-from .core.messages import Message, SnapshotChunk, TimeoutNow
+from .core.messages import Message, TimeoutNow
 from .core.quorum import Configuration
 from .core.raft import Raft
 from .core.ready import ChunkToSend, Ready
@@ -79,6 +79,7 @@ class RaftGroup:
         self._installing = False
         self._leading_term: int | None = None
         self._snapshot_running = False
+        self._snapshot_waits = False  # for the end of the entry that is being applied
         self._failure: BaseException | None = None
         # The configuration that the host was told last.
         self._told: Configuration = raft.configuration
@@ -368,7 +369,7 @@ class RaftGroup:
 
     def _apply_backlog(self) -> Steps[None]:
         self._is_applying = True
-        while self._applied.backlog and self.may_apply and self._failure is None:
+        while self._applied.backlog and self.may_apply and not self._snapshot_waits and self._failure is None:
             self._step()
             if self._applied.backlog:
                 yield
@@ -422,27 +423,17 @@ class RaftGroup:
         if data is None or len(data) != chunk.length:
             self.raft.on_snapshot_unreadable(chunk.to)
             return
-        message = SnapshotChunk(
-            self.raft.node_id,
-            chunk.to,
-            chunk.term,
-            chunk.index,
-            chunk.index_term,
-            chunk.configuration,
-            chunk.total,
-            chunk.offset,
-            data,
-        )
-        self._services.send(chunk.to, self.group_id, message)
+        self._services.send(chunk.to, self.group_id, chunk.message(self.raft.node_id, data))
 
     # -- snapshots
 
     def _write_snapshot(self) -> Steps[None]:
-        # This work completes the current entry itself: on a busy group, `_apply_backlog` rarely pauses between two.
+        self._snapshot_waits = True
         while self._applied.is_within_entry and self._has_news:
-            self._step()
-            if self._applied.is_within_entry:
-                yield
+            self._step()  # in the place of `_apply_backlog`, which would begin the next entry
+            yield
+        self._snapshot_waits = False
+        self._services.wake(self)
         if not self._has_news:
             self._snapshot_running = False
             return

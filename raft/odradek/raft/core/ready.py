@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from .messages import Message
+from .messages import Message, SnapshotChunk
 from .quorum import Configuration
 from .read_index import ReadResult
 from .types import Entry, HardState
@@ -45,6 +45,10 @@ class ChunkToSend:
     total: int
     offset: int
     length: int
+
+    def message(self, sender: int, data: bytes) -> SnapshotChunk:
+        snapshot = self.index, self.index_term, self.configuration, self.total
+        return SnapshotChunk(sender, self.to, self.term, *snapshot, self.offset, data)
 
 
 class Ready(NamedTuple):
