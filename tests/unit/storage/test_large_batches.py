@@ -19,7 +19,7 @@ PIECES = 6
 def paused(storage):
     log, records = storage.open(CONFIG), batch(value=VALUE)
     append(log)
-    checked = validate(records, CONFIG, 0, 0, NOW_MS)
+    checked = validate(records, CONFIG, 1, 0, NOW_MS)
     steps = write_then(
         log, records, NOW_MS, lambda: log.append_as_leader(records, 3, NOW_MS, checked=checked)
     )

@@ -3,6 +3,7 @@ import itertools
 
 import pytest
 from tests.unit.node.app.data_path import NOW_MS, Place, World, batch, produce_request
+from tests.unit.node.kafka_api.test_direct_lanes import Side
 
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.record_batch import iter_headers
@@ -177,3 +178,16 @@ async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
         3,
         4,
     ]
+
+
+async def test_the_lane_does_not_overtake_a_request_that_has_paused():
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__
+    side, shared = Side(LogConfig(flush_messages=99), has_lanes=True), memoryview(bytearray(4096))
+    log = side.partition("u").log
+    for batches in [("missing", 0, batch())] * 9 + [("u", 0, batch(1))], [("u", 0, batch(2))]:
+        frame = b"".join(encode_request_frame(RequestHeader(0, 9, 1, "a"), produce_request(batches)))[4:]
+        shared[: len(frame)] = frame
+        assert side.session.receive(shared[: len(frame)])
+        shared[:] = bytes(len(shared))
+    await side.node.produce.drain()
+    assert [header.record_count for _, header in iter_headers(log.read(0, 999, 3))] == [1, 2]
