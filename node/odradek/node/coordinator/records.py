@@ -21,8 +21,8 @@ from odradek.node.coordinator.group.group_records import (
     OffsetCommitRecord,
     OffsetTombstone,
 )
-from odradek.proto.kafka.codec import decode_steps, encode_steps
-from odradek.proto.kafka.schema import Message
+from odradek.proto.kafka.codec import decode, decode_steps, encode_steps
+from odradek.proto.kafka.schema import Buffer, Message
 from odradek.proto.slices import Steps, finish
 from odradek.raft.ports import LaterReleaseError
 
@@ -49,27 +49,26 @@ def encode_entry(records: Iterable[Message]) -> bytes:
 
 
 def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
-    parts = [bytes((LAYOUT,))]
-    for piece in encode_pieces(records):
-        if piece:
-            parts.append(piece)
-        else:
-            yield
+    parts: list[Buffer] = [bytes((LAYOUT,))]
+    for record in records:
+        version = record.INFO.versions.last
+        body = yield from encode_steps(record, version)
+        parts.append(_HEADER.pack(TYPE_OF[type(record)], version, sum(map(len, body))))
+        parts.extend(body)
     return b"".join(parts)
 
 
 def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
     """What follows the layout byte: a piece for each record. An empty piece is a step within a large record."""
     for record in records:
-        version = record.INFO.versions.last
-        steps = encode_steps(record, version)
+        steps = encode_entry_steps((record,))
         try:
             while True:
                 next(steps)
                 yield b""
         except StopIteration as end:
-            body = end.value
-        yield b"".join([_HEADER.pack(TYPE_OF[type(record)], version, sum(map(len, body))), *body])
+            entry = end.value
+        yield entry[1:]
 
 
 def replay_entry(data: bytes, apply: Callable[[Message], Steps[None] | None]) -> Steps[None]:
@@ -92,6 +91,9 @@ def replay_entry(data: bytes, apply: Callable[[Message], Steps[None] | None]) ->
             raise LaterReleaseError(f"records of groups of type {number}, version {version}")
         if size < 0 or position + size > len(data):
             raise CorruptEntryError(f"record of {size} bytes at {position} does not fit {len(data)} bytes")
-        record = yield from decode_steps(cls, version, memoryview(data)[position : position + size])
+        if size < _STEP_BYTES:
+            record = decode(cls, version, data[position : position + size])
+        else:
+            record = yield from decode_steps(cls, version, memoryview(data)[position : position + size])
         yield from apply(record) or ()
         position += size

@@ -194,8 +194,11 @@ class Shard:
     def next_deadline_ms(self) -> int | None:
         if not self.is_leading or self._is_on_deadline:
             return None
-        deadlines = [ms for machine in self._machines if (ms := machine.next_deadline_ms) is not None]
-        return min(deadlines, default=None)
+        earliest_ms = None
+        for machine in self._machines:
+            if (ms := machine.next_deadline_ms) is not None and (earliest_ms is None or ms < earliest_ms):
+                earliest_ms = ms
+        return earliest_ms
 
     def on_deadline(self, now_ms: int) -> None:
         """`now_ms` is the alarm's: it may be ahead of the clock by the fraction that a timer fires early."""
@@ -295,7 +298,9 @@ class Shard:
 
     def _settle(self, machine: Machine, result: Result[object]) -> None:
         for stored in result.then:
-            self._carry_out(machine, machine.on_committed(stored, self._runtime.now()))
+            follow_up = machine.on_committed(stored, self._runtime.now())
+            if follow_up.records or follow_up.replies or follow_up.then:
+                self._carry_out(machine, follow_up)
         if result.replies:
             self._answer([(self._due.pop(token), value) for token, value in result.replies])
 

@@ -60,14 +60,13 @@ class Timers(Generic[K]):
     @property
     def next_deadline_ms(self) -> int | None:
         """When to look again; None when nothing is set. Drops what was cancelled from the front."""
-        heap = self._heap
-        for _ in range(_STALE_MAX):
-            if not heap:
-                break
+        heap, stale = self._heap, 0
+        while heap and stale < _STALE_MAX:
             slot_ms, _, key = heap[0]
             if key in self._deadline_of and self._slot_of.get(key) == slot_ms:
                 return slot_ms
             self._drop_front()
+            stale += 1
         return heap[0][0] if heap else None
 
     def pop_due(self, now_ms: int) -> K | None:
