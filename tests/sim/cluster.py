@@ -47,7 +47,7 @@ of a producer lie further back than elsewhere."""
 
 
 class Patches:
-    """`setattr`s that are undone, for planted faults. The simulation itself patches nothing."""
+    """`setattr`s that are undone, for planted faults and `small_steps`."""
 
     def __init__(self) -> None:
         self._undo: list[tuple[Any, str, Any]] = []

@@ -22,11 +22,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from tests.sim.cluster import Patches
 from tests.sim.conditions import names
 from tests.sim.journal import Journal
+from tests.sim.small_steps import shrink
 from tests.sim.world import World
 
 REGRESSIONS = Path(__file__).with_name("regressions.txt")
+SMALL_STEPS_EVERY = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +65,10 @@ def play(
     sys.unraisablehook = lambda _: None
     warnings.filterwarnings("ignore", message="coroutine .* was never awaited", category=RuntimeWarning)
     began = time.perf_counter()
-    world = World(seed, size)
+    world, patch = World(seed, size), Patches()
+    if seed % SMALL_STEPS_EVERY == 0:
+        shrink(patch)
+        world.verdict.count("with small steps")
     failure: str | None = None
     with Journal(world.scheduler, sys.stdout if echo else None) as journal:
         try:
@@ -73,6 +79,7 @@ def play(
             failure = traceback.format_exc()
         finally:
             world.scheduler.end()
+            patch.undo()
     world.verdict.count("cold reads", sum(node.disk.cold_reads for node in world.cluster.nodes))
     scheduler = world.scheduler
     outcome = Outcome(

@@ -14,7 +14,7 @@ import pytest
 from tests.sim.conditions import names
 
 ROOT = Path(__file__).parents[2]
-USUAL = ("fault ", "partition leaders", "records acknowledged", "commits")
+USUAL = ("fault ", "partition leaders", "records acknowledged", "commits", "with small steps")
 OPERATIONS = ("changes of the voters", "changes of the listener", "disks replaced")
 CONDITIONS = tuple(f"with {condition}" for condition in names())
 

@@ -1,0 +1,46 @@
+"""Limits so low that the few partitions of a simulation take the paths of very large requests: pauses, pieces, regions
+and waits for memory."""
+
+from importlib import import_module
+
+from tests.sim.cluster import everywhere
+
+from odradek.node.kafka_api.handlers.fetch import _FetchReply, _PendingFetch
+
+LIMITS = {
+    "node.app.envelope": {"_PLAIN_BYTES_MAX": 50},
+    "node.app.fetch": {"STEPS_AT_ONCE": 1},
+    "node.controller.delta": {"_TOPICS_PER_STEP": 1},
+    "node.controller.image": {"PARTITIONS_PER_STEP": 1},
+    "node.controller.metadata_records": {"_LONG_RECORD_BYTES": 30},
+    "node.controller.partition_changes": {"_TOPICS_PER_RECORD": 1},
+    "node.controller.persistent_map": {"_KEYS_PER_STEP": 1},
+    "node.coordinator.group.stored": {"STEP_ITEMS": 1},
+    "node.coordinator.records": {"_STEP_BYTES": 30},
+    "node.coordinator.runtime": {"_ANSWERS_AT_ONCE": 1},
+    "node.kafka_api.handlers.fetch": {"_DECODED_AT_ONCE_BYTES_MAX": 100, "_PARTITIONS_PER_STEP": 1},
+    "node.kafka_api.handlers.produce": {"_BULK_FROM": 1, "_UNPAUSED_PARTITIONS": 0, "_SMALL_BYTES": 100},
+    "node.net.connection": {"_FRAMES_PER_STEP": 1, "_REST_FROM_BYTES": 500},
+    "node.net.limits": {"allowed_bytes": lambda: 160_000},
+    "node.net.outbox": {"DIRECT_BYTES_MAX": 100, "PIECE_BYTES": 30_000, "_LARGE_PIECE_BYTES": 30_000},
+    "node.partition.catch_up": {"PIECE_BATCHES_MAX": 2},
+    "node.partition.fetch_schedule": {"ADDED_MAX": 1},
+    "node.partition.fetch_tracks": {"NEW_LOGS_MAX": 1, "LAGGING_BYTES_MIN": 500},
+    "node.partition.follower": {"_BULK_FROM": 1},
+    "node.partition.isr_publisher": {"PROPOSALS_MAX": 1},
+    "node.partition.replicas": {"_UNPAUSED_STEPS": 0, "_UNPAUSED_WAKE_STEPS": 0},
+    "node.runtime.memory_limit": {"SMALL_BYTES": 1000},
+    "storage.backlog": {"SYNCS_PER_ROUND": 2},
+    "storage.batch_validator": {"LARGE_BYTES": 150},
+    "storage.local_log": {"_PIECE_BYTES": 30_000},
+    "storage.log": {"_QUICK_BYTES": 100, "_SMALL_LOAD_STEPS": 0},
+    "storage.truncation": {"_FEW_SEGMENTS": 1},
+}
+
+
+def shrink(patch):
+    for module, limits in LIMITS.items():
+        for name, value in limits.items():
+            everywhere(patch, name, getattr(import_module(f"odradek.{module}"), name), value)
+    for fetch in _FetchReply, _PendingFetch:
+        patch.setattr(fetch, "copied_bytes_max", 100)
