@@ -95,6 +95,9 @@ def hunt(index: int) -> Found:
         for seed in range(1, mutant.seeds + 1):
             failure = play(seed, size=mutant.nodes, conditions=mutant.conditions).failure
             if failure is not None:
+                if "TypeError" in failure or "AttributeError" in failure:
+                    say(f"{mutant.name} does not fit the code that it patches: {failure}")
+                    break
                 return Found(mutant.name, mutant.seeds, seed, failure)
     finally:
         patches.undo()

@@ -44,7 +44,7 @@ def full_disk_not_reported(patch: Patches) -> None:
 
 
 def hanging_disk_not_reported(patch: Patches) -> None:
-    patch.setattr(Writability, "_hanging", lambda self, flusher, now_ms: None)
+    patch.setattr(Writability, "_hanging", lambda self, flusher, now_ms, step: None)
 
 
 def damaged_replica_counts_as_whole(patch: Patches) -> None:
