@@ -34,6 +34,8 @@ Address = tuple[str, int]
 CLIENT_ID = "odradek"
 _RECEIVE_BUFFER_BYTES = 256 * 1024
 _FRAME_BYTES_MAX = 1024 * 1024 * 1024
+_TURN_BYTES_MAX = 1024 * 1024
+"""Of a response, in one turn. libuv would read 32 buffers, and fresh memory can take 3 ms for each MB."""
 _IDLE_PER_PEER_MAX = 8
 
 
@@ -74,6 +76,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         self._transport: asyncio.Transport | None = None
         self._answer: asyncio.Future[memoryview] | None = None
         self._claim: Claim | None = None
+        self._turn_bytes = 0
         self._next_correlation_id = 0
         self.address: Address | None = None
 
@@ -93,12 +96,17 @@ class PeerConnection(asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self._reader.buffer_updated(nbytes)
+        self._turn_bytes += nbytes
         if self._claim is not None:
             self._claim.hold(self._claim.size + nbytes)
         try:
             frame = self._reader.next_frame()
             if frame is not None:
+                self._turn_bytes = 0
                 self._take(keep(frame))
+            elif self._turn_bytes >= _TURN_BYTES_MAX and self._transport is not None:
+                self._transport.pause_reading()
+                asyncio.get_running_loop().call_soon(self._resume)
         except FrameError as error:
             self._fail(PeerUnavailableError(str(error)))
             self.close()
@@ -143,6 +151,11 @@ class PeerConnection(asyncio.BufferedProtocol):
     def close(self) -> None:
         if self._transport is not None:
             self._transport.abort()
+
+    def _resume(self) -> None:
+        self._turn_bytes = 0
+        if self._transport is not None and not self._transport.is_closing():
+            self._transport.resume_reading()
 
     def _take(self, frame: memoryview) -> None:
         if self._answer is None or self._answer.done():

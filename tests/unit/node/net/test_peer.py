@@ -3,10 +3,11 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import asynccontextmanager
+from unittest.mock import Mock
 
 import pytest
 
-from odradek.node.net.peer import PeerNotReachedError, Peers, PeerUnavailableError
+from odradek.node.net.peer import PeerConnection, PeerNotReachedError, Peers, PeerUnavailableError
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.kafka.headers import decode_request_header, encode_response_frame
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
@@ -134,3 +135,15 @@ async def test_a_response_is_counted_and_does_not_wait_for_memory():
         answer = await peers.request(7, heartbeat(3), 1, 5_000, claim=Claim(memory))
         await ask(peers)
     assert memory.used_bytes == sum(map(len, encode_response_frame(1, answer.INFO.key, 1, answer)))
+
+
+async def test_a_large_response_is_read_over_several_turns():
+    transport, connection = Mock(is_closing=lambda: False), PeerConnection(memoryview(bytearray(1 << 18)))
+    connection.connection_made(transport)
+    connection.get_buffer(0)[:4] = (50 << 20).to_bytes(4)
+    for _ in range(5):
+        if not transport.pause_reading.called:
+            connection.buffer_updated(len(connection.get_buffer(0)))
+    assert transport.pause_reading.called and not transport.resume_reading.called
+    await asyncio.sleep(0)
+    assert transport.resume_reading.called
