@@ -221,6 +221,8 @@ class Quorum:
                 )
                 for number, machine in enumerate(machines)
             ]
+            # With the default limit, the start waits about a third of a second at most.
+            self._loading = ShardLoading(groups[1:], self._host.settings.snapshot_log_bytes // 2)
         except LaterReleaseError as error:
             raise ConfigError(str(error)) from None
         for group in groups:
@@ -232,8 +234,6 @@ class Quorum:
                 )
         self._metadata, self._shards = groups[0], groups[1:]
         self._compare_voters(self._metadata)
-        # With the default limit, the start waits about a third of a second at most.
-        self._loading = ShardLoading(self._shards, self._host.settings.snapshot_log_bytes // 2)
         if not self.is_alone:
             reached = frozenset(voter.node_id for voter in self._config.quorum_voters)
             self.voter_changes = VoterChanges(self._metadata, reached | self._known.named, self._shards)

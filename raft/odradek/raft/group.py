@@ -23,6 +23,7 @@ from .core.ready import ChunkToSend, Ready
 from .core.status import Status, status_of
 from .core.types import NO_NODE, Role, SnapshotMeta
 from .ports import (
+    ApplyError,
     MembershipChangeError,
     NotLeaderError,
     ProposalQueueFullError,
@@ -326,9 +327,12 @@ class RaftGroup:
         self._applied.add_snapshot(index, data)
 
     def load(self, *, at_once: bool = False) -> None:
-        """Begin to give the machine its snapshot and the committed entries. `at_once` raises ApplyError."""
-        while at_once and self._applied.backlog:
-            self._applied.step()
+        """Begin to give the machine its snapshot and the committed entries. `at_once` raises `ApplyError.reason`."""
+        try:
+            while at_once and self._applied.backlog:
+                self._applied.step()
+        except ApplyError as error:
+            raise error.reason  # noqa: B904  # it is the cause itself, or has one
         self.may_apply = True
         self._services.wake(self)
 

@@ -38,7 +38,6 @@ from .group import GroupServices, RaftGroup
 from .ports import (
     ApplyError,
     GivenUpError,
-    LaterReleaseError,
     NoTransport,
     RaftStoppedError,
     StateMachine,
@@ -242,10 +241,7 @@ class RaftHost:
         if snapshot is not None:
             group.add_snapshot(snapshot.index, data)
         if load:
-            try:
-                group.load(at_once=True)
-            except ApplyError as error:
-                raise _reason(error)  # noqa: B904  # it is the cause itself, or has one
+            group.load(at_once=True)
         if snapshot is not None:
             services.wal.note_snapshot(group_id, snapshot.index)
         if hard_state.damaged:
@@ -454,14 +450,8 @@ class RaftHost:
         self._fail(GivenUpError(reason))
 
     def _on_broken(self, failure: ApplyError) -> None:
-        error = _reason(failure)
+        error = failure.reason
         self._groups[failure.group_id].stop(error)
         logger.error("%s: %s", self.path, error, exc_info=error.__cause__)
         if self._on_failure is not None:
             self._on_failure(error)
-
-
-def _reason(failure: ApplyError) -> Exception:
-    """What an operator is told: an entry of a later release is no failure of the machine."""
-    cause = failure.__cause__
-    return cause if isinstance(cause, LaterReleaseError) else failure

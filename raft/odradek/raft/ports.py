@@ -115,3 +115,8 @@ class ApplyError(Exception):
         super().__init__(f"the state machine of group {group_id} failed at index {index}")
         self.group_id = group_id
         self.index = index
+
+    @property
+    def reason(self) -> Exception:
+        """What an operator is told: an entry of a later release is no failure of the machine."""
+        return self.__cause__ if isinstance(self.__cause__, LaterReleaseError) else self

@@ -5,6 +5,7 @@ import contextlib
 import itertools
 from dataclasses import replace
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from tests.unit.raft.raft_cluster import damage, in_virtual_time
@@ -15,7 +16,7 @@ from odradek.node.ports import system_ports
 from odradek.node.quorum import Quorum
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.greeting import History
-from odradek.raft.ports import RaftError
+from odradek.raft.ports import LaterReleaseError, RaftError
 from odradek.storage.disk import DiskError
 from odradek.storage.memory_disk import MemoryDisk
 
@@ -413,3 +414,29 @@ async def test_a_starting_node_applies_much_from_the_leader_only_when_it_has_joi
     assert follower.shards[0].applied_index == index
     for quorum in quorums:
         await quorum.stop()
+
+
+@pytest.mark.parametrize("size", [1, 3 << 20])
+@in_virtual_time
+async def test_a_shard_snapshot_of_a_later_release_is_named(size, caplog):
+    disk, machine, failures = MemoryDisk(), Machine(), []
+    machine.snapshot, machine.restore = lambda: bytes(size), Mock(side_effect=LaterReleaseError("layout 9"))
+    quorum = made(Network(), 1, 1, disk=disk)
+    await quorum.start()
+    quorum.open(Machine(), [machine])
+    await quorum.current()
+    quorum.shards[0].take_snapshot()
+    await asyncio.sleep(1)
+    await quorum.stop()
+
+    quorum, message = made(Network(), 1, 1, disk=disk, fail=failures.append), "uses layout 9, which needs"
+    await quorum.start()
+    if size == 1:
+        with pytest.raises(ConfigError, match=message):
+            quorum.open(Machine(), [machine])
+    else:
+        quorum.open(Machine(), [machine])
+        quorum.on_joined()
+        await asyncio.sleep(1)
+        assert message in str(failures[0]) and message in caplog.text and "Traceback" not in caplog.text
+    await quorum.stop()

@@ -19,12 +19,14 @@ WAIT_S_MAX: Final = 10.0
 
 class ShardLoading:
     def __init__(self, shards: Sequence[RaftGroup], small_bytes: int) -> None:
+        """Raises ApplyError or LaterReleaseError if a small shard rejects its snapshot."""
         self._shards = {group.group_id: group for group in shards}
         self._left_bytes = small_bytes - sum(map(_stored_bytes, shards))
         self._is_starting = True
+        if self.is_small:
+            for group in shards:
+                group.load(at_once=True)
         self._timer = asyncio.get_running_loop().call_later(WAIT_S_MAX, self.load)
-        for group in shards:
-            group.may_apply = self.is_small
 
     @property
     def is_small(self) -> bool:
