@@ -13,6 +13,8 @@ Source: the idea of Kafka's `CoordinatorResult`.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import Generic, NamedTuple, TypeVar
 
 from odradek.node.controller.image import MetadataImage
@@ -31,6 +33,9 @@ class Instant(NamedTuple):
     wall_ms: int
     image: MetadataImage
     """Empty until the node has caught up with the metadata log after its start. A shard may lead before that."""
+    deleted_topics: Mapping[bytes, str] = MappingProxyType({})
+    """Names by id of the latest topics that this node saw deleted. Unlike `image`, it stays current during a pause.
+    A topic that is merely missing in `image` may be newer than the image."""
 
 
 class Reply(NamedTuple):

@@ -24,7 +24,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
-from itertools import chain, starmap
+from itertools import chain, islice, starmap
 from typing import Any, Final, TypeVar
 
 from odradek.node.controller.delta import MetadataDelta
@@ -54,6 +54,8 @@ Operation = Callable[[M, C, Token, Instant], Result[R] | Steps[Result[R]]]
 _CACHED_KEY_LENGTH_MAX: Final = 255
 _ANSWERS_AT_ONCE: Final = 8
 """More answers than these leave in slices: each is encoded and written to a socket."""
+_DELETED_TOPICS_KEPT: Final = 20_000
+"""Beside those of the last deletion. They take about 4 MB."""
 
 
 def java_hash(text: str) -> int:
@@ -94,7 +96,6 @@ class Shard:
         self._due: dict[Token, Deferred[Any]] = {}
         self._term_of_life = 0  # counts how often the live half was made or dropped: what is older is void
         self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
-        self._missed: list[MetadataDelta] = []  # while this node is elected and loads
         self._is_on_deadline = False
 
     def machine(self, kind: type[M]) -> M:
@@ -172,10 +173,6 @@ class Shard:
         if self.is_leading:
             for machine in self._machines:
                 self._carry_out(machine, machine.on_image(delta, self._runtime.now()))
-        elif self.error is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
-            self._missed.append(delta)
-        else:
-            self._missed.clear()
 
     async def confirm(self) -> ErrorCode:
         """Before a `read` that must not miss what another coordinator has acknowledged meanwhile: a node that was
@@ -326,9 +323,6 @@ class Shard:
         self.is_leading = True
         for machine, result in results:
             self._carry_out(machine, result)
-        while self._missed:
-            self.on_image(self._missed.pop(0))
-            yield
 
     def _drop(self) -> None:
         self._term_of_life += 1
@@ -360,6 +354,7 @@ class CoordinatorRuntime:
         self.new_machines = new_machines
         self._wall_ms = wall_ms
         self._image = EMPTY_IMAGE
+        self._deleted_topics: dict[bytes, str] = {}
         self._shards = [Shard(i, self) for i in range(shards)]
         self._deadlines: Timers[int] = Timers()
         self._alarm = Alarm(loop, self._on_due)
@@ -416,13 +411,19 @@ class CoordinatorRuntime:
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._image = image
+        if delta.deleted_topics:
+            deleted = self._deleted_topics
+            for oldest in list(islice(deleted, max(0, len(deleted) - _DELETED_TOPICS_KEPT))):
+                del deleted[oldest]
+            for topic_id, topic in delta.deleted_topics.items():
+                deleted[topic_id] = topic.name
         for shard in self._shards:
             shard.on_image(delta)
 
     # Time
 
     def now(self) -> Instant:
-        return Instant(self._alarm.monotonic_ms(), self._wall_ms(), self._image)
+        return Instant(self._alarm.monotonic_ms(), self._wall_ms(), self._image, self._deleted_topics)
 
     def monotonic_ms(self) -> int:
         return self._alarm.monotonic_ms()

@@ -342,17 +342,38 @@ async def test_a_log_that_stopped_leading_is_not_written_to(start):
     assert runtime.read(GroupShard, "g") is ErrorCode.NOT_COORDINATOR
 
 
+def deletion(topic_id=bytes(16)):
+    return SimpleNamespace(deleted_topics={topic_id: SimpleNamespace(name="t", topic_id=topic_id)})
+
+
 async def test_machines_see_the_image_and_on_the_leader_its_changes(start):
-    runtime, log = start()
+    runtime, _ = start()
     await write(runtime, GroupShard.commit, commit()).wait()
-    deleted = SimpleNamespace(deleted_topics={b"": SimpleNamespace(name="t", topic_id=bytes(16))})
-    log.lose_leadership()
-    runtime.on_image(deleted, "first image")
-    runtime.state_machines()[0].on_leadership(True, 3)
-    await turn()
+    runtime.on_image(SimpleNamespace(deleted_topics={}), "first image")
     assert await lock(runtime, topic="u").wait() == "first image" and committed(runtime) == 5
-    runtime.on_image(deleted, EMPTY_IMAGE)
+    runtime.on_image(deletion(), EMPTY_IMAGE)
     assert committed(runtime) is None
+
+
+@pytest.mark.parametrize(("topic_id", "left"), [(b"o" * 16, None), (b"n" * 16, 5)])
+@in_virtual_time
+async def test_a_new_leader_removes_the_offsets_of_a_topic_that_was_deleted_before(start, topic_id, left):
+    runtime, log = start()
+    offsets = (OffsetToCommit("t", topic_id, 0, 5, -1, ""),)
+    await write(runtime, GroupShard.commit, commit()._replace(offsets=offsets)).wait()
+    log.lose_leadership()
+    runtime.on_image(deletion(b"o" * 16), EMPTY_IMAGE)
+    runtime.state_machines()[0].on_leadership(True, 3)
+    await asyncio.sleep(1)
+    assert committed(runtime) == left
+
+
+async def test_only_the_latest_deletions_are_remembered(start, monkeypatch):
+    monkeypatch.setattr("odradek.node.coordinator.runtime._DELETED_TOPICS_KEPT", 1)
+    runtime, _ = start()
+    for topic_id in b"a", b"b", b"c":
+        runtime.on_image(deletion(topic_id), EMPTY_IMAGE)
+    assert list(runtime.now().deleted_topics) == [b"b", b"c"]
 
 
 async def test_stopping_answers_and_stays_silent(start):
@@ -421,8 +442,7 @@ async def test_a_shard_answers_nothing_while_it_loads_and_then_sees_what_was_del
     pause_after_each_step()
     runtime.state_machines()[0].on_leadership(True, 2)
     assert runtime.read(GroupShard, "g") is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
-    deleted = SimpleNamespace(deleted_topics={b"": SimpleNamespace(name="t", topic_id=bytes(16))})
-    runtime.on_image(deleted, EMPTY_IMAGE)
+    runtime.on_image(deletion(), EMPTY_IMAGE)
     await asyncio.sleep(1)
     assert committed(runtime) is None
 

@@ -9,7 +9,7 @@ Source: KIP-211 (retention); Kafka 4.3's `OffsetMetadataManager`.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.node.coordinator.config import GroupConfig
@@ -55,8 +55,13 @@ class Cleanup:
     def delete_topics(self, topics: Mapping[str, bytes]) -> None:
         """Drop the offsets of these topics, given as ids by name, but not those of new topics with their names."""
         if not self._deleted:  # one pass over the groups serves all deletions that wait
-            self.jobs.append(self._delete_topics())
+            self.jobs.append(self._delete_topics(self._take_deleted(), may_be_in_flight=True))
         self._deleted.append(topics)
+
+    def resume_deletions(self, names: Mapping[bytes, str]) -> None:
+        """Drop what the previous leader has left of these topics, given as names by id."""
+        topics = zip(list(names.values()), list(names), strict=True)
+        self.jobs.append(self._delete_topics(topics, may_be_in_flight=False))
 
     def step(self, now: Instant, out: Result[None]) -> None:
         self._now, self._out = now, out
@@ -74,17 +79,22 @@ class Cleanup:
             self.jobs.pop()
             yield
 
-    def _delete_topics(self) -> _Job:
+    def _take_deleted(self) -> Iterator[tuple[str, bytes]]:
         deleted, self._deleted = self._deleted, []
-        ids: dict[str, set[bytes]] = {}
         for topics in deleted:
-            for topic, topic_id in topics.items():
-                ids.setdefault(topic, {ZERO_UUID}).add(topic_id)
-                yield 1
+            yield from topics.items()
+
+    def _delete_topics(self, topics: Iterable[tuple[str, bytes]], *, may_be_in_flight: bool) -> _Job:
+        """`may_be_in_flight`: this leader may have proposed commits to these topics."""
+        ids: dict[str, set[bytes]] = {}
+        for topic, topic_id in topics:
+            ids.setdefault(topic, {ZERO_UUID}).add(topic_id)
+            yield 1
         for group in list(self._groups.values()):
             offsets = self._stored.offsets_of(group.group_id)
-            for topic in list(ids if group.commits_in_flight or len(ids) < len(offsets) else offsets):
-                if topic in ids:
+            may_grow = may_be_in_flight and group.commits_in_flight
+            for topic in list(ids if may_grow or len(ids) < len(offsets) else offsets):
+                if topic in ids and (may_grow or topic in offsets):
                     yield from self._delete_topic(group, topic, ids[topic])
                 yield 1
             yield 1

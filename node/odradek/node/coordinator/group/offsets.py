@@ -76,12 +76,16 @@ class GroupOffsets:
             return
         if group is not None and command.member_id != NO_MEMBER_ID and group.is_in(STABLE, PREPARING):
             self._rebalances.note_activity(group, group.members[command.member_id], now.monotonic_ms)
-        if prepared.record.topics:
+        record = prepared.record
+        if deleted := now.deleted_topics:
+            # A deletion may have overtaken this commit, which must not replace the offsets of the topic's successor.
+            record.topics = [topic for topic in record.topics if topic.topic_id not in deleted]
+        if record.topics:
             if group is None:
                 group = self._rebalances.create_group(command.group_id, now)
             if command.retention_ms >= 0:
                 self._rebalances.check_expiry_in(group, command.retention_ms, now)
-            out.records.append(prepared.record)
+            out.records.append(record)
             out.then.append(OffsetsStored(group))
             group.commits_in_flight += 1
         out.reply(token, prepared.result)

@@ -116,6 +116,9 @@ class GroupShard(Machine):
                 yield
             if len(group.members) > self._config.max_size:
                 self._rebalances.prepare(group, now, out)
+        if now.deleted_topics:
+            self._cleanup_ms = now.monotonic_ms
+            self._cleanup.resume_deletions(now.deleted_topics)
         return out
 
     def resign(self) -> Iterator[None]:
@@ -225,12 +228,6 @@ class GroupShard(Machine):
         self._cleanup_ms = now.monotonic_ms
         self._cleanup.delete_topics(topics)
         self._cleanup.step(now, out)
-        return out
-
-    def delete_topics(self, topics: Mapping[str, bytes], token: Token, now: Instant) -> Result[None]:
-        """`on_topics_deleted` as a command, for a deletion that has overtaken a long commit."""
-        out = self.on_topics_deleted(topics, now)
-        out.reply(token, None)
         return out
 
     # Questions and heartbeats: nothing is written

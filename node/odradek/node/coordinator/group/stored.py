@@ -150,9 +150,8 @@ def _commit(group: StoredGroup, record: OffsetCommitRecord) -> Steps[None]:
         for start in range(0, len(topic.partitions), STEP_ITEMS):
             for p in topic.partitions[start : start + STEP_ITEMS]:
                 values = p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
-                of_topic[p.partition] = tuple.__new__(
-                    CommittedOffset, values
-                )  # twice as fast as its constructor
+                # Twice as fast as the constructor.
+                of_topic[p.partition] = tuple.__new__(CommittedOffset, values)
             yield
 
 

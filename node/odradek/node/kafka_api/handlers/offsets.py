@@ -13,7 +13,6 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
-from odradek.node.controller.image import MetadataImage
 from odradek.node.coordinator.group.commands import (
     CommitOffsets,
     CommitResult,
@@ -51,7 +50,7 @@ def offset_commit(
     by_id = version >= _FIRST_WITH_TOPIC_IDS
     response = OffsetCommitResponse()
     image, group_id = node.image, request.group_id
-    offsets, results, topic_ids = [], [], {}
+    offsets, results = [], []
     for asked in request.topics:
         topic = image.topics_by_id.get(asked.topic_id) if by_id else image.topic(asked.name)
         missing = (
@@ -67,7 +66,6 @@ def offset_commit(
                 value = at.committed_offset, at.committed_leader_epoch, at.committed_metadata or ""
                 offsets.append(OffsetToCommit(topic.name, topic.topic_id, at.partition_index, *value))
                 results.append(result)
-                topic_ids[topic.name] = topic.topic_id
                 result.error_code = ErrorCode.NONE
             if count % STEP_ITEMS == 0:
                 yield
@@ -77,17 +75,12 @@ def offset_commit(
 
     def respond(answer: CommitResult | ErrorCode) -> OffsetCommitResponse:
         if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
-            answer = (
-                ErrorCode.INVALID_COMMIT_OFFSET_SIZE
-            )  # the only reason for which the log refuses for good
+            # The log rejects an entry for good only if it is too large.
+            answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
         errors = (answer,) * len(results) if isinstance(answer, ErrorCode) else answer.errors
         if any(errors):
             for result, error in zip(results, errors, strict=True):
                 result.error_code = error
-        if node.image is not image:
-            current = node.image.topics_by_id
-            if deleted := {name: topic_id for name, topic_id in topic_ids.items() if topic_id not in current}:
-                node.coordinators.write(GroupShard, group_id, GroupShard.delete_topics, deleted)
         return response
 
     member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
@@ -111,9 +104,7 @@ async def offset_fetch(
             if isinstance(machine, ErrorCode):
                 groups.append(_Group(group_id=one.group_id, error_code=machine))
             else:
-                found = yield from _fetch(
-                    node.image, machine.committed_offsets(one.group_id), one.topics, version
-                )
+                found = yield from _fetch(node, machine.committed_offsets(one.group_id), one.topics, version)
                 groups.append(_Group(group_id=one.group_id, topics=found))
             yield
         return groups
@@ -129,10 +120,11 @@ async def offset_fetch(
 
 
 def _fetch(
-    image: MetadataImage, offsets: TopicOffsets, asked: Sequence[Any] | None, version: int
+    node: Services, offsets: TopicOffsets, asked: Sequence[Any] | None, version: int
 ) -> Steps[list[_Topic]]:
     """`asked` None asks for all offsets of the group. A partition without one has offset -1 and no error."""
     by_id = version >= _FIRST_WITH_TOPIC_IDS
+    image, deleted = node.image, node.coordinators.now().deleted_topics
 
     def with_name(name: str) -> _Topic:
         return _Topic(name=name, topic_id=known.topic_id if (known := image.topic(name)) else ZERO_UUID)
@@ -151,8 +143,11 @@ def _fetch(
             one = stored.get(index)
             if by_id and not topic.name:
                 at.error_code = ErrorCode.UNKNOWN_TOPIC_ID
-            # An offset of a deleted topic says nothing about a new topic with its name.
-            elif one is not None and (one.topic_id == topic_id or ZERO_UUID in (one.topic_id, topic_id)):
+            # An offset of a deleted topic says nothing about a new topic with its name, which the image may still lack.
+            elif one is not None and (
+                one.topic_id == topic_id
+                or (ZERO_UUID in (one.topic_id, topic_id) and one.topic_id not in deleted)
+            ):
                 at.committed_offset, at.committed_leader_epoch = one.offset, one.leader_epoch
                 at.metadata = one.metadata
             elif indexes is None:

@@ -127,14 +127,21 @@ async def test_requests_of_several_steps(kafka):
     assert [at.partition_index for at in topic.partitions] == list(range(300, 600))
 
 
-async def test_a_topic_that_is_deleted_during_a_commit_keeps_no_offsets(kafka):
+async def test_a_paused_commit_to_a_deleted_topic_does_not_replace_an_offset_of_its_successor(kafka):
     topics = [{"name": "t", "partitions": [{"partition_index": 0}]}]
     steps = offset_commit(
         kafka.node, None, build(OffsetCommitRequest, {"group_id": "g", "topics": topics}), 9
     )
     next(steps)
-    await kafka.ask("DELETE_TOPICS", 5, topic_names=["t"], timeout_ms=5_000)
+    await kafka.node.controller.delete_topics(["t"], [])
+    await kafka.create("t", [1])
+    await commit(kafka)
     await finish(steps).wait()
-    await kafka.create("u", [1])
-    await commit(kafka, names=["u"])
-    assert [topic.name for topic in (await fetch(kafka)).topics] == ["u"]
+    assert pick((await fetch(kafka, "t")).topics[0].partitions, "committed_offset") == [42, -1]
+
+
+async def test_offsets_of_a_deleted_topic_are_hidden_before_their_tombstones_commit(kafka, monkeypatch):
+    await commit(kafka)
+    monkeypatch.setattr(kafka.node.quorum.shards[0], "propose", lambda data: asyncio.Future())
+    await kafka.node.controller.delete_topics(["t"], [])
+    assert not (await fetch(kafka)).topics
