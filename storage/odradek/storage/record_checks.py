@@ -41,9 +41,7 @@ _MAX_LENGTH_SIZE: Final = 5
 
 def has_larger_record(area: memoryview, header: BatchHeader, most: int) -> Steps[bool]:
     """Whether a record of the compressed batch has more than `most` bytes. CompressionError, RecordError."""
-    room = header.record_count * (
-        most + _MAX_LENGTH_SIZE
-    )  # no more is decompressed than they may take in all
+    room = header.record_count * (most + _MAX_LENGTH_SIZE)
     try:
         data = yield from decompress_steps(
             header.attributes & CODEC_MASK, area, min(room, MAX_DECOMPRESSED_BYTES)
@@ -71,7 +69,10 @@ def inspect(
     codec = header.attributes & CODEC_MASK
     count = header.record_count
     if not must_scan and not must_inflate and header.crc & AUDIT_MASK:
-        return (yield from _probe(area, codec, count))
+        if codec == NONE:
+            return _probe(area[:PROBE_BYTES].tobytes(), count, len(area))
+        head = yield from decompress_prefix(codec, area, PROBE_BYTES + 1, MAX_DECOMPRESSED_BYTES)
+        return _probe(head, count, len(head) if len(head) <= PROBE_BYTES else MAX_DECOMPRESSED_BYTES)
     data = yield from decompress_steps(codec, area, len(area) if codec == NONE else MAX_DECOMPRESSED_BYTES)
     if must_scan or count <= FULL_SCAN_RECORDS:
         if count > MAX_SCANNED_RECORDS and codec != NONE:
@@ -81,21 +82,12 @@ def inspect(
     return data, None
 
 
-def _probe(area: memoryview, codec: int, count: int) -> Steps[tuple[bytes, Scan | None]]:
-    size = len(area)
-    if codec == NONE:
-        head = area.tobytes() if size <= PROBE_BYTES else bytes(area[:PROBE_BYTES])
-    else:
-        head = yield from decompress_prefix(codec, area, PROBE_BYTES + 1, MAX_DECOMPRESSED_BYTES)
-        size = len(head) if len(head) <= PROBE_BYTES else MAX_DECOMPRESSED_BYTES
+def _probe(head: bytes, count: int, size: int) -> tuple[bytes, Scan | None]:
+    """Look at the beginning of a records area of at most `size` bytes."""
     if count <= FULL_SCAN_RECORDS and len(head) == size:
         return head, scan_records(head, count)
-    _follow_lengths(head, count, size)
-    return head, None
-
-
-def _follow_lengths(data: bytes, count: int, end: int) -> None:
-    pos = skip_records(data, count, end, PROBE_RECORDS)
+    pos = skip_records(head, count, size, PROBE_RECORDS)
     # Where only the beginning is at hand, the end is known to lie behind it and not more.
-    if 0 <= pos < len(data) or (pos >= 0 and len(data) == end and pos != end):
+    if 0 <= pos < len(head) or (pos >= 0 and len(head) == size and pos != size):
         raise RecordError(f"bytes after the last of {count} records, at {pos}")
+    return head, None

@@ -21,6 +21,7 @@ import io
 import zlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from odradek.proto.slices import Steps, finish
@@ -47,7 +48,7 @@ Its meaning there is the fast compressor, not level 9 of the slow one.
 
 _CHUNK: Final = 256 * 1024
 """Decompressed in one step."""
-_INPUT_CHUNK: Final = 32 * 1024
+INPUT_CHUNK: Final = 32 * 1024
 """Given to a codec in one step. gzip compresses it in about a millisecond."""
 _LARGE_SNAPPY_BLOCK: Final = 4 << 20
 _STEP_S: Final = 0.0005
@@ -141,7 +142,7 @@ def compressed_pieces(codec: int, data: Buffer, level: int | None = None) -> Ite
         deflater = zstandard.ZstdCompressor(level=3 if level is None else level).compressobj(len(data))
     else:
         raise CompressionError(f"unknown codec {codec}")
-    yield from map(deflater.compress, pieces(data, _INPUT_CHUNK))
+    yield from map(deflater.compress, pieces(data, INPUT_CHUNK))
     yield deflater.flush()
 
 
@@ -153,10 +154,12 @@ def pieces(data: Buffer, size: int = _CHUNK) -> Iterator[memoryview]:
 
 
 def _join(parts: Iterator[Buffer]) -> Steps[bytes]:
+    first, second = next(parts, b""), next(parts, None)
+    if second is None:
+        return bytes(first)
     # `bytes.join` would copy everything in one step. BytesIO hands out its own buffer.
     out = io.BytesIO()
-    out.write(next(parts, b""))
-    for part in parts:
+    for part in chain([first, second], parts):
         out.write(part)
         yield
     return out.getvalue()
@@ -170,7 +173,7 @@ def _inflate_gzip(data: memoryview, size: int) -> Iterator[Buffer]:
     for _ in range(_MAX_GZIP_MEMBERS):
         inflater = zlib.decompressobj(31)
         while not inflater.eof:
-            source = data[:_INPUT_CHUNK]  # zlib copies the input that it leaves over
+            source = data[:INPUT_CHUNK]  # zlib copies the input that it leaves over
             try:
                 part = inflater.decompress(source, min(size, _CHUNK))
             except zlib.error as error:

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 import google_crc32c
 
 from odradek.proto.kafka.compression import (
+    INPUT_CHUNK,
     Buffer,
     CompressionError,
     compress,
@@ -345,9 +346,19 @@ def build_batch(
     )
 
 
-def build_new_batch(entries: Sequence[Entry], **fields: int) -> bytearray:
-    """`new_batch_steps` without a pause."""
-    return finish(new_batch_steps(entries, **fields))
+def build_new_batch(
+    entries: Sequence[Entry],
+    *,
+    codec: int = 0,
+    producer_id: int = NO_PRODUCER_ID,
+    producer_epoch: int = NO_PRODUCER_EPOCH,
+    base_sequence: int = NO_SEQUENCE,
+) -> bytearray:
+    """A batch as a producer makes it, with offsets from 0 on. Faster than `build_batch`."""
+    base = _base_timestamp(entries)
+    area, newest = encode_entries(entries, base)
+    header = _new_header(len(entries), codec, base, newest, (producer_id, producer_epoch, base_sequence))
+    return assemble(header, compress(codec, area) if codec else area)
 
 
 def new_batch_steps(
@@ -358,40 +369,45 @@ def new_batch_steps(
     producer_epoch: int = NO_PRODUCER_EPOCH,
     base_sequence: int = NO_SEQUENCE,
 ) -> Steps[bytearray]:
-    """A batch as a producer makes it, with offsets from 0 on. Faster than `build_batch`."""
-    if not entries:
-        raise ValueError("a batch needs records")
-    base_timestamp = entries[0][0]
-    if base_timestamp < 0 and max(entry[0] for entry in entries) - base_timestamp >= 2**63:
-        base_timestamp = 0  # the distance would not fit its type, and no reader could decode the batch
-    area, max_timestamp = bytearray(), base_timestamp
+    """`build_new_batch` in steps."""
+    area = bytearray()
+    base = newest = _base_timestamp(entries)
     for first in range(0, len(entries), RUN_RECORDS):
-        run, newest = encode_entries(entries[first : first + RUN_RECORDS], base_timestamp, first)
-        max_timestamp = max(max_timestamp, newest)
+        run, newest_of_run = encode_entries(entries[first : first + RUN_RECORDS], base, first)
+        newest = max(newest, newest_of_run)
+        if not first and len(run) <= INPUT_CHUNK:
+            area += run
+            continue
         for piece in pieces(run):
             area += piece
             yield
-    header = BatchHeader(
-        base_offset=0,
-        batch_length=0,
-        partition_leader_epoch=-1,
-        magic=MAGIC,
-        crc=0,
-        attributes=codec,
-        last_offset_delta=len(entries) - 1,
-        base_timestamp=base_timestamp,
-        max_timestamp=max_timestamp,
-        producer_id=producer_id,
-        producer_epoch=producer_epoch,
-        base_sequence=base_sequence,
-        record_count=len(entries),
-    )
+    header = _new_header(len(entries), codec, base, newest, (producer_id, producer_epoch, base_sequence))
+    if len(area) <= INPUT_CHUNK:
+        return assemble(header, compress(codec, area) if codec else area)
     return (yield from assemble_steps(header, compressed_pieces(codec, area)))
+
+
+def _base_timestamp(entries: Sequence[Entry]) -> int:
+    if not entries:
+        raise ValueError("a batch needs records")
+    first = entries[0][0]
+    if first < 0 and max(entry[0] for entry in entries) - first >= 2**63:
+        return 0  # the distance would not fit its type, and no reader could decode the batch
+    return first
+
+
+def _new_header(
+    count: int, codec: int, base_ms: int, max_ms: int, producer: tuple[int, int, int]
+) -> BatchHeader:
+    return BatchHeader(0, 0, -1, MAGIC, 0, codec, count - 1, base_ms, max_ms, *producer, count)
 
 
 def assemble(header: BatchHeader, area: Buffer) -> bytearray:
     """A batch of `header` and its (already compressed) records area; length and CRC are computed."""
-    return finish(assemble_steps(header, [area]))
+    out = bytearray(_HEADER.pack(header.base_offset, MIN_BATCH_LENGTH + len(area), *header[2:]))
+    out += area
+    _CRC.pack_into(out, _OFFSET_OF_CRC, compute_crc(out, 0, len(out)))
+    return out
 
 
 def assemble_steps(header: BatchHeader, area: Iterable[Buffer]) -> Steps[bytearray]:
