@@ -23,6 +23,11 @@ Read = Callable[[int, int], Buffer]
 """Takes a position and a size."""
 
 
+def scan_bytes(batch_size: int) -> int:
+    """How much a scan reads next after a batch of that size. Of large batches it needs only the headers."""
+    return WALK_BYTES if batch_size > 2 * WALK_BYTES else 64 * WALK_BYTES
+
+
 def measure(data: Buffer, at: int = 0) -> tuple[int, int, int]:
     """Base offset, last offset and size in bytes of the batch at `at`; (-1, -1, 0) where none can begin."""
     base, length, magic, delta = _PLACE.unpack_from(data, at)

@@ -1,19 +1,23 @@
 """Closing a log directory: every record becomes durable, then the checkpoints, then the mark of a clean end.
 
 A log that is closed cleanly needs up to four small files, which takes many seconds for thousands of logs. So when many
-have changed, those that are quick to recover get none. The mark names them, and they are recovered at their first use.
+have changed, only those with the most new bytes get them. The mark names the others, which are recovered at their first
+use. A second line for each says that it is synced, so that a reboot does not count as a loss of its last records.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from odradek.storage.checkpoints import CLEAN_SHUTDOWN
 from odradek.storage.chores import do_now
 from odradek.storage.disk import DiskFullError, replace_file
 from odradek.storage.failed_sync import lift_warning
 from odradek.storage.log import PartitionLog
-from odradek.storage.log_dir import MANY_LOGS, LogDir
+from odradek.storage.log_dir import MANY_LOGS, SYNCED, LogDir
+
+_CLEAN_LOGS_MAX: Final = 400
 
 
 def close_directory(home: LogDir, logs: Sequence[PartitionLog]) -> None:
@@ -24,8 +28,9 @@ def close_directory(home: LogDir, logs: Sequence[PartitionLog]) -> None:
     changed = {log for log in loaded if log.is_changed}
     left = set()
     if len(changed) > MANY_LOGS:
-        # After a reboot, a log that the mark names and that does not wait for syncs counts as shortened.
-        left = {log for log in changed if log.is_quick_to_recover and log.offsets.waits_for_sync}
+        slow = [log for log in loaded if log in changed and not log.is_quick_to_recover]
+        slow.sort(key=lambda log: log.producers.unsaved_bytes)
+        left = changed.difference(slow[-_CLEAN_LOGS_MAX:])
     unsynced = (changed - left).union(log for log, local in loaded.items() if local.needs_flush)
     full: DiskFullError | None = None
     try:
@@ -52,4 +57,6 @@ def close_directory(home: LogDir, logs: Sequence[PartitionLog]) -> None:
         lift_warning(home.disk, home.path)
         # A log that was not loaded since its process was killed may still have a torn tail.
         unchecked = home.names - home.clean_names - {log.name for log in loaded if log not in left}
-        replace_file(home.disk, f"{home.path}/{CLEAN_SHUTDOWN}", "\n".join(sorted(unchecked)).encode())
+        synced = [name + SYNCED for name in home.synced_names.union(log.name for log in left)]
+        lines = sorted([*unchecked, *synced])
+        replace_file(home.disk, f"{home.path}/{CLEAN_SHUTDOWN}", "\n".join(lines).encode())

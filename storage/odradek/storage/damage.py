@@ -42,6 +42,7 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.slices import Steps, finish
+from odradek.storage.batch_places import WALK_BYTES, scan_bytes
 from odradek.storage.segment import Segment
 from odradek.storage.segments import Segments
 
@@ -147,9 +148,9 @@ def scan_checked(
     None ends a step inside a large batch.
     """
     file = segment.open()
-    size = segment.size
+    size, wanted = segment.size, WALK_BYTES
     while size - position >= HEADER_SIZE:
-        chunk = file.pread(position, min(_SCAN_BYTES, size - position))
+        chunk = file.pread(position, min(wanted, size - position))
         at = 0
         while len(chunk) - at >= HEADER_SIZE:
             header = parse_header(chunk, at)
@@ -176,4 +177,4 @@ def scan_checked(
                     return
             yield position, header
             at = header.size
-        position += at
+        position, wanted = position + at, scan_bytes(header.size)

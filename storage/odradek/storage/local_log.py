@@ -110,11 +110,13 @@ class LocalLog:
     def write_ahead(self, batch: Buffer) -> Steps[None]:
         """Write a batch behind the log end, so that its `append` is short. Any other change drops these bytes.
 
-        The last byte is left out, so recovery cuts the batch off as a torn tail.
+        The header and the last byte are left out, so recovery cuts the batch off as a torn tail. A power failure must
+        not leave a header with a provisional leader epoch, which the CRC does not cover.
         """
         self.drop_ahead()
         self.ahead, file = batch, self.active.open()
-        for piece in pieces(memoryview(batch)[:-1], _PIECE_BYTES):
+        file.append((bytes(HEADER_SIZE),))
+        for piece in pieces(memoryview(batch)[HEADER_SIZE:-1], _PIECE_BYTES):
             file.append((piece,))
             self.submit()  # one sync of all the bytes would be a long round for the other logs
             yield
@@ -128,7 +130,7 @@ class LocalLog:
         if records is not self.ahead or not written:
             self.drop_ahead()
             return records
-        file.pwrite(self.active.size, view[:HEADER_SIZE])  # offset and leader epoch are final only here
+        file.pwrite(self.active.size, view[:HEADER_SIZE])
         return view[written:]
 
     def drop_ahead(self) -> None:
@@ -252,7 +254,7 @@ class LocalLog:
 
     def _shorten(self, end: int) -> None:
         self._generation += 1
-        self.offsets.log_end = self._submitted = end
+        self.offsets.log_end, self._submitted = end, min(self._submitted, end)
         self.offsets.durable_end = min(self.offsets.durable_end, end)
 
     # reading

@@ -260,9 +260,7 @@ class PartitionLog:
     @property
     def is_quick_to_recover(self) -> bool:
         """Whether a few batches are enough to bring indexes, epochs and producer state up to date."""
-        if self._local is None or self.producers.unsaved_bytes > _QUICK_BYTES:
-            return False
-        return self.offsets.log_start <= max(self.producers.offset, 0) or not len(self.producers.state)
+        return self._local is not None and self.producers.unsaved_bytes <= _QUICK_BYTES
 
     def checkpoint(self) -> None:
         """Let the indexes, and from time to time a producer snapshot, follow the log. Raises DiskError."""

@@ -68,6 +68,8 @@ STRAY_SUFFIX: Final = "-stray"
 FUTURE_SUFFIX: Final = "-future"
 MOVED: Final = ".odradek-moved"
 """In the copy of a log that holds everything: it may become the log once that is gone. See `future_log`."""
+SYNCED: Final = " synced"
+"""Follows a name in the mark of a clean end. See `clean_stop`."""
 CHECKPOINT_BYTES: Final = 64 * 1024 * 1024
 """Appended bytes after which the indexes follow the logs: what a start after `kill -9` may have to scan."""
 RETRY_MS: Final = 1000
@@ -118,6 +120,8 @@ class LogDir:
         self.log_count = 0
         self.clean_names: set[str] = set()
         """Logs that were closed cleanly and have not been touched since."""
+        self.synced_names: set[str] = set()
+        """Logs that a clean end synced and left to recovery, and that have not been touched since."""
         self.lost_names: set[str] = set()
         """Logs that the checkpoints knew at the start, and that have no directory."""
         self.suspects: set[str] = set()
@@ -175,18 +179,21 @@ class LogDir:
         marker = f"{self.path}/{CLEAN_SHUTDOWN}"
         is_marked = disk.exists(marker)
         if is_marked:
-            self.clean_names = self.names.difference(disk.read(marker).decode().split("\n"))
+            lines = set(disk.read(marker).decode().split("\n"))
+            self.clean_names = self.names - lines
+            self.synced_names = {name for name in self.names if name + SYNCED in lines}
         if is_warned(disk, self.path):
             self.suspects = set(self.names)
         if self.suspects or is_cache_lost(disk, self.path):
-            self.shortened = self.names - self.clean_names
+            self.shortened = self.names - self.clean_names - self.synced_names
             self.has_lost_names = not is_marked
             if not self.has_lost_writes:
                 note_boot(disk, self.path)
         if is_marked:
             disk.remove(marker)
         disk.sync_dir(self.path)  # for the mark's removal, and for what a killed process has made
-        if self.names and not self.clean_names and not self.suspects:
+        self.is_synced = bool(self.synced_names) and self.names == self.clean_names | self.synced_names
+        if self.names and not (self.is_synced or self.clean_names or self.suspects):
             # A killed process leaves what it wrote in the page cache alone: once for all logs, not log by log.
             self.is_synced = disk.sync_volume(self.path)
 
@@ -286,6 +293,7 @@ class LogDir:
         self.names.discard(name)
         self.suspects.discard(name)
         self.clean_names.discard(name)
+        self.synced_names.discard(name)
         self._forget_offsets(name)
 
     def _forget_offsets(self, name: str) -> None:

@@ -24,6 +24,7 @@ from typing import NamedTuple
 from odradek.proto.slices import Steps, finish, in_order
 from odradek.storage.chores import do_now
 from odradek.storage.clean_stop import close_directory
+from odradek.storage.deleted_topics import DeletedTopics
 from odradek.storage.disk import Disk, DiskError, DiskFullError, DiskLockedError
 from odradek.storage.flusher import FlusherFactory, ThreadFlusher
 from odradek.storage.future_log import FutureLog
@@ -74,6 +75,7 @@ class LogDirs:
         self._logs: dict[tuple[str, int], PartitionLog] = {}
         self._futures: dict[tuple[str, int], FutureLog] = {}
         self.dirs: list[LogDir] = []
+        self.deleted_topics = DeletedTopics(self.dirs)
         self.schedule = LogSchedule(self.dirs, self._find_by_name)
         self.dirs += [
             LogDir(disk, path, post, flusher, limits, self.schedule.add, self._failed) for path in paths
@@ -89,6 +91,7 @@ class LogDirs:
         for home in self.dirs:
             try:
                 home.open(now_ms)
+                self.deleted_topics.read(home)
             except DiskLockedError:
                 self.release_locks()
                 raise
@@ -202,6 +205,8 @@ class LogDirs:
 
     def _home_of(self, name: str) -> LogDir | None:
         """The directory that has the log, None if there is none; of several the online one with the most bytes."""
+        if self.deleted_topics.inherited:
+            self.deleted_topics.discard(name)
         homes = [home for home in self.dirs if name in home.names]
         if len(homes) < 2:
             return homes[0] if homes else None

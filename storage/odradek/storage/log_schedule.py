@@ -92,9 +92,8 @@ class LogSchedule:
 
     def _look_after_logs(self, now_ms: int) -> Steps[None]:
         due = self._due
-        for _ in range(
-            len(due)
-        ):  # requests may add more during the pauses, and the checkpoints must get their turn
+        # Requests may add more during the pauses, and the checkpoints must get their turn.
+        for _ in range(len(due)):
             if not due or due[0][0] > now_ms:
                 return
             log = heapq.heappop(due)[2]

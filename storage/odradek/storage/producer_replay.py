@@ -32,7 +32,7 @@ def load_producers(
     `snapshots` are offsets, ascending, none past the end. Raises DiskError.
     """
     producers = ProducerState()
-    replay_from = log_start_offset
+    replay_from = 0  # a producer stays known when the log start passes its batches
     for offset in reversed(snapshots):
         file = f"{path}/{segment_name(offset)}.snapshot"
         try:

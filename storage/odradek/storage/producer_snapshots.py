@@ -23,8 +23,8 @@ from odradek.storage.segment import segment_name
 from odradek.storage.segments import Segments
 
 _EXPIRY_CHECK_MS: Final = 600_000
-SNAPSHOT_BYTES: Final = 64 * 1024 * 1024
-"""Appended bytes after which a checkpoint writes a snapshot: a crash must not replay a whole segment."""
+SNAPSHOT_BYTES: Final = 4 * 1024 * 1024
+"""Appended bytes after which a checkpoint writes a snapshot: recovery replays them, also after `clean_stop`."""
 
 
 class StoredProducers:

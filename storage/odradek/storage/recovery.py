@@ -86,6 +86,7 @@ def load_log(
     `is_mending`: it is to end at the first loss, which lies at the recovery point.
     """
     path = f"{home.path}/{name}"
+    home.synced_names.discard(name)
     listing = yield from _list(home, name, topic_id)
     start = home.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:

@@ -16,7 +16,16 @@ from collections.abc import Iterator
 from typing import Final
 
 from odradek.proto.kafka.record_batch import HEADER_SIZE, MIN_BATCH_LENGTH, BatchHeader, parse_header
-from odradek.storage.batch_places import PLACE_SIZE, WALK_BYTES, Read, follow, measure, read_ahead, walk
+from odradek.storage.batch_places import (
+    PLACE_SIZE,
+    WALK_BYTES,
+    Read,
+    follow,
+    measure,
+    read_ahead,
+    scan_bytes,
+    walk,
+)
 from odradek.storage.disk import Buffer, Disk, DiskError, File, MissingFileError, NotCachedError
 from odradek.storage.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.offset_index import OffsetIndex
@@ -361,10 +370,10 @@ class Segment:
 
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
         """Position and header of each batch from `position` on, up to the first that is not whole or out of place."""
-        size = self.size
+        size, wanted = self.size, WALK_BYTES
         lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
         while size - position >= HEADER_SIZE:
-            chunk = self.open().pread(position, min(_SCAN_BYTES, size - position))
+            chunk = self.open().pread(position, min(wanted, size - position))
             at = 0
             while len(chunk) - at >= HEADER_SIZE:
                 header = parse_header(chunk, at)
@@ -377,7 +386,7 @@ class Segment:
                 at += header.size
             if not at:
                 return
-            position += at
+            position, wanted = position + at, scan_bytes(header.size)
 
     def locate(self, offset: int, pread: Read | None = None) -> int:
         """Position of the batch that holds `offset`, or of the next one; `size` at the end. DiskError."""

@@ -24,3 +24,13 @@ def test_smaller_writes_overtake_a_bulk_write(storage):
     assert all(log.flushed_offset for log in large)
     storage.crash()
     assert all(storage.open(topic="large", partition=log.partition).log_end_offset for log in large)
+
+
+def test_records_that_a_truncation_keeps_are_durable_only_with_their_file(storage, monkeypatch):
+    for partition in 0, 1, 1:
+        log = storage.open(partition=partition)
+        log.append_as_leader(batch(), 0, NOW_MS, bulk="fetcher")
+    submitted = []
+    monkeypatch.setattr(log.home.flusher, "submit", lambda *entry: submitted.append(entry))
+    log.truncate_to(1)
+    assert [target for _, end, _, target in submitted if end] == [log.load().active.file]

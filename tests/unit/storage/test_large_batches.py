@@ -60,3 +60,12 @@ def test_a_follower_keeps_nothing_of_a_batch_that_is_damaged_or_finds_no_room(st
     storage.memory.flip_bit(f"{log.path}/{0:020}.log", len(VALUE))
     storage.kill()
     assert storage.open(CONFIG).log_end_offset == 0, "recovery checks the CRC of a large batch too"
+
+
+def test_a_power_failure_that_keeps_the_last_byte_but_not_the_final_header_leaves_nothing(storage):
+    log, records = storage.open(CONFIG), batch(value=VALUE)
+    steps = write_then(log, records, NOW_MS, lambda: None)
+    list(islice(steps, PIECES))
+    log.load().active.file.append([records[-1:]])
+    storage.kill()
+    assert storage.open(CONFIG).log_end_offset == 0, "the CRC does not cover the leader epoch"

@@ -99,7 +99,9 @@ class Assignments:
         """Every image, in order; the first is what was there before this life of the node."""
         is_first, self._is_first = self._is_first, False
         deleted = list(delta.deleted_topics.values())
-        if not is_first:
+        if is_first:
+            self._replicas.deletions.resume()
+        else:
             self._replicas.on_topics_created(delta.created_ids)
         reconfigured = self._reconfigured(delta)
         if deleted or reconfigured:
@@ -155,7 +157,7 @@ class Assignments:
         topic = self._image().topics_by_id.get(topic_id)
         if topic is None:
             return
-        self._replicas.purge(topic.name, index)
+        self._replicas.deletions.purge(topic.name, index)
         place, partition = topic.partitions[index], self._replicas.get(topic.name, index)
         if self._node_id not in place.replicas:
             if partition is not None or was_here:
@@ -213,7 +215,8 @@ class Assignments:
         for name, index in self._logs.on_disk():
             topic = self._image().topic(name) or topics.get(name)
             if topic is None or index >= len(topic.partitions):
-                unknown.append(f"{name}-{index}")
+                if name not in self._logs.deleted_topics.inherited and self._logs.where(name, index):
+                    unknown.append(f"{name}-{index}")
             elif self._node_id not in topic.partitions[index].replicas:
                 self._place(topic.topic_id, index, was_here=True)
             yield

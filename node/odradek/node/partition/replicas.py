@@ -17,6 +17,7 @@ from typing import Final, Protocol
 
 from odradek.node.controller.image import PartitionImage, TopicImage
 from odradek.node.partition.damaged import must_step_aside
+from odradek.node.partition.deletions import Deletions
 from odradek.node.partition.directories import assigned_directory
 from odradek.node.partition.partition import OffsetWaiter, Partition
 from odradek.node.partition.ports import ReplicationPorts
@@ -26,7 +27,7 @@ from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED, 
 from odradek.node.partition.work_queue import WorkQueue, begin
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, finish
+from odradek.proto.slices import Steps
 from odradek.storage.batch_validator import Rejected, Validated
 from odradek.storage.log import AppendResult, PartitionLog
 from odradek.storage.log_dirs import LogDirs
@@ -74,10 +75,9 @@ class Replicas:
         self.on_outdated: Callable[[Partition], None] = lambda partition: None
         """Hears of a partition that a request needs before `updates` has reached it."""
         self.on_closed: Callable[[Partition], None] = lambda partition: None
-        # A queue of their own, so that a change of leader does not wait for them.
-        self._deletions = WorkQueue(_UNPAUSED_STEPS)
-        self._deleted: dict[str, bytearray] = {}  # by topic: 1 for each partition that is still to be deleted
         self.traffic = Traffic()
+        self.deletions = Deletions(logs.deleted_topics, self.traffic, self.remove, _UNPAUSED_STEPS)
+        self._deleted = self.deletions.pending
         self.isr_expands = 0
         self.isr_shrinks = 0
 
@@ -118,7 +118,7 @@ class Replicas:
         return self._updated(topic, index) or self.open(topic, index, as_follower=True)
 
     def _updated(self, topic: str, index: int) -> Partition | None:
-        self.purge(topic, index)
+        self.deletions.purge(topic, index)
         if self.updates:
             self._reconfigure(topic, index)
             if (partition := self._partitions.get((topic, index))) is not None:
@@ -144,7 +144,7 @@ class Replicas:
         return self._open_log(placement, index)
 
     def _open_log(self, placement: TopicImage, index: int) -> PartitionLog:
-        self.purge(placement.name, index)
+        self.deletions.purge(placement.name, index)
         return self._logs.open(
             placement.name,
             index,
@@ -304,12 +304,19 @@ class Replicas:
     def _confirm(self, partition: Partition, passed: list[OffsetWaiter]) -> None:
         if not passed:
             return
-        if self._ports.is_lease_held():
+        if self._ports.is_lease_held() and not (self.updates and self._is_deposed(partition)):
             for waiter in passed:
                 waiter.on_passed(partition)
         else:
             for waiter in passed:
                 waiter.on_failed(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+    def _is_deposed(self, partition: Partition) -> bool:
+        """By an image that has not reached the partition yet."""
+        topic = self._ports.image().topic(partition.topic)
+        if topic is None or topic.topic_id != partition.topic_id:
+            return True
+        return topic.partitions[partition.index].leader != self.node_id
 
     def delete_before(self, partition: Partition, offset: int) -> ErrorCode:
         """Move the log start of a partition that is led here; its followers hear of it at once."""
@@ -370,20 +377,10 @@ class Replicas:
 
     def on_topics_changed(self, deleted: Sequence[TopicImage], reconfigured: Sequence[str]) -> None:
         """The image has changed: topics are gone, or the settings of some are different."""
-        for topic in deleted:
-            self._created.discard(topic.topic_id)
-            count = max(len(topic.partitions), len(self._deleted.get(topic.name, b"")))
-            self._deleted[topic.name] = bytearray(b"\1" * count)
-            self.traffic.forget(topic.name)
-        self._deletions.add(self._delete_topics(topic.name for topic in deleted))
+        if deleted:
+            self._created.difference_update([topic.topic_id for topic in deleted])
+            self.deletions.add(deleted)
         self.updates.add(self._reconfigure_topics(reconfigured))
-
-    def _delete_topics(self, names: Iterable[str]) -> Steps[None]:
-        for name in names:
-            while (index := self._deleted.get(name, b"").find(1)) >= 0:
-                self.purge(name, index)
-                yield
-            self._deleted.pop(name, None)
 
     def _reconfigure_topics(self, reconfigured: Sequence[str]) -> Steps[None]:
         for name in reconfigured:
@@ -391,19 +388,12 @@ class Replicas:
             for index in range(len(placement.partitions) if placement is not None else 0):
                 self._reconfigure(name, index)
                 yield
-
-    def purge(self, topic: str, index: int) -> None:
-        """Delete the partition if it is left of a deleted topic. A new topic of that name must not find it."""
-        left = self._deleted.get(topic)
-        if left is not None and 0 <= index < len(left) and left[index]:
-            left[index] = 0
-            self.remove(topic, index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+            yield
 
     def stop(self) -> None:
-        """Drop the updates, except deletions: the next start would keep those logs."""
+        """Drop the work that has paused."""
         self.updates.stop()
-        self._deletions.stop()
-        finish(self._delete_topics(list(self._deleted)))
+        self.deletions.stop()
 
     def _reconfigure(self, topic: str, index: int) -> None:
         log, partition = self._logs.get(topic, index), self._partitions.get((topic, index))

@@ -152,9 +152,6 @@ async def test_a_request_sees_an_image_that_has_not_reached_its_partition():
     assert node.replicas.find("u", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
     await cluster.until(lambda: not node.replicas.updates and not node.replicas._deleted)
     assert (await cluster.result(written)).base_offset == 0 and len(node.content(index=39)) == 1
-    cluster.delete()
-    node.replication.assignments.stop()
-    assert list(node.dirs.on_disk()) == [("u", 0)], "a stop completes the deletion"
     cluster.stop()
 
 
@@ -170,4 +167,54 @@ async def test_a_fenced_node_reports_an_image_when_it_has_reached_every_partitio
     applied_index = cluster.nodes[1].replication.assignments.applied_index
     assert applied_index() == (0 if fenced else 1)
     await cluster.until(lambda: applied_index() == 1)
+    cluster.stop()
+
+
+async def written_alone():
+    """One node with a record in the last partitions of a topic, on a loop where each step ends a slice."""
+    cluster = ClusterWorld(1)
+    cluster.create(partitions=200, replicas=(1,))
+    for index in 198, 199:
+        await cluster.result(cluster.nodes[1].produce(batch(), index=index))
+    await cluster.until(lambda: not cluster.nodes[1].replicas.updates)
+    vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__
+    return cluster, cluster.nodes[1]
+
+
+async def test_a_deposed_leader_acknowledges_nothing_before_the_image_reaches_the_partition():
+    cluster, node = await written_alone()
+    written = node.produce(batch(), index=199, acks=1)
+    cluster.create("long", partitions=200, replicas=(1,))
+    cluster.elect(-1, (1,), index=199)
+    assert (await cluster.result(written)).error is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    cluster.stop()
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+async def test_the_next_start_completes_a_deletion_or_else_the_stop(caplog, is_full):
+    cluster, node = await written_alone()
+    cluster.create("short", replicas=(1,))
+    node.disk.capacity = 0 if is_full else None
+    cluster.delete()
+    node.disk.capacity = None
+    node.replication.assignments.stop()
+    cluster.delete("short")
+    node.dirs.close()
+    assert node.disk.exists("d/t-199") != is_full
+    cluster.crash(1)
+    cluster.restart(1)
+    await cluster.until(lambda: not {"t-198", "t-199", ".odradek-deleted"} & set(node.disk.listdir("d")))
+    assert "on disk" not in caplog.text
+    cluster.stop()
+
+
+async def test_a_topic_that_is_deleted_again_during_its_deletion_leaves_nothing():
+    cluster, node = await written_alone()
+    cluster.delete()
+    cluster.create(replicas=(1,))
+    await cluster.result(node.produce(batch()))
+    assert node.replicas.traffic.of("t").messages_in == 1
+    cluster.delete()
+    await cluster.until(lambda: not node.replicas._deleted)
+    assert not list(node.dirs.on_disk()) and not node.replicas.traffic.topics
     cluster.stop()

@@ -1,5 +1,6 @@
 """The shell around replica and log: opening, wake-ups, deletion, failure."""
 
+import pytest
 from tests.unit.node.app.data_path import Place, World, batch
 
 from odradek.node.partition.waiters import BROKEN
@@ -64,9 +65,10 @@ def test_records_survive_a_reopening_and_their_offsets_are_durable():
     assert again.partition().replica.high_watermark == 4
 
 
-def test_other_settings_reach_an_open_log():
+@pytest.mark.parametrize("by_maintenance", [False, True])
+def test_other_settings_reach_an_open_log(by_maintenance):
     world = World()
-    log = world.partition().log
+    log = world.replicas.find_log("t", 0) if by_maintenance else world.partition().log
     world.topics.config = LogConfig(flush_messages=100)
     world.replicas.on_topics_changed([], ["t"])
     assert log.config.flush_messages == 100 and not log.offsets.waits_for_sync

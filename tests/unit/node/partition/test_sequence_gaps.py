@@ -102,3 +102,12 @@ def test_however_many_there_are_the_time_of_each_comes_to_its_end(monkeypatch):
         world.now += 500
         rounds += 1
     assert rounds <= 6
+
+
+def test_a_full_table_is_swept_at_most_once_in_100_ms(monkeypatch):
+    monkeypatch.setattr("odradek.node.partition.sequence_gaps._MOST", 1)
+    world = World()
+    world.lead(0)
+    assert world.asked(pid=1) and not world.asked(pid=2, after=3_999)
+    assert not world.asked(pid=2, after=99), "the first entry is over, but the last sweep is too recent"
+    assert world.asked(pid=2, after=1)

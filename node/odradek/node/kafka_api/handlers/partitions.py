@@ -83,10 +83,8 @@ def _list_offset(
     is_catching_up = replica.high_watermark < replica.epoch_start_offset
     found = yield from _look_up(partition, at.timestamp, end)
     depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
-    if depends_on_end and is_catching_up:
-        return _Listed(
-            error_code=ErrorCode.OFFSET_NOT_AVAILABLE
-        )  # an earlier leader may have told a later end
+    if depends_on_end and is_catching_up:  # an earlier leader may have told a later end
+        return _Listed(error_code=ErrorCode.OFFSET_NOT_AVAILABLE)
     return found
 
 

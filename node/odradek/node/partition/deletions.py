@@ -1,0 +1,78 @@
+"""Deletes the partitions of deleted topics in slices.
+
+The work has a queue of its own, so that a change of leader does not wait for it. Work that pauses is noted on disk
+(`storage.deleted_topics`), so that the next start completes it after a stop or a kill.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from odradek.node.controller.image import TopicImage
+from odradek.node.partition.work_queue import WorkQueue
+from odradek.node.runtime.metrics import Traffic
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import Steps, finish
+from odradek.storage.deleted_topics import DeletedTopics
+
+
+class Deletions:
+    def __init__(
+        self,
+        notes: DeletedTopics,
+        traffic: Traffic,
+        remove: Callable[[str, int, ErrorCode], None],
+        unpaused: int,
+    ) -> None:
+        self._notes = notes
+        self._traffic = traffic
+        self._remove = remove
+        self._queue = WorkQueue(unpaused, self._on_empty)
+        self.pending: dict[str, int] = {}
+        """The partition counts of the topics that are not deleted completely."""
+        self._purged: dict[str, set[int]] = {}
+        self._is_noted = True
+
+    def resume(self) -> None:
+        """Complete the deletions of the last process."""
+        self._queue.add(self._notes.discard_all())
+
+    def add(self, topics: Sequence[TopicImage]) -> None:
+        counts = {topic.name: len(topic.partitions) for topic in topics}
+        for name in counts.keys() & self.pending.keys():  # created and deleted again meanwhile
+            counts[name] = max(counts[name], self.pending[name])
+            self._purged.pop(name, None)
+        self.pending.update(counts)
+        self._queue.add(self._purge_all(counts))
+        if self._queue:
+            self._is_noted &= self._notes.note((topic.name, topic.topic_id) for topic in topics)
+
+    def purge(self, topic: str, index: int) -> None:
+        """Delete the partition if it is left of a deleted topic. A new topic of that name must not find it."""
+        if (count := self.pending.get(topic)) is None:
+            return
+        if topic not in self._purged:
+            self._traffic.forget(topic)
+        purged = self._purged.setdefault(topic, set())
+        if 0 <= index < count and index not in purged:
+            purged.add(index)
+            if len(purged) == count:
+                del self.pending[topic], self._purged[topic]
+            self._remove(topic, index, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
+    def stop(self) -> None:
+        """Leave the rest to the next start, unless the disk had no room for the note."""
+        self._queue.stop()
+        if not self._is_noted:
+            finish(self._purge_all(list(self.pending)))
+
+    def _purge_all(self, names: Iterable[str]) -> Steps[None]:
+        for name in names:
+            for index in range(self.pending.get(name, 1)):
+                self.purge(name, index)
+                yield
+
+    def _on_empty(self) -> None:
+        if not self.pending and not self._notes.inherited:  # `stop` may have dropped work
+            self._notes.clear()
+            self._is_noted = True
