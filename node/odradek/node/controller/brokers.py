@@ -244,6 +244,10 @@ def plain_outcome(
     return HeartbeatOutcome(ErrorCode.NONE, is_caught_up, broker.fenced, should_shut_down)
 
 
+def asks_for_fence(broker: BrokerImage, heartbeat: BrokerHeartbeat) -> bool:
+    return _next_broker(replace(broker, fenced=False), heartbeat, is_caught_up=False).fenced
+
+
 def settle_heard(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Steps[Result[None]]:
     """A broker was heard of for the first time: who was left in its ISRs, or in those without a leader, but is not
     there goes out now."""

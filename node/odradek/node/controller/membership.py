@@ -2,7 +2,8 @@
 
 Owns the soft state, its alarm, and the tasks that probe and fence. A heartbeat that changes nothing is answered from
 the image at once; everything else is an urgent operation. Changes of ISRs that a heartbeat only prompts are made in
-tasks, because the lease of the broker depends on the answer.
+tasks, because the lease of the broker depends on the answer. No answer renews a lease while a fence of that broker is
+queued, judged or in flight.
 
 Three ways lead to a fence: a session lapses; a connection breaks and the broker's listener refuses a new one (a probe);
 the broker was let go after a controlled shutdown and its connection ends. A controller that has just become active
@@ -73,6 +74,7 @@ class Membership:
         self._alarm = new_alarm(self._on_due)
         self._tasks: set[asyncio.Task[None]] = set()
         self._probed: set[int] = set()
+        self._leaving: dict[int, asyncio.Task[None]] = {}
         self._trials: list[Trial] = []
         self._owes_settling = False
 
@@ -127,7 +129,7 @@ class Membership:
                 is_alone=self._settings.is_alone,
             )
 
-        outcome = await self._operations.run(register, is_urgent=True)
+        outcome = await self._operations.run(register, is_urgent=True, fences=wanted.broker_id)
         if outcome.error is not ErrorCode.NONE:
             return outcome
         broker = self._state.image.brokers.get(wanted.broker_id)
@@ -164,6 +166,39 @@ class Membership:
         if is_first and self._owes_settling:
             self._start(self._settle(broker_id))
         self._note_state(broker_id, session)
+        if broker.unwritable and session.writers_sought_at != (image.applied_index, self._sessions.heard()):
+            session.writers_sought_at = (image.applied_index, self._sessions.heard())
+            self._start(self._seek_writers(broker_id, session))
+        if heartbeat.want_shut_down and broker.is_active:
+            if broker_id not in self._leaving or self._leaving[broker_id].done():
+                self._leaving[broker_id] = self._start(self._shut_down(broker, heartbeat, session))
+            # The entry may take longer than a lease, and the broker leads until it is applied.
+            await asyncio.wait(
+                [self._leaving[broker_id]], timeout=self._settings.heartbeat_interval_ms / 1000
+            )
+            heartbeat = replace(heartbeat, want_shut_down=False, want_fence=False)
+        while True:
+            outcome = await self._outcome(broker, heartbeat, session)
+            session.is_let_go = session.is_let_go or outcome.should_shut_down
+            if outcome.is_fenced:
+                return outcome
+            # The answer renews a lease, which nobody may give who has been replaced meanwhile.
+            await self._operations.confirm_active()
+            after = self._state.image.brokers.get(broker_id)
+            if after is None or after.epoch != broker.epoch or after.fenced:
+                return replace(outcome, is_fenced=True)
+            if not self._operations.is_fencing(broker_id):
+                break
+        if broker.fenced:
+            log.info("broker %d is not fenced any longer: it may lead partitions", broker_id)
+            self._warn_of_shared_addresses(after)
+        return outcome
+
+    async def _outcome(
+        self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: Session
+    ) -> HeartbeatOutcome:
+        """From the image, unless the heartbeat changes something or must wait for a fence."""
+        image, broker_id = self._state.image, broker.broker_id
         knows_of_fence = session.fenced_at is not None and heartbeat.metadata_offset >= session.fenced_at
 
         def asked(image: MetadataImage) -> BrokerHeartbeat:
@@ -174,23 +209,18 @@ class Membership:
         outcome = brokers.plain_outcome(
             image, asked(image), may_go=self._may_go(image, heartbeat), is_alone=False
         )
-        if outcome is None or session.is_being_fenced:
+        if outcome is None or self._operations.is_fencing(broker_id):
             outcome = await self._operations.run(
-                lambda image: self._judge(image, asked(image)), is_urgent=True
+                lambda image: self._judge(image, asked(image)),
+                is_urgent=True,
+                fences=broker_id if brokers.asks_for_fence(broker, heartbeat) else None,
             )
             self._note_state(broker_id, session)
-        elif broker.unwritable and session.writers_sought_at != (image.applied_index, self._sessions.heard()):
-            session.writers_sought_at = (image.applied_index, self._sessions.heard())
-            self._start(self._seek_writers(broker_id, session))
-        after = self._state.image.brokers.get(broker_id)
-        if broker.fenced and after is not None and not after.fenced:
-            log.info("broker %d is not fenced any longer: it may lead partitions", broker_id)
-            self._warn_of_shared_addresses(after)
-        session.is_let_go = session.is_let_go or outcome.should_shut_down
-        if outcome.error is ErrorCode.NONE and not outcome.is_fenced:
-            # The answer renews a lease, which nobody may give who has been replaced meanwhile.
-            await self._operations.confirm_active()
         return outcome
+
+    async def _shut_down(self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: Session) -> None:
+        with suppress(ControllerError):  # the next heartbeat asks again
+            await self._outcome(broker, heartbeat, session)
 
     def _warn_of_shared_addresses(self, broker: BrokerImage) -> None:
         """A file that was copied to another node may still have the first one's advertised.listeners."""
@@ -207,7 +237,9 @@ class Membership:
     async def unregister(self, broker_id: int) -> UnregisterOutcome:
         """Raises `ControllerError`."""
         outcome = await self._operations.run(
-            lambda image: brokers.unregister_broker(image, broker_id, self._rules_of(image))
+            lambda image: brokers.unregister_broker(image, broker_id, self._rules_of(image)),
+            is_urgent=True,
+            fences=broker_id,
         )
         if outcome.error is ErrorCode.NONE:
             self._sessions.remove(broker_id)
@@ -322,7 +354,12 @@ class Membership:
             # This process did not run when the session lapsed; what was sent meanwhile has not been read yet.
             self._sessions.forgive(now_ms)
         for broker_id, epoch in self._sessions.pop_lapsed(now_ms):
-            self._start(self._fence(broker_id, epoch, None))
+            broker = self._state.image.brokers.get(broker_id)
+            if broker is not None and broker.epoch == epoch and not broker.fenced:
+                self._start(self._fence(broker_id, epoch, None))
+            else:
+                # An entry in flight may unfence it. An urgent operation at each lapse would starve long ordinary ones.
+                self._sessions.watch(broker_id, now_ms)
         deadlines = [trial.until_ms for trial in self._trials]
         session_ms = self._sessions.next_deadline_ms()
         if session_ms is not None:
@@ -360,7 +397,7 @@ class Membership:
 
         is_fenced = is_settled = False
         try:
-            is_fenced = await self._operations.run(fence, is_urgent=True)
+            is_fenced = await self._operations.run(fence, is_urgent=True, fences=broker_id)
             is_settled = is_fenced or certainly is not None
         except ControllerError as error:
             log.debug("broker %d was not fenced: %s", broker_id, error)
@@ -383,10 +420,11 @@ class Membership:
             self._sessions.watch(broker_id, self._alarm.monotonic_ms())
             self._alarm.announce(self._sessions.next_deadline_ms())
 
-    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._on_done)
+        return task
 
     def _on_done(self, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)

@@ -49,6 +49,7 @@ Operation = Callable[[MetadataImage], Result[R] | Steps[Result[R]]]
 class _Waiting:
     operation: Operation[Any]
     future: asyncio.Future[Any]
+    fences: int | None
     is_begun: bool = False
     """From then on the change is made, even if its caller gives up."""
 
@@ -77,6 +78,8 @@ class Operations:
         self._judging: asyncio.Future[None] | None = None
         self._judged: _Answers = []
         """For the entry that is being made."""
+        self._fenced: set[int | None] = set()
+        """By the entry that is being made or in flight."""
         self._in_flight = False
 
     def attach(self, log: RaftGroup) -> None:
@@ -106,12 +109,21 @@ class Operations:
             raise not_controller() from None
         self.require_active()
 
+    def is_fencing(self, broker_id: int) -> bool:
+        """An operation that may fence the broker is not applied yet. Its caller may have given up."""
+        return broker_id in self._fenced or any(one.fences == broker_id for one in self._urgent)
+
     async def run(
-        self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS, *, is_urgent: bool = False
+        self,
+        operation: Operation[R],
+        timeout_ms: int = TIMEOUT_MS,
+        *,
+        is_urgent: bool = False,
+        fences: int | None = None,
     ) -> R:
         """The operation's response once its records are agreed on and applied. Raises `ControllerError`.
 
-        After a time-out the change may still be made.
+        After a time-out the change may still be made. `fences`: the broker that an urgent operation may fence.
         """
         self.require_active()
         queue = self._urgent if is_urgent else self._ordinary
@@ -120,7 +132,7 @@ class Operations:
                 ErrorCode.REQUEST_TIMED_OUT, "too many metadata changes are waiting: try again later"
             )
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
-        queue.append(_Waiting(operation, future))
+        queue.append(_Waiting(operation, future, fences))
         self._drain()
         if future.done():
             return future.result()
@@ -140,6 +152,7 @@ class Operations:
         for queue in (self._urgent, self._ordinary):
             failed += [(one.future, None) for one in queue]
             queue.clear()
+        self._fenced.clear()
         _fail(failed, not_controller())
 
     def _drain(self) -> None:
@@ -188,6 +201,8 @@ class Operations:
                     break  # large: alone in the next entry, where it can only fail alone
                 frame += encoded
                 unseen = result.records
+                if unseen:
+                    self._fenced.add(waiting.fences)
                 self._judged.append((waiting.future, result.response))
             queue.popleft()
             if len(frame) >= ENTRY_BYTES_ENOUGH:
@@ -213,6 +228,7 @@ class Operations:
 
     def _on_settled(self, answers: _Answers, proposal: asyncio.Future[int]) -> None:
         self._in_flight = False
+        self._fenced.clear()
         error = asyncio.CancelledError() if proposal.cancelled() else proposal.exception()
         if error is not None:
             _fail(answers, _controller_error(error))

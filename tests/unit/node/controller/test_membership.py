@@ -246,3 +246,83 @@ async def test_a_full_broker_hands_over_once_a_writer_is_heard_of(world):
     await world.beat(1, unwritable_directories=[directory(1)])
     await world.settle()
     assert world.show(0) == "3 leads 1 2 3, isr 3, elr 1 2 (epoch 1)"
+
+
+def hold_entries(world):
+    """Entries stay in flight until the returned function is called."""
+    held = []
+    world.log._commit = lambda *entry: held.append(entry)
+
+    def commit():
+        del world.log._commit
+        world.log._commit(*held.pop())
+
+    return commit
+
+
+async def refuse(world):
+    world.listeners.refusing = {3}
+    world.controller.on_broker_lost(3)
+
+
+async def replace_process(world):
+    world.controller.on_broker_lost(3)
+    await world.register(3, incarnation=1)
+
+
+@pytest.mark.parametrize("is_heartbeat_first", [False, True])
+@pytest.mark.parametrize(
+    "fence",
+    [
+        refuse,
+        replace_process,
+        lambda world: world.run_ms(2_250, 1, 2),
+        lambda world: world.controller.unregister_broker(3),
+        lambda world: world.beat(3, want_fence=True),
+    ],
+)
+async def test_no_lease_is_renewed_while_a_fence_is_in_flight(world, fence, is_heartbeat_first):
+    commit, confirmed = hold_entries(world), asyncio.Future()
+    beat = world.beat(3)
+    if is_heartbeat_first:
+        world.log.read_index = lambda applied: confirmed
+        beat = asyncio.ensure_future(beat)
+        await world.settle()
+        del world.log.read_index
+    fencing = asyncio.ensure_future(fence(world))
+    for _ in range(12):
+        await world.settle()
+    fencing.cancel()  # the entry outlives its request
+    await world.settle()
+    beat = asyncio.ensure_future(beat)
+    confirmed.set_result(0)
+    await world.settle()
+    commit()
+    assert (await beat).is_fenced
+
+
+async def test_a_fenced_broker_that_is_silent_does_not_interrupt_a_long_operation(world):
+    starts = []
+
+    def endless(image):
+        starts.append(image)
+        while True:
+            yield
+
+    await world.register(4)
+    running = asyncio.ensure_future(world.controller.run(endless))
+    await world.run_ms(3_000, 1, 2, 3)
+    running.cancel()
+    world.controller.on_leadership(False, 1)
+    assert len(starts) == 1
+
+
+async def test_a_broker_keeps_its_lease_while_its_shutdown_is_in_flight(world):
+    world.controller._membership._settings = replace(world.controller._settings, heartbeat_interval_ms=1)
+    commit = hold_entries(world)
+    for _ in range(2):
+        outcome = await asyncio.wait_for(world.beat(1, want_shut_down=True), 5)
+        assert not outcome.is_fenced and not outcome.should_shut_down
+    commit()
+    await world.beat(2, 3)
+    assert (await world.beat(1, want_shut_down=True)).should_shut_down
