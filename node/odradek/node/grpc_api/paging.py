@@ -57,16 +57,14 @@ class Paging:
         for item in items:
             yield
             own = key(item)
-            if (self.after is not None and own <= self.after) or (
-                len(least) > self.size and own >= least[-1][0]
-            ):
+            is_beyond = len(least) > self.size and own >= least[-1][0]
+            if is_beyond or (self.after is not None and own <= self.after):
                 continue
             if is_wanted is None or is_wanted(item):
                 insort(least, (own, item), key=itemgetter(0))
                 del least[self.size + 1 :]
-        return [item for _, item in least[: self.size]], self.token(least[-2][0]) if len(
-            least
-        ) > self.size else ""
+        token = self.token(least[-2][0]) if len(least) > self.size else ""
+        return [item for _, item in least[: self.size]], token
 
     def take_partitions(self, topics: list[Any]) -> Steps[tuple[list[tuple[str, int, Any]], str]]:
         """`take` for the topics of a Kafka response: the topic name, index and entry of each partition."""

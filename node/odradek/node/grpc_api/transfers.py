@@ -23,7 +23,8 @@ from grpc import StatusCode
 
 from odradek.node.grpc_api.methods import RESPONSE_COPIES, Call, Method
 from odradek.node.grpc_api.refusal import RefusalError, invalid, refused
-from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.node.net.tcp_progress import is_sending
+from odradek.node.runtime.memory_limit import SMALL_BYTES, STALL_S, Claim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import Steps, finish, run, spawn
 
@@ -86,21 +87,27 @@ class Transfers:
 
     def _close_stalled(self) -> Steps[None]:
         stalled, self._stalled = self._stalled, set()
-        log.warning("memory is short: closing %d gRPC connections whose clients do not read", len(stalled))
+        closed = 0
         with suppress(OSError), os.scandir("/dev/fd") as descriptors:
             for entry in descriptors:
                 with suppress(OSError):  # it was closed meanwhile, or has no peer
-                    self._close_if_among(int(entry.name), stalled)
+                    closed += self._close_if_among(int(entry.name), stalled)
                 yield
+        if closed:
+            self._memory.stalls += closed
+            log.warning("memory is short: closed %d gRPC connections whose clients do not read", closed)
 
-    def _close_if_among(self, descriptor: int, peers: set[tuple[str, int]]) -> None:
+    def _close_if_among(self, descriptor: int, peers: set[tuple[str, int]]) -> bool:
         if not stat.S_ISSOCK(os.fstat(descriptor).st_mode):
-            return
+            return False
         # A duplicate, because gRPC's threads may close the descriptor and get its number again at any time.
         with socket.fromfd(descriptor, socket.AF_INET6, socket.SOCK_STREAM) as one:
             own, peer = one.getsockname(), one.getpeername()
-            if isinstance(own, tuple) and own[1] == self._port and (_plain(peer[0]), peer[1]) in peers:
-                one.shutdown(socket.SHUT_RDWR)
+            is_among = isinstance(own, tuple) and own[1] == self._port and (_plain(peer[0]), peer[1]) in peers
+            if not is_among or is_sending(one, STALL_S):
+                return False
+            one.shutdown(socket.SHUT_RDWR)
+            return True
 
 
 def _parse(method: Method, data: bytes) -> Steps[Any]:

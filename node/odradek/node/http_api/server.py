@@ -20,7 +20,7 @@ from odradek.node.http_api.connection import HttpConnection, Request, Response, 
 from odradek.node.http_api.families import write_all
 from odradek.node.http_api.sources import Sources
 from odradek.node.http_api.text import Page
-from odradek.node.runtime.memory_limit import Claim
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.slices import Steps, release, run, spawn
 from odradek.storage.repeats import Repeats
 
@@ -33,9 +33,10 @@ log = logging.getLogger(__name__)
 class _Scrape:
     """A page and its memory, for as long as a task that has asked for it runs."""
 
-    def __init__(self, claim: Claim, filling: asyncio.Task[Response]) -> None:
+    def __init__(self, memory: MemoryLimit, claim: Claim, filling: asyncio.Task[Response]) -> None:
         self.filling = filling
         self.readers: set[asyncio.Task[Any]] = set()
+        self._memory = memory
         self._claim = claim
         self._chunks: list[bytes] = []
 
@@ -51,6 +52,7 @@ class _Scrape:
         return response
 
     def _cancel_readers(self) -> None:
+        self._memory.stalls += len(self.readers)
         for reader in self.readers:
             reader.cancel()
 
@@ -130,7 +132,7 @@ class HttpServer:
         if scrape is None or scrape.filling.done() or not scrape.readers:
             claim = Claim(self._sources.node.memory)
             scrape = self._scrapes[page.content_type] = _Scrape(
-                claim, asyncio.create_task(self._fill(page, claim))
+                self._sources.node.memory, claim, asyncio.create_task(self._fill(page, claim))
             )
         return await scrape.read()
 
@@ -141,6 +143,7 @@ class HttpServer:
 
         async with self._scraping:
             await claim.reserved(self._page_bytes, "metrics")  # a page is about as large as the one before
+            claim.hold(0)  # or the page would report itself as used memory
             chunks = await run(write())
         self._page_bytes = sum(map(len, chunks))
         claim.hold(self._page_bytes)

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
+from odradek.node.net.tcp_progress import is_sending
 from odradek.node.runtime.memory_limit import SMALL_BYTES, STALL_S
 from odradek.proto import slices
 from odradek.proto.kafka.codec import DecodeError
@@ -139,7 +140,8 @@ class Connection(asyncio.BufferedProtocol):
         if self._idle_timer is not None:
             self._idle_timer.cancel()
         self._drop_outbox()
-        self._end_session()
+        if exc is None or not self._draining:  # else frames have arrived, perhaps Produce with acks=0
+            self._end_session()
 
     def get_buffer(self, sizehint: int) -> memoryview:
         if self.memory.is_tight and not (self._inbox and self._inbox.is_reserved):
@@ -270,6 +272,8 @@ class Connection(asyncio.BufferedProtocol):
         while self._take_frames():
             yield
         self._draining = False
+        if self.transport is None:
+            self._end_session()
         self._settle()
 
     def _take_frames(self) -> bool:
@@ -390,6 +394,9 @@ class Connection(asyncio.BufferedProtocol):
             handler.closed()
 
     def _on_stall(self) -> None:
+        if self.transport is None or is_sending(self.transport.get_extra_info("socket"), STALL_S):
+            return
+        self.memory.stalls += 1
         reason = f"its transfer has stalled for {STALL_S} s, and queued.max.request.bytes is reached"
         self._reject(PeerError(reason))
         self.abort()

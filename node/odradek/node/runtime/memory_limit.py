@@ -20,7 +20,7 @@ from typing import Final
 SMALL_BYTES: Final = 32 * 1024
 STALL_S: Final = 2
 PROGRESS_BYTES_MIN: Final = 128 * 1024
-"""A peer has stalled if it sends or reads less in STALL_S."""
+"""Less in STALL_S is no progress."""
 
 _Queue = tuple[int, str]
 """Size as a power of four, and kind."""
@@ -33,7 +33,7 @@ class MemoryLimit:
         self.is_tight = False
         """More than half is used. A holder that grows bit by bit must then reserve all that it will need."""
         self.stalls = 0
-        """Holders that were closed, since the start."""
+        """Since the start. A holder adds the peer that it closes."""
         self._waiting: dict[_Queue, dict[Claim, tuple[int, Callable[[], object]]]] = {}
         self._granted: Counter[_Queue] = Counter()
         self._watched: dict[Claim, Callable[[], object]] = {}
@@ -53,7 +53,7 @@ class MemoryLimit:
             loop.call_soon(self._grant_next)
         if not self._is_checking:
             self._is_checking = True
-            loop.call_later(STALL_S, self._close_stalled, {one: one.moved_bytes for one in self._watched})
+            loop.call_later(STALL_S, self._find_stalled, {one: one.moved_bytes for one in self._watched})
 
     def _grant_next(self) -> None:
         """One in a turn, because its holder goes to work at once."""
@@ -66,15 +66,14 @@ class MemoryLimit:
                 on_room()
                 return
 
-    def _close_stalled(self, moved_before: dict[Claim, int]) -> None:
+    def _find_stalled(self, moved_before: dict[Claim, int]) -> None:
         self._is_checking = False
         if not self._waiting and self.used_bytes <= self.limit_bytes:
             return
         for claim, before in moved_before.items():
             has_stalled = claim in self._watched and claim.moved_bytes - before < PROGRESS_BYTES_MIN
             if has_stalled and claim.size > SMALL_BYTES:
-                self.stalls += 1
-                self._watched.pop(claim)()
+                self._watched[claim]()
         self._on_shortage()
 
 
@@ -125,9 +124,9 @@ class Claim:
         if not self.reserve(size, kind, has_room.set):
             await has_room.wait()
 
-    def watch(self, close: Callable[[], object]) -> None:
-        """Only the peer can free this memory. `close` is called if it stalls while memory is short."""
-        self._memory._watched[self] = close
+    def watch(self, on_stall: Callable[[], object]) -> None:
+        """Only the peer can free this memory. In a shortage, `on_stall` follows each STALL_S without progress."""
+        self._memory._watched[self] = on_stall
 
     def unwatch(self) -> None:
         if self._memory._watched.pop(self, None) is not None:

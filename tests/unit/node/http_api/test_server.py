@@ -157,6 +157,12 @@ async def test_a_page_counts_as_memory_until_its_stalled_reader_is_cut_off(
     await until(lambda: node.memory.stalls and not node.memory.used_bytes and not server._connections)
 
 
+async def test_a_page_does_not_report_itself_as_used_memory(connect):
+    peer = await connect()
+    for _ in range(2):
+        assert "\nodradek_request_memory_used_bytes 0\n" in (await peer.get("/metrics"))[1]
+
+
 async def test_bytes_that_trickle_in_win_no_time(server, connect):
     peer = await connect(request()[:1])
     await until(lambda: any(each._in_request for each in server._connections))

@@ -310,3 +310,17 @@ async def test_many_requests_that_arrive_together_take_several_turns(connections
     assert 0 < listener.bytes_out < 500
     await until(lambda: listener.bytes_out == 1000)
     assert transport.pause_reading.call_count == transport.resume_reading.call_count > 0
+
+
+async def test_frames_that_have_arrived_are_handled_after_the_peer_resets_the_connection():
+    asyncio.get_running_loop().slice_clock = count().__next__
+    session = Mock()
+    connection = Connection(
+        Listener("", ConnectionLimits(1, 1, -1, 1000), lambda _: session, MemoryLimit(1 << 30))
+    )
+    connection.connection_made(Mock(get_extra_info=lambda name: None, is_closing=lambda: False))
+    connection.get_buffer(-1)[:1000] = frame(b"x") * 200
+    connection.buffer_updated(1000)
+    connection.connection_lost(ConnectionResetError())
+    await until(lambda: session.closed.called)
+    assert session.receive.call_count == 200

@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import sys
 from functools import partial
 
 import pytest
@@ -70,10 +71,18 @@ async def test_it_is_closed_if_the_rest_is_deleted(world, caplog):
     assert "deleted" in caplog.text
 
 
-async def test_it_is_closed_if_others_need_its_memory(world, monkeypatch, caplog):
+async def test_it_is_closed_if_others_need_its_memory_and_its_socket_sends_nothing(
+    world, monkeypatch, caplog
+):
     monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", 0.01)
     others = Claim(world.memory)
     others.hold(world.memory.limit_bytes)
+    if sys.platform == "linux":
+        monkeypatch.setattr("odradek.node.net.connection.STALL_S", 100)
+        for _ in range(5):
+            await asyncio.sleep(0.01)
+        assert not world.memory.stalls
+    monkeypatch.setattr("odradek.node.net.connection.STALL_S", 0.01)
     await until(lambda: world.memory.used_bytes == others.size)
     others.release()
     assert "queued.max.request.bytes" in caplog.text

@@ -39,8 +39,8 @@ async def test_only_large_stalled_holders_are_closed_and_only_while_memory_is_sh
         claim.hold(size)
         claim.watch(claim.release)
     await turns()
-    assert memory.stalls == 0
+    assert stalled.size
     working.hold(MB)
     moving.moved_bytes += PROGRESS_BYTES_MIN
     await turns()
-    assert [claim.size for claim in claims] == [0, MB, 10, MB] and memory.stalls == 1
+    assert [claim.size for claim in claims] == [0, MB, 10, MB]

@@ -8,7 +8,7 @@ from typing import Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
 from odradek.node.app.consume.membership import Membership
-from odradek.node.app.consume.progress import PartitionProgress, Progress
+from odradek.node.app.consume.progress import PartitionProgress, Progress, tick
 from odradek.node.app.consume.subscription import (
     REQUEST_TIMEOUT_S,
     RETRY_PAUSE_S,
@@ -27,8 +27,8 @@ RETRY_FOR_S: Final = 5.0
 _FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
 _Offset = tuple[str, int, int, str]
 """Topic, partition, offset and metadata."""
-_Held = tuple[PartitionProgress | None, int, int]
-"""A partition, its count of seeks when it was committed, and the offset."""
+_Held = tuple[PartitionProgress | None, int]
+"""A partition and the offset that is committed for it."""
 
 
 class Commits:
@@ -56,7 +56,7 @@ class Commits:
     async def commit(self, asked: pb.Commit) -> pb.ConsumeResponse:
         """One attempt of an explicit commit."""
         message = pb.ConsumeResponse(committed=pb.Committed(request_id=asked.request_id))
-        results = message.committed.partitions
+        results, asked_at = message.committed.partitions, tick()
 
         def own() -> Iterator[_Offset | None]:
             for one in asked.offsets:
@@ -77,10 +77,10 @@ class Commits:
                 yield
 
         async with self._turn:
-            await run(add_errors(iter(await self._send(own()))))
+            await run(add_errors(iter(await self._send(own(), asked_at))))
         return message
 
-    async def _send(self, offsets: Iterable[_Offset | None]) -> list[ErrorCode]:
+    async def _send(self, offsets: Iterable[_Offset | None], asked_at: int) -> list[ErrorCode]:
         """Returns an outcome for each offset, in the order given. None is a step without an offset."""
         request = OffsetCommitRequest(group_id=self._subscription.group_id)
         if self._membership is not None:
@@ -94,7 +94,7 @@ class Commits:
             response = await self._calls.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
         except NoAnswerError:
             return [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(held)
-        return await run(_note_committed(held, response))
+        return await run(_note_committed(held, asked_at, response))
 
     def _add(self, request: OffsetCommitRequest, offsets: Iterable[_Offset | None]) -> Steps[list[_Held]]:
         topics, held = request.topics, []
@@ -108,8 +108,7 @@ class Commits:
                         partition_index=index, committed_offset=offset, committed_metadata=metadata
                     )
                 )
-                progress = self._progress.get((topic, index))
-                held.append((progress, progress.seeks if progress else 0, offset))
+                held.append((self._progress.get((topic, index)), offset))
             yield
         return held
 
@@ -146,7 +145,7 @@ class Commits:
                 (one.topic, one.index, one.acknowledged, "") if one.acknowledged > one.committed else None
                 for one in list(self._progress.values())
             )
-            return set(await self._send(offsets)) - _FINAL
+            return set(await self._send(offsets, tick())) - _FINAL
 
     def _on_due(self) -> None:
         task = asyncio.create_task(self._commit_in_background())
@@ -159,12 +158,14 @@ class Commits:
             self.commit_later()
 
 
-def _note_committed(held: list[_Held], response: OffsetCommitResponse) -> Steps[list[ErrorCode]]:
+def _note_committed(
+    held: list[_Held], asked_at: int, response: OffsetCommitResponse
+) -> Steps[list[ErrorCode]]:
     results = (one for topic in drained(response.topics) for one in drained(topic.partitions))
     errors = []
-    for (progress, seeks, offset), result in zip(drained(held), results, strict=True):
+    for (progress, offset), result in zip(drained(held), results, strict=True):
         # A commit from before a seek says nothing about the records that were delivered after it.
-        if not result.error_code and progress is not None and seeks == progress.seeks:
+        if not result.error_code and progress is not None and progress.moved_at < asked_at:
             progress.committed = max(progress.committed, offset)
         errors.append(ErrorCode(result.error_code))
         yield

@@ -232,9 +232,7 @@ class Membership:
             or (yield from self._subscription.matching(image)) != self._joined_topics
             or (yield from partition_counts(image, counted)) != counted
         )
-        if (
-            has_changed and counted is self.counted
-        ):  # else it has joined again meanwhile, which ends with this check
+        if has_changed and counted is self.counted:  # a join in between ends with its own check
             self.must_rejoin = True
             self._wake()
 

@@ -7,11 +7,15 @@ go back, except by a seek. A reader may acknowledge what was delivered on an ear
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import count
 from typing import Final
 
 from odradek.node.app.consume.subscription import UNKNOWN_POSITION, TopicPartition
 
 _NOTHING: Final = -1
+
+tick: Final = count(1).__next__
+"""Orders seeks and commits."""
 
 
 @dataclass(slots=True)
@@ -25,8 +29,8 @@ class PartitionProgress:
     is_paused: bool = False
     retry_at_s: float = 0.0
     """After an error, the leader is not asked before this time."""
-    seeks: int = 0
-    """How often it was moved: what was committed before says nothing afterwards."""
+    moved_at: int = 0
+    """The `tick` of the last seek: what was committed before says nothing afterwards."""
 
     @property
     def key(self) -> TopicPartition:
@@ -43,7 +47,7 @@ class PartitionProgress:
             self.acknowledged = _NOTHING
         self.delivered = self.committed = _NOTHING
         self.retry_at_s = 0.0
-        self.seeks += 1
+        self.moved_at = tick()
 
 
 Progress = dict[TopicPartition, PartitionProgress]

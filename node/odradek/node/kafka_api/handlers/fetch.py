@@ -84,11 +84,8 @@ def _fill(
 ) -> slices.Steps[None]:
     """Empties `done.reads`, so that they are freed in steps too."""
     topics: list[FetchResponse.FetchableTopicResponse] = []
-    response.error_code, response.session_id, response.responses = (
-        done.plan.error,
-        done.plan.session_id,
-        topics,
-    )
+    response.error_code, response.session_id = done.plan.error, done.plan.session_id
+    response.responses = topics
     reads = done.reads
     reads.reverse()
     while reads:

@@ -216,10 +216,11 @@ async def test_a_commit_from_before_a_seek_does_not_hide_later_acknowledgements(
     await client.commit(99)
     async with node.holding("OffsetCommit"):
         await client.commit(100)
+        await client.commit(101)  # is sent after the seek
         await client.seek(offset=0)
     await client.acknowledge(7)
     await client.ending(None)
-    assert committed(node) == [99, 100, 8]
+    assert committed(node) == [99, 100, 101, 8]
 
 
 @pytest.mark.parametrize(("group", "offset", "commits"), [("g", 5, [5]), ("g", 4, []), ("", 5, [])])
