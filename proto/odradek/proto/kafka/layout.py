@@ -114,7 +114,9 @@ def object_bytes(element: str | type[Struct], version: int) -> int:
     layout = layout_of(element, version, True)
     total = 40 + 8 * len(element.FIELDS)
     for item in (*layout.items, *(item for _, item in layout.tagged)):
-        if item.kind == "struct":
+        if item.kind == "struct" and item.field.tag is not None:
+            total += _unshared_bytes(item.element, version)  # it is rarely sent
+        elif item.kind == "struct":
             total += object_bytes(item.element, version)
         elif item.kind == "array":
             total += _LIST_BYTES

@@ -272,3 +272,11 @@ def test_decoding_starts_at_the_offset():
     assert decode_from(Everything, 0, encoded, 6) == (FILLED, len(encoded))
     with pytest.raises(DecodeError):
         decode(Everything, 0, encoded, len(encoded) + 1)
+
+
+def test_a_fetch_response_of_50_000_empty_partitions_is_within_the_memory_budget():
+    partitions = [FetchResponse.PartitionData(records=b"")] * 50_000
+    data = encode_to_bytes(
+        FetchResponse(responses=[FetchResponse.FetchableTopicResponse(partitions=partitions)]), 17
+    )
+    assert len(decode(FetchResponse, 17, data).responses[0].partitions) == 50_000
