@@ -15,6 +15,7 @@ from odradek.node.coordinator.group.commands import CommittedOffset
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.http_api.text import Page, labels
 from odradek.node.services import Services
+from odradek.proto.kafka.schema import ZERO_UUID
 
 
 def write_groups(
@@ -34,10 +35,12 @@ def write_groups(
 
     def write_topic(series: str, topic: str, committed: Mapping[int, CommittedOffset]) -> Iterator[None]:
         seen = total = total_lag = 0
+        known = node.image.topic(topic)
+        ids = (known.topic_id, ZERO_UUID) if known else ()  # not that of a deleted topic with this name
         for partition, commit in committed.items():
             yield
             high_watermark = high_watermarks.get((topic, partition))
-            if high_watermark is None:
+            if high_watermark is None or commit.topic_id not in ids:
                 continue
             # A high watermark from a checkpoint may be older than the commit.
             lag = max(0, high_watermark - commit.offset)

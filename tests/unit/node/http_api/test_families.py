@@ -43,9 +43,9 @@ def values(found, prefix, names, series=""):
     return [found[prefix + name][series] for name in names.split()]
 
 
-def commit(node, group_id, offsets, topic="t"):
+def commit(node, group_id, offsets, topic="t", topic_id=bytes(16)):
     partitions = [OffsetCommitRecord.Partition(partition=index, offset=at) for index, at in offsets.items()]
-    topics = [OffsetCommitRecord.Topic(topic=topic, partitions=partitions)]
+    topics = [OffsetCommitRecord.Topic(topic=topic, topic_id=topic_id, partitions=partitions)]
     node.coordinators.state_machines()[0].machine(GroupShard).apply(
         OffsetCommitRecord(group_id=group_id, topics=topics)
     )
@@ -170,6 +170,7 @@ async def test_a_scrape_takes_an_unused_log_from_its_checkpoint_and_does_not_loa
 async def test_lag_is_of_the_partitions_led_here_and_never_negative(server, node):
     commit(node, "g", {0: 4, 1: 12, 9: 99})
     commit(node, "g", {0: 1}, topic="elsewhere")
+    commit(node, "of a deleted t", {0: 1}, topic_id=b"o" * 16)
     found = await scrape(server)
     assert found["kafka_consumergroup_lag_sum"] == {"g t": 6}
     assert found["kafka_consumergroup_current_offset_sum"] == {"g t": 16}
