@@ -72,7 +72,7 @@ ROWS: tuple[tuple[str, str, str | None, str, str, str], ...] = (
     ("socket.connection.setup.timeout.max.ms", "LONG", "30000", "", "mr-", ""),
     ("socket.connection.setup.timeout.ms", "LONG", "10000", "", "mr-", ""),
     ("socket.listen.backlog.size", "INT", "1024", ">=1", "mr+",
-     "Most connections that wait to be accepted."),
+     "Most connections that wait to be accepted (Apache Kafka: 50)."),
     ("socket.receive.buffer.bytes", "INT", "102400", "", "hr-",
      "Receive buffer of a connection; -1 means the default of the system."),
     ("socket.request.max.bytes", "INT", "104857600", ">=1", "hr+",
