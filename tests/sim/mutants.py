@@ -110,6 +110,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes")
     options = parser.parse_args(argv)
     chosen = [at for at, mutant in enumerate(MUTANTS) if options.only in mutant.name]
+    if not chosen:
+        parser.error(f"no planted fault has {options.only!r} in its name")
     survivors = 0
     context = multiprocessing.get_context("spawn")
     say(f"{'planted fault':<60}{'limit':>6}{'found by':>10}  invariant")

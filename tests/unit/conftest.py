@@ -1,0 +1,11 @@
+from itertools import count
+
+import pytest
+
+from odradek.proto import slices
+
+
+@pytest.fixture(autouse=True)
+def steady_steps(monkeypatch):
+    """Each step of long work takes 10 µs, so that its pauses do not depend on the machine's load."""
+    monkeypatch.setattr(slices, "perf_counter", count(step=10e-6).__next__)
