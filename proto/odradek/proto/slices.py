@@ -55,6 +55,13 @@ def spawn(steps: Steps[None]) -> asyncio.Future[None]:
     return future
 
 
+def begin(steps: Steps[None], unpaused: int) -> asyncio.Future[None] | None:
+    """`spawn`, except that work with up to `unpaused` yields ends here and needs no future."""
+    for _ in islice(steps, unpaused, None):
+        return spawn(steps)
+    return None
+
+
 def later(steps: Steps[None]) -> asyncio.Future[None]:
     """`spawn` without a step before it returns."""
     loop = asyncio.get_running_loop()

@@ -24,14 +24,13 @@ from odradek.node.partition.fetch_session import FetchPartition, FetchPlan, Fetc
 from odradek.node.partition.replicas import Partition
 from odradek.node.partition.replication import Replication
 from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED
-from odradek.node.partition.work_queue import begin
 from odradek.node.runtime.alarm import Alarm
 from odradek.node.runtime.deadlines import Deadlines
 from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import iter_headers
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, begin
 from odradek.storage.region import Region
 
 log = logging.getLogger(__name__)

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import chain
 from typing import Any, Final
 
@@ -86,6 +87,11 @@ class MetadataDelta:
         self._layouts = defaultdict(int, before.layouts)
         self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
         """By the id of a run, which is unique as long as the run is kept here."""
+
+    @cached_property
+    def deleted_ids(self) -> dict[str, bytes]:
+        """By name, for a delta that is complete. All coordinator shards share it."""
+        return {topic.name: topic_id for topic_id, topic in self.deleted_topics.items()}
 
     def replay(self, record: Record, index: int) -> Steps[None]:
         """Takes over a record of the entry `index`."""

@@ -17,9 +17,8 @@ from odradek.node.partition.partition import Partition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
-from odradek.node.partition.work_queue import begin
 from odradek.node.runtime.deadlines import Deadlines
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, begin
 
 log = logging.getLogger(__name__)
 

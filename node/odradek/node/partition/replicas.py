@@ -24,10 +24,10 @@ from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED, PartitionWatchers
-from odradek.node.partition.work_queue import WorkQueue, begin
+from odradek.node.partition.work_queue import WorkQueue
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, begin
 from odradek.storage.batch_validator import Rejected, Validated
 from odradek.storage.log import AppendResult, PartitionLog
 from odradek.storage.log_dirs import LogDirs

@@ -5,17 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from itertools import islice
 
-from odradek.proto import slices
-from odradek.proto.slices import Steps
-
-
-def begin(steps: Steps[None], unpaused: int) -> asyncio.Future[None] | None:
-    """`slices.spawn`, except that work with up to `unpaused` yields ends here and needs no future."""
-    for _ in islice(steps, unpaused, None):
-        return slices.spawn(steps)
-    return None
+from odradek.proto.slices import Steps, begin
 
 
 class WorkQueue(deque[Steps[None]]):

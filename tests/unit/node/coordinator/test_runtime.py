@@ -343,7 +343,9 @@ async def test_a_log_that_stopped_leading_is_not_written_to(start):
 
 
 def deletion(topic_id=bytes(16)):
-    return SimpleNamespace(deleted_topics={topic_id: SimpleNamespace(name="t", topic_id=topic_id)})
+    return SimpleNamespace(
+        deleted_topics={topic_id: SimpleNamespace(name="t", topic_id=topic_id)}, deleted_ids={"t": topic_id}
+    )
 
 
 async def test_machines_see_the_image_and_on_the_leader_its_changes(start):

@@ -219,8 +219,7 @@ class GroupShard(Machine):
         return out
 
     def on_image(self, delta: MetadataDelta, now: Instant) -> Result[None]:
-        deleted = {topic.name: topic.topic_id for topic in delta.deleted_topics.values()}
-        return self.on_topics_deleted(deleted, now) if deleted else Result()
+        return self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
 
     def on_topics_deleted(self, topics: Mapping[str, bytes], now: Instant) -> Result[None]:
         """Drop the committed offsets of these topics, given as ids by name."""

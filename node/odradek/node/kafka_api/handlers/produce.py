@@ -20,14 +20,13 @@ from odradek.node.app.produce import ATTRIBUTES_AT, NO_TRANSACTIONS, VALID_ACKS,
 from odradek.node.kafka_api.leader_hints import add_leader_hint
 from odradek.node.kafka_api.replies import Lane, Reply, SessionRoute
 from odradek.node.partition.replicas import Partition
-from odradek.node.partition.work_queue import begin
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.services import Services
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.primitives import long_uvarint
 from odradek.proto.kafka.record_batch import CODEC_MASK
-from odradek.proto.slices import Steps, finish, release
+from odradek.proto.slices import Steps, begin, finish, release
 from odradek.storage.batch_validator import Rejected, Validated
 from odradek.storage.log import AppendResult
 
