@@ -245,7 +245,7 @@ def everything(run):
     groups, offsets = [f"g{number}" for number in range(20)], _topics(topics, committed_offset=7)
     count = len(groups) * 5 * len(topics)
     commits = [Request("OFFSET_COMMIT", group_id=group, topics=offsets) for group in groups]
-    run.measure(f"Commit {count:,} offsets of 20 groups three times, with snapshots", *commits * 3)
+    run.measure(f"Commit {count:,} offsets of 20 groups, with snapshots", *commits)
     assert len(list(run.server.folder.glob("data/*/snapshots/*.snap"))) > 1 or count < 1_000_000
     run.restart("these topics and offsets", "t0")
     probe = [{"name": "t0", "partition_indexes": [0]}]

@@ -272,7 +272,7 @@ async def test_a_peer_that_does_not_read_does_not_hold_up_the_end():
         assert broker._node is not None
         listener = broker._node._listeners[0]
         async with asyncio.timeout(WAIT_S):
-            while listener.bytes_out < 15_000_000:
+            while not any(connection._choked for connection in listener._connections):
                 await asyncio.sleep(0.001)
                 assert listener.connection_count == 1
             await broker.stop()
