@@ -200,10 +200,9 @@ def offset_records(group_id: str, offsets: TopicOffsets) -> Iterator[OffsetCommi
     for topic, partitions in offsets.items():
         for partition, committed in partitions.items():
             times = (committed.commit_timestamp_ms, committed.expire_timestamp_ms)
-            entry = records.setdefault(times, {}).setdefault(
-                (topic, committed.topic_id),
-                OffsetCommitRecord.Topic(topic=topic, topic_id=committed.topic_id),
-            )
+            topics, key = records.setdefault(times, {}), (topic, committed.topic_id)
+            if (entry := topics.get(key)) is None:
+                entry = topics[key] = OffsetCommitRecord.Topic(topic=topic, topic_id=committed.topic_id)
             entry.partitions.append(
                 OffsetCommitRecord.Partition(
                     partition=partition,
