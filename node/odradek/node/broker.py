@@ -288,8 +288,7 @@ class Broker:
             and not await lifecycle.leave(LEAVE_TIMEOUT_MS)
         ):
             log.warning(
-                "shutting down, although other nodes did not take over all partitions of this node within %d s",
-                LEAVE_TIMEOUT_MS // 1000,
+                "shutting down, although other nodes did not take over all partitions of this node in time"
             )
         if lifecycle is not None:
             await self._quorum.hand_over()

@@ -81,7 +81,7 @@ class Lifecycle:
         self._elapsed_ms = elapsed_ms
         self._serving = asyncio.Event()
         self._let_go = asyncio.Event()
-        self._wants_to_leave = False
+        self._wants_to_leave = self._has_given_up = False
         self._hurry = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._refusals = Repeats(log)
@@ -147,7 +147,7 @@ class Lifecycle:
                 await self._let_go.wait()
         except TimeoutError:
             return False
-        return True
+        return not self._has_given_up
 
     def stop(self) -> None:
         if self._task is not None:
@@ -224,6 +224,9 @@ class Lifecycle:
         """A heartbeat was not confirmed, which matters once the lease is over: elections take less."""
         if not self._lease.is_held():
             self._is_cut_off = True
+            if self._wants_to_leave:  # it takes no writes anyway, and the other voters may have stopped too
+                self._has_given_up = True
+                self._let_go.set()
             self._refusals.warn(
                 "",
                 "this node accepts no writes until the active controller confirms its heartbeat: %s",

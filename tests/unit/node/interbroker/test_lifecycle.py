@@ -209,6 +209,14 @@ async def test_leaving_waits_until_the_controller_lets_go():
     assert controller.heard[-1].want_shut_down
 
 
+async def test_a_node_without_a_lease_and_a_controller_leaves_at_once():
+    controller = Controller()
+    controller.heartbeats = [AWAY]
+    lifecycle, _ = made(controller)
+    lifecycle.begin()
+    assert not await asyncio.wait_for(lifecycle.leave(timeout_ms=60_000), 5)
+
+
 async def test_a_node_that_is_not_registered_says_why_at_once_and_once(caplog):
     controller = Controller()
     controller.registrations = [AWAY, AWAY, AWAY, ErrorCode.NONE]
