@@ -8,7 +8,8 @@ from types import SimpleNamespace
 from tests.bench.growth_scenarios import Request, fetch, list_offsets, produce
 from tests.compat import wire
 
-from odradek.testing import Broker
+from odradek.node.broker import Broker
+from odradek.node.config import load_config
 
 
 def use_and_delete_a_topic(server):
@@ -26,19 +27,23 @@ def use_and_delete_a_topic(server):
         request.send(server).checked()
 
 
-async def test_connections_requests_and_partitions_die_by_reference_count():
-    async with Broker(grpc=False, settings={"max.incremental.fetch.session.cache.slots": 0}) as broker:
-        host, port = broker.bootstrap_servers.split(":")
-        server = SimpleNamespace(connect=lambda _: wire.Connection(host, int(port)))
-        gc.freeze()  # what other tests left
-        gc.set_debug(gc.DEBUG_SAVEALL)
-        try:
-            for _ in range(2):
-                await asyncio.to_thread(use_and_delete_a_topic, server)
-            gc.collect()
-            found = Counter(type(one) for one in gc.garbage)
-        finally:
-            gc.set_debug(0)
-            gc.garbage.clear()
-            gc.unfreeze()
+async def test_connections_requests_and_partitions_die_by_reference_count(tmp_path):
+    broker = Broker(
+        load_config(data=str(tmp_path), listen="127.0.0.1:0", assignments=["odradek.grpc.listener="]).config
+    )
+    await broker.start()
+    host, port = broker.addresses[0].split(":")
+    server = SimpleNamespace(connect=lambda seconds: wire.Connection(host, int(port), seconds))
+    gc.freeze()  # what other tests left
+    gc.set_debug(gc.DEBUG_SAVEALL)
+    try:
+        for _ in range(2):
+            await asyncio.to_thread(use_and_delete_a_topic, server)
+        gc.collect()
+        found = Counter(type(one) for one in gc.garbage)
+    finally:
+        gc.set_debug(0)
+        gc.garbage.clear()
+        gc.unfreeze()
+        await broker.stop()
     assert {kind: count for kind, count in found.items() if kind.__module__.startswith("odradek")} == {}
