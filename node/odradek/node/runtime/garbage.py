@@ -24,6 +24,7 @@ FULL_INTERVAL_S: Final = 3600.0
 FULL_GROWTH: Final = 2
 """A full pass runs only if the heap has grown by this factor since the last one."""
 _COUNT_EVERY: Final = 5
+_REUSED_BYTES: Final = 6 * 1024 * 1024
 
 
 class GarbageCollector:
@@ -35,6 +36,9 @@ class GarbageCollector:
 
     def __enter__(self) -> GarbageCollector:
         gc.disable()
+        # After it has freed such a block, glibc keeps twice as much for reuse (M_MMAP_THRESHOLD in mallopt(3)).
+        # Otherwise the buffer of each large frame needs new pages from the kernel.
+        bytes(_REUSED_BYTES)
         self._timer = self._loop.call_later(START_S, self.on_started)
         return self
 
