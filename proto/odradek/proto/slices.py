@@ -25,8 +25,9 @@ Steps = Generator[None, None, T]
 FIRST_SLICE_S: Final = 0.0005
 """New work runs so long at once, so a small request does not queue behind large ones."""
 SLICE_S: Final = 0.002
-_FREE_TURNS: Final = 4
-"""Between two slices, unless they take long. A Produce or a gRPC message needs several turns."""
+_FREE_TURNS: Final = 8
+_FREE_S: Final = 0.005
+"""So many turns lie between two slices, unless they take longer. A Produce or a gRPC message needs several turns."""
 _URGENT_SLICE_S: Final = 0.003
 _FIRST_SLICES_S: Final = 0.004
 _BRIEF_S: Final = 0.00005
@@ -147,7 +148,7 @@ class _Queue:
             if not _advance(*work, clock, clock() + _URGENT_SLICE_S):
                 self.urgent.append(work)
         if self.urgent or self.new or self.old:
-            loop.call_soon(self.take_turn, loop, _FREE_TURNS, clock() + SLICE_S / 2)
+            loop.call_soon(self.take_turn, loop, _FREE_TURNS, clock() + _FREE_S)
         else:
             del _queues[loop]
 

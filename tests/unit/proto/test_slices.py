@@ -26,7 +26,7 @@ def runner():
         yield runner
 
 
-def test_all_long_work_shares_one_slice_in_five_turns_and_short_work_does_not_wait(runner):
+def test_all_long_work_shares_one_slice_in_nine_turns_and_short_work_does_not_wait(runner):
     async def check(loop):
         endless = slices.run(loop.work(10**9))
         works = asyncio.gather(*(slices.run(loop.work(25)) for _ in range(30)))
@@ -38,7 +38,7 @@ def test_all_long_work_shares_one_slice_in_five_turns_and_short_work_does_not_wa
         assert short.done()
         while not works.done():
             before = loop.steps
-            for _ in range(5):
+            for _ in range(9):
                 await asyncio.sleep(0)
             assert loop.steps - before == 10
         assert works.result() == ["done"] * 30

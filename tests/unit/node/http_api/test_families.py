@@ -194,6 +194,7 @@ async def test_scrapers_share_a_scrape_even_if_one_leaves(server):
 
 async def test_the_loop_runs_and_groups_change_during_a_scrape(broker, server, node, monkeypatch):
     monkeypatch.setattr("odradek.proto.slices.SLICE_S", 0)
+    monkeypatch.setattr("odradek.proto.slices._FREE_TURNS", 0)
     await broker.create_topic("many", 600)
     running, turns = asyncio.create_task(scrape(server)), 0
     while not running.done():
