@@ -267,11 +267,11 @@ SCENARIOS = {
     "slow-consumers": (slow_consumers, 1, True),
     "connections": (connections, 1, True),
     "large-records": (large_records, 1, True),
-    "retention": (retention, 1, True),
-    "first-records": (first_records, 1, True),
+    "retention": (retention, 1, False),
+    "first-records": (first_records, 1, False),
     "everything": (everything, 1, False),
-    "idle-3": (idle, 3, True),
-    "first-records-3": (first_records, 3, True),
-    "returning-node": (returning_node, 3, True),
+    "idle-3": (idle, 3, False),
+    "first-records-3": (first_records, 3, False),
+    "returning-node": (returning_node, 3, False),
 }
-"""Function, nodes, and whether Apache Kafka runs it too. Kafka keeps a file open for each partition."""
+"""Function, nodes, and whether Apache Kafka runs it too."""
