@@ -74,10 +74,10 @@ def main():
         machine.touch_memory()
     rows = defaultdict(lambda: defaultdict(list))
     for name in options.only.split(","):
-        _, nodes, has_rival = SCENARIOS[name]
+        _, _, has_rival = SCENARIOS[name]
         flavours = [OdradekFromFile()]
         if options.kafka and has_rival:
-            flavours.append(ApacheKafka("1g" if nodes == 1 else "512m", alone=nodes == 1))
+            flavours.append(ApacheKafka("1g"))
         for number in range(options.rounds):
             for flavour in flavours[:: -1 if number % 2 else 1]:
                 say(f"{name}, round {number + 1}, {flavour.name}\n")

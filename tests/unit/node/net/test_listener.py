@@ -92,7 +92,7 @@ async def closed(reader):
 
 async def until(condition):
     async with asyncio.timeout(20):
-        while not condition():  # noqa: ASYNC110  (nobody tells)
+        while not condition():  # noqa: ASYNC110  (there is no event to await)
             await asyncio.sleep(0.001)
 
 

@@ -150,7 +150,7 @@ class GroupShard(Machine):
         elif kind == SYNC:
             self._rebalances.on_sync_deadline(group, now, out)
         else:
-            assert kind == EXPIRY, f"nobody sets {kind} deadlines"
+            assert kind == EXPIRY, f"a deadline of the unknown kind {kind}"
             self._cleanup.expire(group)
         return out
 
