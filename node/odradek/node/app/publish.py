@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from hashlib import blake2b
 from random import Random
 from typing import Final, NamedTuple
+from weakref import WeakValueDictionary
 
 from odradek.node.app.auto_topics import AutoTopics
 from odradek.node.app.calls import Calls, NoAnswerError, after
@@ -122,8 +123,15 @@ class PublishService:
         self._log_config = log_config
         self._random = random
         self._pool = ProducerPool(f"odradek-node-{controller.node_id}-{random.getrandbits(64):x}")
+        self._senders: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
         self._new_image = asyncio.Event()
         controller.subscribe(lambda _delta, _image: self._new_image.set())
+
+    def in_order(self, topic: str, producer_name: str) -> contextlib.AbstractAsyncContextManager[None]:
+        """For all work on a request. Otherwise a small request overtakes a large one, whose numbers are then too low."""
+        if not producer_name:
+            return contextlib.nullcontext()
+        return self._senders.setdefault((topic, producer_name), asyncio.Lock())
 
     async def publish(
         self, context: RequestContext, command: PublishCommand, deadline: float

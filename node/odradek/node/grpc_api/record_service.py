@@ -31,10 +31,11 @@ MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 async def publish(call: Call, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
-    command = await run(_command_of(request, call.node.wall_ms()))
     deadline = after(call.timeout_ms(PUBLISH_TIMEOUT_MS) / 1000)
     try:
-        partitions, offsets = await call.node.publish.publish(call.context, command, deadline)
+        async with call.node.publish.in_order(request.topic, request.producer_name):
+            command = await run(_command_of(request, call.node.wall_ms()))
+            partitions, offsets = await call.node.publish.publish(call.context, command, deadline)
     except PublishError as failure:
         raise refused(failure.error, failure.message, topic=request.topic) from None
     return pb.PublishResponse(partitions=partitions, offsets=offsets)
