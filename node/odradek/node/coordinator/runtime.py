@@ -54,6 +54,10 @@ Operation = Callable[[M, C, Token, Instant], Result[R] | Steps[Result[R]]]
 _CACHED_KEY_LENGTH_MAX: Final = 255
 _ANSWERS_AT_ONCE: Final = 8
 """More answers than these leave in slices: each is encoded and written to a socket."""
+_READS_AFTER_RESIGNING_MS: Final = 1_000
+"""A former leader confirms reads for so long. librdkafka does not repeat the OffsetFetch for a new assignment after
+NOT_COORDINATOR, and then never reads these partitions (confluentinc/librdkafka#5586)."""
+_READ_RETRY_S: Final = 0.02
 _DELETED_TOPICS_KEPT: Final = 20_000
 """Beside those of the last deletion. They take about 4 MB."""
 
@@ -97,6 +101,7 @@ class Shard:
         self._term_of_life = 0  # counts how often the live half was made or dropped: what is older is void
         self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
         self._is_on_deadline = False
+        self._reads_until_ms = 0
 
     def machine(self, kind: type[M]) -> M:
         """Also on a follower. Do not keep it: a snapshot replaces the machines."""
@@ -125,6 +130,8 @@ class Shard:
 
     def on_leadership(self, is_leader: bool, term: int) -> None:
         if not is_leader:
+            if self.is_leading:
+                self._reads_until_ms = self._runtime.monotonic_ms() + _READS_AFTER_RESIGNING_MS
             self._drop()
         elif self.log is not None and not self._runtime.is_stopped:  # without a log, `attach` leads
             self._lead()
@@ -175,16 +182,23 @@ class Shard:
                 self._carry_out(machine, machine.on_image(delta, self._runtime.now()))
 
     async def confirm(self) -> ErrorCode:
-        """Before a `read` that must not miss what another coordinator has acknowledged meanwhile: a node that was
-        paused may have been replaced without having heard of it. NONE, or the error of `read`."""
-        if not self.is_leading:
-            return self.error
-        assert self.log is not None
-        try:
-            # A leader has applied all that was acknowledged, so it need not wait for a large entry.
-            await self.log.read_index(applied=False)
-        except RaftError:
-            return ErrorCode.NOT_COORDINATOR
+        """NONE when the stored half has all that any coordinator acknowledged before; otherwise the error of `read`.
+
+        A node that was paused may have been replaced without having heard of it, so the leader asks a quorum too.
+        """
+        while self.is_leading or self._runtime.monotonic_ms() < self._reads_until_ms:
+            assert self.log is not None
+            was_leading, life = self.is_leading, self._term_of_life
+            try:
+                # A leader has applied all that was acknowledged, so it need not wait for a large entry.
+                await self.log.read_index(applied=not was_leading)
+            except RaftError:
+                if self.is_leading or self._runtime.is_stopped:
+                    return ErrorCode.NOT_COORDINATOR
+                await asyncio.sleep(_READ_RETRY_S)  # the successor is being elected
+                continue
+            if not was_leading or life == self._term_of_life:
+                return ErrorCode.NONE
         return self.error
 
     @property

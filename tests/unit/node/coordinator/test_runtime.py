@@ -57,6 +57,7 @@ class MemoryLog:
         return future
 
     def read_index(self, applied):
+        self.waits_for_apply = applied
         self.asked_ahead = asyncio.get_running_loop().create_future()
         if self.auto:
             self.asked_ahead.set_result(self._index)
@@ -423,11 +424,23 @@ async def test_a_read_is_confirmed_by_the_log_and_not_by_what_this_node_believes
         else:
             log.asked_ahead.set_result(0)
         assert await answer is (ErrorCode.NOT_COORDINATOR if replaced else ErrorCode.NONE)
+
+
+@in_virtual_time
+async def test_a_former_leader_reads_as_a_follower_for_a_second(start):
+    runtime, log = start()
+    log.auto = False
     answer = asyncio.create_task(runtime.shard("g").confirm())
     await turn()
     log.lose_leadership()
     log.asked_ahead.set_result(7)
-    assert await answer is ErrorCode.NOT_COORDINATOR, "another one leads, and told how far to read"
+    await turn()
+    assert not answer.done() and log.waits_for_apply, "the successor may have committed more"
+    log.asked_ahead.set_exception(NotLeaderError(None))
+    await asyncio.sleep(0.1)
+    log.asked_ahead.set_result(7)
+    assert await answer is ErrorCode.NONE
+    await asyncio.sleep(1)
     assert await runtime.shard("g").confirm() is ErrorCode.NOT_COORDINATOR
 
 

@@ -100,11 +100,11 @@ async def offset_fetch(
     def fetch_all() -> Steps[list[_Group]]:
         groups = []
         for one, shard in zip(asked, shards, strict=True):
-            machine = errors[shard] or shard.read(GroupShard)
-            if isinstance(machine, ErrorCode):
-                groups.append(_Group(group_id=one.group_id, error_code=machine))
+            if errors[shard]:
+                groups.append(_Group(group_id=one.group_id, error_code=errors[shard]))
             else:
-                found = yield from _fetch(node, machine.committed_offsets(one.group_id), one.topics, version)
+                offsets = shard.machine(GroupShard).committed_offsets(one.group_id)
+                found = yield from _fetch(node, offsets, one.topics, version)
                 groups.append(_Group(group_id=one.group_id, topics=found))
             yield
         return groups
