@@ -52,11 +52,10 @@ def consumer(node: Server, *topics: str, **settings: object) -> Any:
     }
     client = kafka.KafkaConsumer(**(defaults | settings))
     if topics:
-        # A member that leads its group before it knows the topics assigns nothing, and about one time in sixty
-        # the client never looks again: against Apache Kafka as well.
-        for topic in topics:
-            client.partitions_for_topic(topic)
+        # The leader of a group joins again if its first metadata after `subscribe` arrives behind its assignment. If a
+        # poll times out during that join, the client stays in the rebalance for good, with Apache Kafka as well.
         client.subscribe(list(topics))
+        client.topics()
     return client
 
 
