@@ -100,6 +100,9 @@ clean: ## remove .venv and the files that tools leave behind; ./data stays
 	rm -rf $(VENV) build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
 	find $(SOURCES) tests -name __pycache__ -type d -prune -exec rm -rf {} +
 
+# pip does not compile an editable install. With PYTHONDONTWRITEBYTECODE, each start would then compile all modules.
+COMPILE = @$(PY) -m compileall -q $(addsuffix /odradek,$(SOURCES))
+
 # Stamps: an environment is touched again only when what it depends on has changed.
 $(VENV)/.python: scripts/make-venv
 	scripts/make-venv $(VENV)
@@ -107,8 +110,10 @@ $(VENV)/.python: scripts/make-venv
 
 $(VENV)/.installed: $(VENV)/.python pyproject.toml
 	$(PY) -m pip install --quiet --disable-pip-version-check -e .
+	$(COMPILE)
 	@touch $@
 
 $(VENV)/.installed-test: $(VENV)/.python pyproject.toml
 	$(PY) -m pip install --quiet --disable-pip-version-check -e '.[test]'
+	$(COMPILE)
 	@touch $(VENV)/.installed $@
