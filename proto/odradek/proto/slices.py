@@ -83,6 +83,11 @@ def hurry(future: asyncio.Future[Any]) -> None:
             queue.urgent.append(work)
 
 
+def is_busy(loop: asyncio.AbstractEventLoop) -> bool:
+    """Whether long work is under way."""
+    return loop in _queues
+
+
 def finish(steps: Steps[T]) -> T:
     """Do the work without a pause: for work that is known to be small, or while the node serves no client."""
     try:

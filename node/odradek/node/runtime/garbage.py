@@ -14,9 +14,11 @@ import gc
 import sys
 from typing import Final
 
+from odradek.proto import slices
+
 INTERVAL_S: Final = 0.02
 BUSY_INTERVAL_S: Final = 0.003
-"""After a pass, because long work makes a thousand objects in a millisecond."""
+"""Beside long work, which makes a thousand objects in a millisecond."""
 UNFROZEN_MAX: Final = 5_000
 START_S: Final = 5.0
 """No pass runs for so long while the node starts, because nearly all objects of a start stay."""
@@ -56,18 +58,11 @@ class GarbageCollector:
 
     def _tick(self) -> None:
         self._ticks += 1
+        is_busy = slices.is_busy(self._loop)
         # Python's count is cheap, but it misses new objects that replace frozen ones.
-        if gc.get_count()[0] > UNFROZEN_MAX or (
-            self._ticks % _COUNT_EVERY == 0 and _unfrozen() > UNFROZEN_MAX
-        ):
-            self._ticks = 0
-            gc.collect(0)
-            if _unfrozen() > UNFROZEN_MAX // 2:
-                # Not generation 2: its pass untracks dicts of plain values, which then escape the freeze.
-                gc.collect(1)
-                gc.freeze()
-        interval_s = BUSY_INTERVAL_S if self._ticks < _COUNT_EVERY else INTERVAL_S
-        self._timer = self._loop.call_later(interval_s, self._tick)
+        if is_busy or self._ticks % _COUNT_EVERY == 0 or gc.get_count()[0] > UNFROZEN_MAX:
+            self._collect(is_busy=is_busy)
+        self._timer = self._loop.call_later(BUSY_INTERVAL_S if is_busy else INTERVAL_S, self._tick)
         if self._loop.time() >= self._full_at_s:
             self._full_at_s = self._loop.time() + FULL_INTERVAL_S
             if sys.getallocatedblocks() > FULL_GROWTH * self._blocks:
@@ -75,6 +70,16 @@ class GarbageCollector:
                 gc.collect()
                 gc.freeze()
                 self._blocks = sys.getallocatedblocks()
+
+    def _collect(self, *, is_busy: bool) -> None:
+        if _unfrozen() <= UNFROZEN_MAX:
+            return
+        if not is_busy:  # most objects of long work survive, so a second pass would double the pause
+            gc.collect(0)
+        if _unfrozen() > UNFROZEN_MAX // 2:
+            # Not generation 2: its pass untracks dicts of plain values, which then escape the freeze.
+            gc.collect(1)
+            gc.freeze()
 
 
 def _unfrozen() -> int:

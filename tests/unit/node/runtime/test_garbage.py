@@ -50,6 +50,18 @@ def test_young_cycles_are_collected_and_survivors_leave_the_passes(loop):
         assert gc.is_tracked(table), "its next key would put it among the young objects"
 
 
+def test_beside_long_work_the_next_tick_makes_a_single_pass(loop, monkeypatch):
+    kept = [set() for _ in range(garbage.UNFROZEN_MAX + 1)]
+    loop.run()
+    for place in range(len(kept)):
+        kept[place] = set()  # Python's count stays low
+    passes = []
+    monkeypatch.setattr(garbage.slices, "is_busy", lambda _: True)
+    monkeypatch.setattr(gc, "collect", passes.append)
+    loop.callback()
+    assert passes == [1]
+
+
 def test_a_frozen_cycle_is_collected_after_an_hour_if_the_heap_has_grown(loop, monkeypatch):
     dead = weakref.ref(Cycle())
     gc.freeze()
