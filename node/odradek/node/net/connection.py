@@ -166,7 +166,7 @@ class Connection(asyncio.BufferedProtocol):
                 self._inbox.on_read(nbytes)
             if nbytes >= _REST_FROM_BYTES:
                 self._resting = True
-                listener.rest(self)
+                listener.resting.add(self)
             self._drain(must_queue)
             return
         try:
@@ -180,7 +180,7 @@ class Connection(asyncio.BufferedProtocol):
     def eof_received(self) -> bool:
         # A half-closed peer may still read: answers to what it already sent go out before we close.
         self._eof = self._handler is not None and self._handler.unanswered() > 0
-        return self._eof
+        return self._eof or self._listener.closing.add(self)
 
     def pause_writing(self) -> None:
         self._choked = True

@@ -17,6 +17,7 @@ from odradek.storage.repeats import Repeats
 
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
 _LARGE_READS_PER_TURN = 2
+_CLOSES_PER_TURN = 64
 _READS_PER_CHECK = 32
 _CROWD_READS = 64
 _CROWD_S = 0.008
@@ -36,6 +37,28 @@ class ConnectionLimits:
     idle_ms_max: int
     frame_bytes_max: int
     by_address: Mapping[str, int] = field(default_factory=dict)
+
+
+class _FewPerTurn:
+    """Calls `action` for up to `count` connections in each turn, in the order of `add`."""
+
+    def __init__(self, count: int, action: Callable[[Connection], None]) -> None:
+        self._count = count
+        self._action = action
+        self._waiting: deque[Connection] = deque()
+
+    def add(self, connection: Connection) -> bool:
+        """True if it has to wait longer than for the next turn."""
+        if not self._waiting:
+            asyncio.get_running_loop().call_soon(self._take_turn)
+        self._waiting.append(connection)
+        return len(self._waiting) > self._count
+
+    def _take_turn(self) -> None:
+        for _ in range(min(len(self._waiting), self._count)):
+            self._action(self._waiting.popleft())
+        if self._waiting:
+            asyncio.get_running_loop().call_soon(self._take_turn)
 
 
 class Listener:
@@ -66,7 +89,10 @@ class Listener:
         """Connections count it down, and ask `is_crowded` at zero."""
         self._turn_reads = 0
         self._turn_began = 0.0
-        self._resting: deque[Connection] = deque()
+        self.resting = _FewPerTurn(_LARGE_READS_PER_TURN, Connection.end_rest)
+        """Connections that receive much take turns, because libuv would read each up to 32 times in one."""
+        self.closing = _FewPerTurn(_CLOSES_PER_TURN, Connection.close)
+        """Thousands of peers may close at once, and each close takes 20 µs."""
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
 
@@ -134,18 +160,6 @@ class Listener:
 
     def _end_turn(self) -> None:
         self._turn_reads = 0
-
-    def rest(self, connection: Connection) -> None:
-        """Connections that receive much take turns, because libuv would read each up to 32 times in one."""
-        if not self._resting:
-            asyncio.get_running_loop().call_soon(self._end_rests)
-        self._resting.append(connection)
-
-    def _end_rests(self) -> None:
-        for _ in range(min(len(self._resting), _LARGE_READS_PER_TURN)):
-            self._resting.popleft().end_rest()
-        if self._resting:
-            asyncio.get_running_loop().call_soon(self._end_rests)
 
     def admit(self, connection: Connection) -> str | None:
         """Count the connection in, or say why not."""

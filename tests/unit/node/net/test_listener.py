@@ -312,6 +312,19 @@ async def test_many_requests_that_arrive_together_take_several_turns(connections
     assert transport.pause_reading.call_count == transport.resume_reading.call_count > 0
 
 
+async def test_many_peers_that_close_together_take_several_turns():
+    listener = Listener("", ConnectionLimits(200, 200, -1, 1000), Echo, MemoryLimit(1 << 30))
+    transport = Mock(get_extra_info=lambda name: None, is_closing=lambda: False)
+    transport.get_write_buffer_size.return_value = 0
+    connections = [Connection(listener) for _ in range(200)]
+    for connection in connections:
+        connection.connection_made(transport)
+    assert [connection.eof_received() for connection in connections] == [False] * 64 + [True] * 136
+    await asyncio.sleep(0)
+    assert transport.close.call_count == 64
+    await until(lambda: transport.close.call_count == 200)
+
+
 async def test_frames_that_have_arrived_are_handled_after_the_peer_resets_the_connection():
     asyncio.get_running_loop().slice_clock = count().__next__
     session = Mock()
