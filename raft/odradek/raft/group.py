@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from odradek.proto.slices import Steps, hurry
+from odradek.proto.slices import Steps, hurry, release
 
 from .applied import Applied
 from .core.messages import Message, TimeoutNow
@@ -491,6 +491,8 @@ class RaftGroup:
         has_followers = self.raft.configuration.members != {self.raft.node_id}
         trailing_bytes = self._services.trailing_log_bytes if has_followers else 0
         keep_from = log.tail_start(meta.index, trailing_bytes)
+        dropped = list(log.all_entries()[: max(0, keep_from - log.base_index)])
         self.raft.on_snapshot_stored(meta, keep_from)
+        self._services.run(release(dropped))
         self._services.wal.note_snapshot(self.group_id, meta.index)
         self._services.wake(self)
