@@ -168,6 +168,8 @@ class _DecoderWriter:
                 self.source.emit(f'fail_length("{label}", e - p, n - p)')
             self.source.emit(f"{target} = {slice_}")
             self.source.emit("p = e")
+            if kind == "octets":
+                self.source.count_copy("k")
 
     def _nested(self, item: Item, target: str, depth: int) -> None:
         assert isinstance(item.element, type), item

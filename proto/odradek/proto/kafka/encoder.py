@@ -3,8 +3,8 @@
 The function is `encode(o0, out) -> buffers`: it appends to the bytearray `out` (which may already hold a
 header) and returns the buffers to send in order, `out` first. Runs of fields of fixed size are one `pack`,
 and the run swallows the length that follows it. A records field becomes a buffer of its own, by reference;
-everything else is joined. Names in the text: `o0` `o1` ... the structure being written at each depth, `k`
-the last length.
+everything else is joined. An encoder in steps begins a new buffer after about 256 KiB. Names in the text:
+`o0` `o1` ... the structure being written at each depth, `k` the last length.
 
 Fields that the version does not have are ignored; a tagged field is written only when it differs from its
 default. What cannot be expressed (null where the version has none, a string above 32767 bytes in a classic
@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from odradek.proto.kafka import primitives
 from odradek.proto.kafka.layout import CODES, Item, Layout, has_records, layout_of
@@ -24,6 +24,9 @@ from odradek.proto.kafka.schema import Message, default_source
 from odradek.proto.kafka.source import Source
 
 Encoder = Callable[[Any, bytearray], Any]
+
+_NEXT_BUFFER: Final = "if len(out) > 262144: buffers.append(out); out = bytearray()"
+"""At the end of a step. A buffer that grew to many megabytes would be copied whole."""
 
 
 def compile_encoder(cls: type[Message], version: int, in_steps: bool = False) -> Encoder:
@@ -36,7 +39,8 @@ class _EncoderWriter:
     def __init__(self, cls: type[Message], version: int, in_steps: bool) -> None:
         self.version = version
         self.flexible = version >= cls.INFO.flexible_from
-        self.has_records = has_records(cls, version)
+        self.has_buffers = in_steps or has_records(cls, version)
+        self._is_in_tag = False
         self.source = Source(
             {
                 "errors": (struct.error, AttributeError, TypeError, UnicodeEncodeError, EncodeError),
@@ -55,13 +59,13 @@ class _EncoderWriter:
         emit = self.source.emit
         with self.source.block("def encode(o0, out):"):
             self.source.begin_steps()
-            if self.has_records:
+            if self.has_buffers:
                 emit("buffers = []")
             with self.source.block("try:"):
                 self._structure(layout_of(cls, self.version, self.flexible), 0)
             with self.source.block("except errors as error:"):
                 emit(f'raise failure("{cls.__name__} v{self.version}", error) from error')
-            if self.has_records:
+            if self.has_buffers:
                 with self.source.block("if out:"):
                     emit("buffers.append(out)")
                 emit("return buffers")
@@ -155,6 +159,8 @@ class _EncoderWriter:
                 emit("out = bytearray()")
         else:
             emit("out += s")
+        if kind == "octets":
+            self.source.count_copy("k", None if self._is_in_tag else _NEXT_BUFFER)
 
     def _nested(self, item: Item, value: str, depth: int) -> None:
         assert isinstance(item.element, type), item
@@ -185,7 +191,7 @@ class _EncoderWriter:
             self._numbers(item.element, values)
             return
         with self.source.block(f"for o{depth + 1} in {values} or ():"):
-            self.source.count_element()
+            self.source.count_element(None if self._is_in_tag else _NEXT_BUFFER)
             if not isinstance(item.element, str):
                 self._structure(layout_of(item.element, self.version, self.flexible), depth + 1)
             elif item.element == "uuid":
@@ -229,8 +235,10 @@ class _EncoderWriter:
         outer = f"w{depth}"
         self.source.emit(f"{outer} = out")
         self.source.emit("out = bytearray()")
+        was_in_tag, self._is_in_tag = self._is_in_tag, True
         self._field(item, f"o{depth}.{item.name}", depth)
         self._flush()
+        self._is_in_tag = was_in_tag
         self.source.emit(f"{outer} += uvarint({tag}) + uvarint(len(out))")
         self.source.emit(f"{outer} += out")
         self.source.emit(f"out = {outer}")

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 ELEMENTS_PER_STEP: Final = 256
+LONG_COPY_BYTES: Final = 8192
 
 
 class Source:
@@ -50,12 +51,23 @@ class Source:
             self.emit(f"y = {ELEMENTS_PER_STEP}")
             self.emit("yield from ()")  # a generator also for a message without arrays
 
-    def count_element(self) -> None:
+    def count_element(self, before_pause: str | None = None) -> None:
         if self._in_steps:
             self.emit("y -= 1")
             with self.block("if not y:"):
                 self.emit(f"y = {ELEMENTS_PER_STEP}")
-                self.emit("yield")
+                self._pause(before_pause)
+
+    def count_copy(self, length: str, before_pause: str | None = None) -> None:
+        """Bytes were copied. Many end the step, such as a subscription to thousands of topics."""
+        if self._in_steps:
+            with self.block(f"if {length} > {LONG_COPY_BYTES}:"):
+                self._pause(before_pause)
+
+    def _pause(self, before: str | None) -> None:
+        if before is not None:
+            self.emit(before)
+        self.emit("yield")
 
     def constant(self, prefix: str, value: Any) -> str:
         """The name by which the text refers to `value`."""

@@ -11,10 +11,13 @@ from odradek.proto.kafka.codec import (
     decode,
     decode_exactly,
     decode_from,
+    decode_steps,
     encode,
     encode_onto,
+    encode_steps,
     encode_to_bytes,
 )
+from odradek.proto.kafka.messages.classic_group import SyncGroupRequest
 from odradek.proto.kafka.messages.coordinator import FindCoordinatorRequest
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.metadata import (
@@ -38,6 +41,7 @@ from odradek.proto.kafka.schema import (
     uint16,
     uuid,
 )
+from odradek.proto.slices import finish
 
 PartitionProduceData = ProduceRequest.PartitionProduceData
 TopicProduceData = ProduceRequest.TopicProduceData
@@ -280,3 +284,19 @@ def test_a_fetch_response_of_50_000_empty_partitions_is_within_the_memory_budget
         FetchResponse(responses=[FetchResponse.FetchableTopicResponse(partitions=partitions)]), 17
     )
     assert len(decode(FetchResponse, 17, data).responses[0].partitions) == 50_000
+
+
+@pytest.mark.parametrize(("size", "steps"), [(100, 0), (100_000, 3)])
+def test_each_long_bytes_field_ends_a_step(size, steps):
+    assignment = SyncGroupRequest.SyncGroupRequestAssignment(member_id="m", assignment=bytes(size))
+    request = SyncGroupRequest(assignments=[assignment] * 3)
+    assert len(list(encode_steps(request, 5))) == steps
+    assert len(list(decode_steps(SyncGroupRequest, 5, encode_to_bytes(request, 5)))) == steps
+
+
+def test_a_long_message_is_encoded_into_several_buffers_but_a_tagged_field_into_one():
+    request = FindCoordinatorRequest(coordinator_keys=["k" * 100] * 10_000)
+    buffers = finish(encode_steps(request, 4))
+    assert b"".join(buffers) == encode_to_bytes(request, 4) and max(map(len, buffers)) < 300_000
+    response = FetchResponse(node_endpoints=[FetchResponse.NodeEndpoint(host="h" * 100)] * 10_000)
+    assert finish(encode_steps(response, 16)) == [encode_to_bytes(response, 16)]

@@ -75,8 +75,8 @@ def _decode(node: Services, frame: bytes) -> Steps[tuple[RequestHeader, Message]
 
 
 def _encode(header: RequestHeader, response: Message) -> Steps[memoryview]:
-    """From its header on, without the size. A response without records is one buffer."""
+    """From its header on, without the size."""
     key, version, correlation_id, _ = header
     response = yield from for_client(response, key, version)
-    (frame,) = yield from response_frame_steps(correlation_id, key, version, response)
-    return memoryview(frame)[4:]
+    frame = yield from response_frame_steps(correlation_id, key, version, response)
+    return memoryview(b"".join(frame))[4:]
