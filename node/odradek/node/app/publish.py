@@ -128,7 +128,7 @@ class PublishService:
         controller.subscribe(lambda _delta, _image: self._new_image.set())
 
     def in_order(self, topic: str, producer_name: str) -> contextlib.AbstractAsyncContextManager[None]:
-        """For all work on a request. Otherwise a small request overtakes a large one, whose numbers are then too low."""
+        """For all work on a request. A large one that a small one overtook would have too low numbers."""
         if not producer_name:
             return contextlib.nullcontext()
         return self._senders.setdefault((topic, producer_name), asyncio.Lock())
