@@ -19,6 +19,7 @@ LIMITS = {
     "node.coordinator.records": {"_STEP_BYTES": 30},
     "node.coordinator.runtime": {"_ANSWERS_AT_ONCE": 1},
     "node.kafka_api.handlers.fetch": {"_DECODED_AT_ONCE_BYTES_MAX": 100, "_PARTITIONS_PER_STEP": 1},
+    "node.kafka_api.handlers.offsets": {"_ENTRY_OFFSETS": 2},
     "node.kafka_api.handlers.produce": {"_BULK_FROM": 1, "_UNPAUSED_PARTITIONS": 0, "_SMALL_BYTES": 100},
     "node.net.connection": {"_FRAMES_PER_STEP": 1, "_REST_FROM_BYTES": 500},
     "node.net.limits": {"allowed_bytes": lambda: 160_000},

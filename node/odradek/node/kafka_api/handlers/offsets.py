@@ -9,7 +9,7 @@ Source: KIP-211, KIP-447, KIP-709, KIP-848; Kafka's `KafkaApis` for topic resolu
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Sequence
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
@@ -39,13 +39,15 @@ from odradek.proto.slices import Steps, collect, run
 
 _FIRST_WITH_GROUPS: Final = 8
 _FIRST_WITH_TOPIC_IDS: Final = 10
+_ENTRY_OFFSETS: Final = 2_000
+"""A larger request is written part after part, because all groups of a shard wait for each entry of its log."""
 _Group = OffsetFetchResponse.OffsetFetchResponseGroup
 _Topic = OffsetFetchResponse.OffsetFetchResponseTopics
 
 
 def offset_commit(
     node: Services, context: RequestContext, request: OffsetCommitRequest, version: int
-) -> Steps[Deferred[OffsetCommitResponse]]:
+) -> Steps[Deferred[OffsetCommitResponse] | Awaitable[OffsetCommitResponse]]:
     """Answered when the offsets are committed in the shard's log."""
     by_id = version >= _FIRST_WITH_TOPIC_IDS
     response = OffsetCommitResponse()
@@ -73,19 +75,31 @@ def offset_commit(
     if not offsets:
         return Deferred.resolved(response)
 
-    def respond(answer: CommitResult | ErrorCode) -> OffsetCommitResponse:
-        if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
-            # The log rejects an entry for good only if it is too large.
-            answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
-        errors = (answer,) * len(results) if isinstance(answer, ErrorCode) else answer.errors
-        if any(errors):
-            for result, error in zip(results, errors, strict=True):
-                result.error_code = error
+    def commit_part() -> Deferred[OffsetCommitResponse]:
+        part, answered = tuple(offsets[:_ENTRY_OFFSETS]), results[:_ENTRY_OFFSETS]
+        del offsets[:_ENTRY_OFFSETS], results[:_ENTRY_OFFSETS]
+
+        def respond(answer: CommitResult | ErrorCode) -> OffsetCommitResponse:
+            if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
+                # The log rejects an entry for good only if it is too large.
+                answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
+            errors = (answer,) * len(answered) if isinstance(answer, ErrorCode) else answer.errors
+            if any(errors):
+                for result, error in zip(answered, errors, strict=True):
+                    result.error_code = error
+            return response
+
+        member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
+        command = CommitOffsets(group_id, *member, request.retention_time_ms, part)
+        return node.coordinators.write(GroupShard, group_id, GroupShard.commit, command).map(respond)
+
+    async def commit_all() -> OffsetCommitResponse:
+        while offsets:
+            await commit_part().wait()
+            await asyncio.sleep(0)  # a part that fails is answered at once
         return response
 
-    member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
-    command = CommitOffsets(group_id, *member, request.retention_time_ms, tuple(offsets))
-    return node.coordinators.write(GroupShard, group_id, GroupShard.commit, command).map(respond)
+    return commit_part() if len(offsets) <= _ENTRY_OFFSETS else commit_all()
 
 
 async def offset_fetch(
@@ -191,19 +205,16 @@ async def offset_delete(
             yield
 
     await run(resolve())
-    command = DeleteOffsets(request.group_id, tuple(known))
-    answer = await node.coordinators.write(
-        GroupShard, request.group_id, GroupShard.delete_offsets, command
-    ).wait()
-    if isinstance(answer, ErrorCode) or answer.error:
-        return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
-    del command
-
-    def respond() -> Steps[None]:
-        for result, error in zip(results, answer.errors, strict=True):
+    while True:  # also without a known partition, because the group may be unknown too
+        command = DeleteOffsets(request.group_id, tuple(known[:_ENTRY_OFFSETS]))
+        answer = await node.coordinators.write(
+            GroupShard, request.group_id, GroupShard.delete_offsets, command
+        ).wait()
+        if isinstance(answer, ErrorCode) or answer.error:
+            return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
+        for result, error in zip(results[:_ENTRY_OFFSETS], answer.errors, strict=True):
             result.error_code = error
-            known.pop()  # to free them at once would be a long turn
-            yield
-
-    await run(respond())
-    return response
+        del known[:_ENTRY_OFFSETS], results[:_ENTRY_OFFSETS]
+        if not known:
+            return response
+        await asyncio.sleep(0)  # a part that deletes nothing is answered at once

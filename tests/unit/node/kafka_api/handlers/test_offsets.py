@@ -127,6 +127,24 @@ async def test_requests_of_several_steps(kafka):
     assert [at.partition_index for at in topic.partitions] == list(range(300, 600))
 
 
+async def test_a_large_request_is_several_entries_with_their_own_outcomes(kafka, monkeypatch):
+    await kafka.create("large", *[[1]] * 4500)
+    log, sizes = kafka.node.quorum.shards[0], []
+    propose = log.propose
+
+    def reject_the_second(data):
+        sizes.append(len(data))
+        return propose(data if len(sizes) != 2 else bytes(log.raft.config.proposal_bytes_max + 1))
+
+    monkeypatch.setattr(log, "propose", reject_the_second)
+    expected = ["NONE"] * 2000 + ["INVALID_COMMIT_OFFSET_SIZE"] * 2000 + ["NONE"] * 500
+    assert await commit(kafka, range(4500), ["large"]) == expected
+    topics = [{"name": "large", "partitions": [{"partition_index": index} for index in range(1, 4499)]}]
+    response = await kafka.ask("OFFSET_DELETE", group_id="g", topics=topics)
+    assert error(response.topics[0].partitions) == ["NONE"] * 4498 and len(sizes) == 6
+    assert pick((await fetch(kafka)).topics[0].partitions, "partition_index") == [0, 4499]
+
+
 async def test_a_paused_commit_to_a_deleted_topic_does_not_replace_an_offset_of_its_successor(kafka):
     topics = [{"name": "t", "partitions": [{"partition_index": 0}]}]
     steps = offset_commit(
