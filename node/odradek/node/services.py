@@ -166,6 +166,7 @@ class Services:
             self.topic_name,
             config.fetch_max_bytes,
             config.max_incremental_fetch_session_cache_slots,
+            self.memory.limit_bytes // 2,
             lambda: ports.random.randrange(1, 2**31),
             new_alarm,
         )

@@ -55,6 +55,7 @@ class Fetches:
         topic_name: Callable[[bytes], str | None],
         bytes_max: int,
         sessions_max: int,
+        session_bytes_max: int,
         new_session_id: Callable[[], int],
         new_alarm: Callable[[Callable[[int], int | None]], Alarm],
     ) -> None:
@@ -65,7 +66,7 @@ class Fetches:
         # DeleteRecords waits until followers know the log start. They need the high watermark if consumers read there.
         self.urgent_for_followers = STARTED | ADVANCED if replication.is_rack_aware else STARTED
         self.sessions = FetchSessions(
-            sessions_max, SESSION_EVICTION_MS_MIN, new_session_id, self._on_session_end
+            sessions_max, session_bytes_max, SESSION_EVICTION_MS_MIN, new_session_id, self._on_session_end
         )
         self.deadlines: Deadlines[Fetch] = Deadlines()
         self.alarm = new_alarm(self._on_due)
@@ -188,8 +189,9 @@ class Fetch:
                 for index in gone.partitions:
                     watch.forget((gone.topic_id if by_id else gone.topic, index))
                     yield
-            watch.session.size = len(watch.session.partitions)
-            if not watch.session.size:
+            if (size := len(watch.session.partitions)) != watch.session.size:
+                self._fetches.sessions.resize(watch.session, size)
+            if not size:
                 self._fetches.sessions.remove(self.plan.session_id)
                 self.plan.session_id = 0
         return True

@@ -6,7 +6,7 @@ knows which of its partitions may have something to tell (`dirty`), because whoe
 
 Answering with session id 0 is always legal: the client falls back to full fetches. Slots are few, so a full cache
 evicts a session that was not used for `min.incremental.fetch.session.eviction.ms`, or one that is smaller than the
-newcomer; a consumer's session never displaces a follower's.
+newcomer; a consumer's session never displaces a follower's. The partitions of all consumers' sessions have a limit too.
 
 Invariant: a partition that is not dirty has, from the position the session knows, nothing that was not told.
 
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 SESSIONLESS_EPOCH = -1
 INITIAL_EPOCH = 0
+PARTITION_BYTES = 400
+"""The memory of a partition in a session."""
 _NONE = ErrorCode.NONE
 _EPOCH_MAX = 2**31 - 1
 
@@ -137,11 +139,13 @@ class FetchSessions:
     def __init__(
         self,
         slots_max: int,
+        bytes_max: int,
         eviction_ms_min: int,
         new_id: Callable[[], int],
         on_end: Callable[[FetchSession], None],
     ) -> None:
         self._slots_max = slots_max
+        self._free_partitions = bytes_max // PARTITION_BYTES  # for consumers
         self._eviction_ms_min = eviction_ms_min
         self._new_id = new_id
         self._sessions: dict[int, FetchSession] = {}  # least recently used first
@@ -191,9 +195,21 @@ class FetchSessions:
         session_id = self._new_id()
         while session_id == 0 or session_id in self._sessions:
             session_id = self._new_id()
-        session = FetchSession(session_id, uses_topic_ids, is_replica, now_ms, size)
-        self._sessions[session_id] = session
-        return session
+        session = self._sessions[session_id] = FetchSession(session_id, uses_topic_ids, is_replica, now_ms, 0)
+        self.resize(session, size)
+        return self._sessions.get(session_id)
+
+    def resize(self, session: FetchSession, size: int) -> None:
+        """Above the limit, consumers lose their sessions: the unused, then the largest, perhaps this one."""
+        if not session.is_replica and self._sessions.get(session.session_id) is session:
+            self._free_partitions -= size - session.size
+        session.size = size
+        if self._free_partitions < 0:
+            unused_ms = session.last_used_ms - self._eviction_ms_min
+            consumers = [one for one in self._sessions.values() if not one.is_replica]
+            consumers.sort(key=lambda one: (one.last_used_ms < unused_ms, one.size))
+            while self._free_partitions < 0:
+                self.remove(consumers.pop().session_id)
 
     def _evict(self, newcomer_size: int, is_replica: bool, now_ms: int) -> bool:
         if not self._sessions:
@@ -212,4 +228,6 @@ class FetchSessions:
     def remove(self, session_id: int) -> None:
         session = self._sessions.pop(session_id, None)
         if session is not None:
+            if not session.is_replica:
+                self._free_partitions += session.size
             self._on_end(session)

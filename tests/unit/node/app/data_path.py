@@ -98,7 +98,7 @@ def parts(replication, topic_name, new_alarm, place=lambda topic, index: None):
     return SimpleNamespace(
         replicas=replication.replicas,
         produce=Produces(replication.replicas, lambda: NOW_MS, new_alarm),
-        fetch=Fetches(replication, topic_name, 1 << 24, 100, count(1).__next__, new_alarm),
+        fetch=Fetches(replication, topic_name, 1 << 24, 100, 1 << 30, count(1).__next__, new_alarm),
         topic_name=topic_name,
         image=SimpleNamespace(partition=place),
         cluster=SimpleNamespace(

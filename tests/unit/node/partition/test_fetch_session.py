@@ -2,13 +2,12 @@
 
 from itertools import count
 
-from odradek.node.partition.fetch_session import FetchPartition, FetchSessions
+from odradek.node.partition.fetch_session import PARTITION_BYTES, FetchPartition, FetchSessions
 from odradek.proto.kafka.errors import ErrorCode
 
 
 def sessions(slots=2, on_end=lambda session: None):
-    ids = count(101)
-    return FetchSessions(slots_max=slots, eviction_ms_min=120_000, new_id=lambda: next(ids), on_end=on_end)
+    return FetchSessions(slots, 100 * PARTITION_BYTES, 120_000, count(101).__next__, on_end)
 
 
 def ask(*indices, offset=0, topic="t"):
@@ -100,3 +99,22 @@ def test_a_consumer_never_displaces_a_follower():
     assert follower and removed == [consumer]
     assert resolve(cache, 0, 0, ask(0, 1, 2), now_ms=2).session_id == 0
     assert resolve(cache, follower, -1, []).session_id == 0 and removed == [consumer, follower]
+
+
+def test_the_partitions_of_consumers_have_a_limit():
+    ended = []
+    cache = sessions(10, ended.append)
+
+    def create(size, now_ms=0, is_replica=False):
+        return cache.resolve(0, 0, size, False, now_ms, is_replica).session
+
+    follower, unused, large = create(500, is_replica=True), create(1), create(60, 100_000)
+    assert follower and create(60, 100_000) is None
+    small = create(39, 130_000)
+    ended.clear()
+    cache.resize(small, 40)
+    assert ended == [unused]
+    cache.resize(small, 41)
+    assert ended == [unused, large]
+    cache.resize(large, 1000)  # its request was under way
+    assert create(59, 130_000) and len(cache) == 3
