@@ -16,16 +16,17 @@ from struct import pack
 from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.error_codes import for_client
-from odradek.node.net.connection import PeerError
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.net.connection import Connection, PeerError
+from odradek.node.net.peer import CLIENT_ID
+from odradek.node.runtime.memory_limit import Claim
 from odradek.proto import slices
 from odradek.proto.durations import Durations
 from odradek.proto.kafka.headers import response_frame_steps
 from odradek.proto.kafka.schema import Buffer, Message
 
 _STEPS_WITHOUT_RESERVATION = 16
-_LONG_RESPONSE_BYTES = 2 * 1024 * 1024
-"""Reserved until its size is known. Metadata of 50,000 partitions has about so many."""
+LONG_RESPONSE_BYTES = 16 * 1024 * 1024
+"""Reserved for its objects or its bytes while the size is unknown. DescribeConfigs of 10,000 topics has 13 MB."""
 
 
 @dataclass(slots=True)
@@ -43,7 +44,7 @@ class SessionRoute:
     """Tells the session that a reply which had to wait can be encoded."""
     fail: Callable[[Reply, Exception], None]
     """Has the session close the connection."""
-    memory: MemoryLimit
+    connection: Connection
     lane: Lane | None = None
 
 
@@ -95,11 +96,14 @@ class Reply:
 
         def go_on() -> None:
             encoding = slices.run(rest)
-            encoding.add_done_callback(lambda _: claim.release())
             encoding.add_done_callback(self._on_encoded)
+            encoding.add_done_callback(lambda _: route.connection.release_when_sent(claim))
 
-        claim = Claim(self.route.memory)
-        if claim.reserve(_LONG_RESPONSE_BYTES, f"{self.route.api.key.name} response", go_on):
+        route = self.route
+        claim = Claim(route.connection.memory)
+        # Followers do not wait for slow consumers.
+        receiver = "node" if route.context.client_id == CLIENT_ID else "client"
+        if claim.reserve(LONG_RESPONSE_BYTES, f"{route.api.key.name} response to a {receiver}", go_on):
             go_on()
 
     def _on_encoded(self, encoding: asyncio.Future[list[Buffer]]) -> None:

@@ -21,7 +21,7 @@ from typing import Any
 
 from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of, settled
 from odradek.node.app.context import RequestContext
-from odradek.node.kafka_api.replies import Reply, SessionRoute
+from odradek.node.kafka_api.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.runtime.deferred import Deferred
@@ -45,8 +45,6 @@ _FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
 _MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
 _DECODED_BYTES_PER_BYTE = 24
 """A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""
-_LISTING_BYTES = 16 * 1024 * 1024
-"""Reserved for the response to a small request that asks for everything, until it is encoded."""
 
 log = logging.getLogger(__name__)
 
@@ -161,7 +159,7 @@ class Session:
             durations,
             self._complete,
             self._fail,
-            self._connection.memory,
+            self._connection,
         )
         if api.lane is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
             self._routes[key] = route
@@ -202,8 +200,8 @@ class Session:
         return self._served[route.api.key].call(route.context, request, route.version)
 
     async def _call_with_room(self, route: SessionRoute, request: Message) -> Any:
-        claim = self._listing = Claim(route.memory)
-        await claim.reserved(_LISTING_BYTES, route.api.key.name)
+        claim = self._listing = Claim(route.connection.memory)
+        await claim.reserved(LONG_RESPONSE_BYTES, route.api.key.name)
         if self._connection is None:
             claim.release()
             return None

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
 from odradek.node.net.tcp_progress import is_sending
-from odradek.node.runtime.memory_limit import SMALL_BYTES, STALL_S
+from odradek.node.runtime.memory_limit import SMALL_BYTES, STALL_S, Claim
 from odradek.proto import slices
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.frames import FrameError, FrameReader
@@ -221,6 +221,17 @@ class Connection(asyncio.BufferedProtocol):
             if self._eof and not handler.unanswered():
                 self.close()  # a half-closed peer has all its answers
 
+    def release_when_sent(self, reservation: Claim) -> None:
+        """For the response that was written last. The outbox counts its bytes, but the reservation keeps its place.
+
+        Otherwise each slow reader in turn would get the one reservation that may exceed the memory limit.
+        """
+        if self._outbox is None:
+            reservation.release()
+        else:
+            reservation.hold(0)
+            self._outbox.reservations.append(reservation)
+
     def resume(self) -> None:
         """The session can take frames again."""
         self._busy = False
@@ -380,7 +391,7 @@ class Connection(asyncio.BufferedProtocol):
 
     def _drop_outbox(self) -> None:
         if self._outbox is not None:
-            self._outbox.claim.release()
+            self._outbox.close()
             self._outbox = None
 
     # -- the end

@@ -27,7 +27,7 @@ _PART_OBJECT_BYTES: Final = 100
 
 
 class Outbox:
-    """Its memory counts until `claim.release`. `buffered_bytes` are in the transport already."""
+    """Its memory counts until `close`. `buffered_bytes` are in the transport already."""
 
     def __init__(self, memory: MemoryLimit, buffered_bytes: int) -> None:
         self.parts: deque[Part] = deque()
@@ -38,6 +38,12 @@ class Outbox:
             self._piece_bytes = _LARGE_PIECE_BYTES
         self.claim = Claim(memory)
         self.claim.hold(max(buffered_bytes, self._piece_bytes))
+        self.reservations: list[Claim] = []
+        """See `Connection.release_when_sent`."""
+
+    def close(self) -> None:
+        for claim in self.claim, *self.reservations:
+            claim.release()
 
     def add(self, parts: Sequence[Part]) -> None:
         self.parts += parts

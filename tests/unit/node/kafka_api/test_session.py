@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import struct
+from types import SimpleNamespace
 
 import pytest
 
@@ -29,8 +30,8 @@ class Peer:
         self.waiting, self.client_ids, self.abandoned = [], [], []
         self.routes = {api.key: Route(api, self.handle, new_durations()) for api in TABLE}
 
-    def handle(self, client_id, request, version):
-        self.client_ids.append(client_id)
+    def handle(self, context, request, version):
+        self.client_ids.append(context.client_id)
         self.waiting.append(deferred := Deferred(lambda: self.abandoned.append(request)))
         return deferred.wait() if request.INFO.key == METADATA else deferred
 
@@ -66,9 +67,11 @@ async def until(condition):
 async def peer():
     peer = Peer()
     limits = ConnectionLimits(10, 10, 600_000, 100_000)
-    listener = Listener(
-        "PLAINTEXT", limits, lambda one: Session(one, peer.routes, lambda _, name: name), MemoryLimit(1 << 30)
-    )
+
+    def open_session(connection):
+        return Session(connection, peer.routes, lambda _, name: SimpleNamespace(client_id=name))
+
+    listener = Listener("PLAINTEXT", limits, open_session, MemoryLimit(1 << 30))
     peer.memory = listener.memory
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
@@ -175,7 +178,7 @@ async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
     peer.memory.limit_bytes = 1
     listing, encoding = Claim(peer.memory), Claim(peer.memory)
     await listing.reserved(16 << 20, "METADATA")
-    await encoding.reserved(2 << 20, "METADATA response")
+    await encoding.reserved(16 << 20, "METADATA response to a client")
     peer.writer.writelines(
         encode_request_frame(RequestHeader(METADATA, 9, 0, ""), MetadataRequest(topics=None))
     )
@@ -188,3 +191,19 @@ async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
     await until(lambda: peer.memory.waiters)
     encoding.release()
     assert await peer.answered() == [0] and not peer.memory.used_bytes
+
+
+@pytest.mark.parametrize("client_id", ["me", "odradek"])
+async def test_above_the_limit_a_long_response_waits_until_the_last_one_is_read(peer, client_id):
+    peer.memory.limit_bytes = 1
+    peer.send(FETCH, client_id=client_id)
+    await peer.started(1)
+    peer.waiting[0].resolve(
+        MetadataResponse(topics=[MetadataResponse.MetadataResponseTopic(name="t" * 4000)] * 6000)
+    )
+    size = int.from_bytes(await peer.reader.readexactly(4))
+    following = Claim(peer.memory)
+    assert following.reserve(16 << 20, "FETCH response to a client", lambda: None) == (client_id == "odradek")
+    assert peer.memory.used_bytes > size
+    await peer.reader.readexactly(size)
+    await until(lambda: following.is_reserved and peer.memory.used_bytes == following.size)
