@@ -44,6 +44,7 @@ from odradek.node.partition.replication_config import replication_config
 from odradek.node.ports import NodePorts
 from odradek.node.quorum import Quorum
 from odradek.node.runtime.alarm import Alarm
+from odradek.proto import slices
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
 from odradek.storage.log import PartitionLog
 from odradek.storage.log_config import LogConfig
@@ -259,5 +260,10 @@ class Services:
             topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
             self.consume.on_image({topic.name for topic in topics})
         self.coordinators.on_image(delta, image)
-        for topic_id in delta.deleted_topics:
+        if delta.deleted_topics:
+            slices.spawn(self._forget_described(delta.deleted_topics))
+
+    def _forget_described(self, topic_ids: Iterable[bytes]) -> slices.Steps[None]:
+        for topic_id in topic_ids:
             self.described_partitions.pop(topic_id, None)
+            yield
