@@ -65,11 +65,12 @@ class Request:
 
 
 class Run:
-    """Node 1 leads all partitions. `rows` has the figures by the words of their row and by column."""
+    """Node 1 leads the partitions of `create`. `rows` has the figures by the words of their row and by column."""
 
     def __init__(self, cluster, scale):
         self.cluster, self.server, self._scale = cluster, cluster.nodes[1], scale
         self.rows = {}
+        self.size = "one node" if len(cluster.nodes) == 1 else "three nodes"
         cluster.start()
         self.create(TOPIC, 1)
 
@@ -149,7 +150,7 @@ def fetch(topics):
 
 
 def idle(run):
-    with run.row(f"No load, {'one node' if len(run.cluster.nodes) == 1 else 'three nodes'}"):
+    with run.row(f"No load, {run.size}"):
         time.sleep(5)
 
 
@@ -211,7 +212,7 @@ def first_records(run):
     count, is_alone = run.scaled(10), len(run.cluster.nodes) == 1
     for number in range(count):
         run.create(f"t{number}", 500)
-    words = f"First records to {count * 500:,} partitions, 500 a request, {'one node' if is_alone else 'three nodes'}"
+    words = f"First records to {count * 500:,} partitions, 500 a request, {run.size}"
     run.measure(words, *(produce(f"t{number}", range(500), 100) for number in range(count)))
     if is_alone:
         run.restart(f"{count * 500:,} written partitions", "t0")
@@ -229,12 +230,30 @@ def returning_node(run):
         run.cluster.await_in_sync({"t": 5}, 3, PATIENCE_S)
 
 
+def many_topics(run):
+    nodes, topics = len(run.cluster.nodes), {f"t{number}": range(5) for number in range(run.scaled(10_000))}
+    new = [{"name": name, "num_partitions": 5, "replication_factor": nodes} for name in topics]
+    creations = (
+        Request("CREATE_TOPICS", topics=new[at : at + 1000], timeout_ms=60_000)
+        for at in range(0, len(new), 1000)
+    )
+    run.measure(f"CreateTopics of {len(topics):,} topics, 1,000 a request, {run.size}", *creations)
+    return topics
+
+
+def large_cluster(run):
+    topics, cluster = many_topics(run), run.cluster
+    some = dict.fromkeys(list(topics)[::100], 5)
+    with run.row(f"Clean stop of one of three nodes with {5 * len(topics):,} partitions"):
+        cluster.stop(3)
+    with run.row("Its start, until all nodes name it as a live broker") as figures:
+        figures["takes"] = cluster.start([3])
+        cluster.await_in_sync(some, 3, PATIENCE_S)
+
+
 def everything(run):
-    topics = {f"t{number}": range(5) for number in range(run.scaled(10_000))}
+    topics = many_topics(run)
     of_topics, of_partitions = f"of {len(topics):,} topics", f"of {5 * len(topics):,} partitions"
-    new = [{"name": name, "num_partitions": 5, "replication_factor": 1} for name in topics]
-    creations = (Request("CREATE_TOPICS", topics=new[at : at + 1000]) for at in range(0, len(new), 1000))
-    run.measure(f"CreateTopics {of_topics}, 1,000 a request", *creations)
     assert len(run.measure(f"Metadata {of_topics}", Request("METADATA", topics=None)).topics) > len(topics)
     run.measure(f"ListOffsets {of_partitions}", list_offsets(topics))
     assert len(run.measure(f"First Fetch {of_partitions}", fetch(topics)).responses) == len(topics)
@@ -273,5 +292,6 @@ SCENARIOS = {
     "idle-3": (idle, 3, False),
     "first-records-3": (first_records, 3, False),
     "returning-node": (returning_node, 3, False),
+    "large-cluster": (large_cluster, 3, False),
 }
 """Function, nodes, and whether Apache Kafka runs it too."""
