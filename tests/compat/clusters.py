@@ -293,7 +293,7 @@ class Cluster:
         for node in chosen:
             self._signal(node, signal.SIGTERM)
         for node in chosen:
-            self.nodes[node].stop(timeout_s)
+            self.nodes[node].wait(timeout_s)  # a second signal would end it at once
 
     def create_topic(
         self, topic: str, partitions: int = 1, replication: int = 3, configs: Mapping[str, str] | None = None

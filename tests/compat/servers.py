@@ -249,6 +249,11 @@ class Server:
         """SIGTERM and wait; returns the exit status. Raises subprocess.TimeoutExpired."""
         assert self.process is not None
         self.process.send_signal(signal.SIGTERM)
+        return self.wait(timeout_s)
+
+    def wait(self, timeout_s: float) -> int:
+        """For the end of the process; returns the exit status. Raises subprocess.TimeoutExpired."""
+        assert self.process is not None
         status = self.process.wait(timeout_s)
         self.process = None
         return status
