@@ -93,6 +93,7 @@ async fn send(requests: &Option<mpsc::Sender<ConsumeRequest>>, action: Action, c
             .send(ConsumeRequest {
                 action: Some(action),
                 credit,
+                ..Default::default()
             })
             .await;
     }
