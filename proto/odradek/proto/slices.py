@@ -21,6 +21,7 @@ from weakref import WeakValueDictionary
 T = TypeVar("T")
 
 Steps = Generator[None, None, T]
+_Work = tuple[Steps[Any], asyncio.Future[Any]]
 
 FIRST_SLICE_S: Final = 0.0005
 """New work runs so long at once, so a small request does not queue behind large ones."""
@@ -124,13 +125,13 @@ def release(items: list[Any]) -> Steps[None]:
 
 
 class _Queue:
-    """The paused work of a loop. Half a slice is for what began in the last turn, because most of that is short."""
+    """The paused work of a loop. Half a slice is for work that has had no share yet, because most of that is short."""
 
     def __init__(self) -> None:
         self.first_slices_s = 0.0
-        self.urgent: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
-        self.new: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
-        self.old: deque[tuple[Steps[Any], asyncio.Future[Any]]] = deque()
+        self.urgent: deque[_Work] = deque()
+        self.new: deque[_Work] = deque()
+        self.old: deque[_Work] = deque()
 
     def take_turn(self, loop: asyncio.AbstractEventLoop, free_turns: int = 0, free_until: float = 0) -> None:
         clock = _clock(loop)
@@ -138,16 +139,13 @@ class _Queue:
         if free_turns and began < free_until and not self.new:
             loop.call_soon(self.take_turn, loop, free_turns - 1, free_until)
             return
-        self.first_slices_s = 0.0
-        new, self.new = self.new, deque()
-        for works, until in (new, began + SLICE_S / 2), (self.old, began + SLICE_S):
-            while works:
-                work = works.popleft()
-                if not _advance(*work, clock, until):
-                    self.old.append(work)
-                if clock() >= until:
-                    break
-        self.old += new
+        self._serve_new(clock, began + SLICE_S / 2)
+        while self.old:
+            work = self.old.popleft()
+            if not _advance(*work, clock, began + SLICE_S):
+                self.old.append(work)
+            if clock() >= began + SLICE_S:
+                break
         if self.urgent:
             work = self.urgent.popleft()
             if not _advance(*work, clock, clock() + _URGENT_SLICE_S):
@@ -156,6 +154,19 @@ class _Queue:
             loop.call_soon(self.take_turn, loop, _FREE_TURNS, clock() + _FREE_S)
         else:
             del _queues[loop]
+
+    def _serve_new(self, clock: Callable[[], float], until: float) -> None:
+        """The more wait, the smaller their shares. In a crowd, the work that they begin has a brief first slice too."""
+        is_first = True
+        while self.new:
+            share_s = max(_BRIEF_S, SLICE_S / 2 / len(self.new))
+            if not is_first and clock() + share_s > until:
+                break
+            self.first_slices_s = _FIRST_SLICES_S if share_s == _BRIEF_S else 0.0
+            work, is_first = self.new.popleft(), False
+            if not _advance(*work, clock, clock() + share_s):
+                self.old.append(work)
+        self.first_slices_s = 0.0
 
 
 # Only the scheduled `take_turn` holds a queue, so a loop that is closed drops its work.

@@ -33,9 +33,9 @@ def test_all_long_work_shares_one_slice_in_nine_turns_and_short_work_does_not_wa
         assert loop.steps == 7 * 3 + 24, "only seven got a whole first slice"
         await asyncio.sleep(0)
         assert slices.run(loop.work(2)).result() == "done"
-        short = slices.run(loop.work(6))
-        await asyncio.sleep(0)
-        assert short.done()
+        before = loop.steps
+        await slices.run(loop.work(6))
+        assert loop.steps - before <= 80, "it waited for one step of each earlier work, not for a slice"
         while not works.done():
             before = loop.steps
             for _ in range(9):
