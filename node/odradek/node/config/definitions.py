@@ -13,7 +13,7 @@ A row of a table is (name, type, default, allowed, flags, documentation); types 
 
 The tables are imported when a definition is first asked for.
 Source: Kafka 4.4.0, KafkaConfig and DynamicBrokerConfig, dumped. `log.flush.interval.messages` is 1 here, and
-`socket.listen.backlog.size` 1024.
+`socket.listen.backlog.size` 4096.
 """
 
 from __future__ import annotations

@@ -71,7 +71,7 @@ ROWS: tuple[tuple[str, str, str | None, str, str, str], ...] = (
     ("request.timeout.ms", "INT", "30000", "", "hr-", ""),
     ("socket.connection.setup.timeout.max.ms", "LONG", "30000", "", "mr-", ""),
     ("socket.connection.setup.timeout.ms", "LONG", "10000", "", "mr-", ""),
-    ("socket.listen.backlog.size", "INT", "1024", ">=1", "mr+",
+    ("socket.listen.backlog.size", "INT", "4096", ">=1", "mr+",
      "Most connections that wait to be accepted (Apache Kafka: 50)."),
     ("socket.receive.buffer.bytes", "INT", "102400", "", "hr-",
      "Receive buffer of a connection; -1 means the default of the system."),

@@ -96,7 +96,7 @@ class Listener:
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
 
-    async def bind(self, host: str, port: int, backlog: int = 1024) -> None:
+    async def bind(self, host: str, port: int, backlog: int = 4096) -> None:
         """Take the address (an empty host is every address); accepts nothing yet. Raises OSError."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(
