@@ -34,6 +34,10 @@ TopicOffsets = dict[str, dict[int, CommittedOffset]]
 
 STEP_ITEMS: Final = 250
 """Offsets in one step of long work."""
+ENTRY_OFFSETS_MAX: Final = 1_000
+"""A larger request is written part after part, because all groups of a shard wait for each entry of its log.
+Up to this size a record is applied in one step, because a pause costs a copy of the group's topics. Only earlier
+releases write larger ones."""
 _FROZEN: Final = -1
 
 
@@ -74,8 +78,8 @@ class StoredGroups:
             case OffsetCommitRecord() | OffsetTombstone():
                 items = 0
                 for topic in record.topics:
-                    items += 1 + len(topic.partitions)
-                    if items > STEP_ITEMS:
+                    items += len(topic.partitions) or 1
+                    if items > ENTRY_OFFSETS_MAX:
                         self.frozen_offsets(record.group_id)  # readers see none of it before the last step
                         return self._change_offsets(record)
                 for _ in self._change_offsets(record):

@@ -20,7 +20,7 @@ from odradek.node.coordinator.group.commands import (
     OffsetToCommit,
 )
 from odradek.node.coordinator.group.shard import GroupShard
-from odradek.node.coordinator.group.stored import STEP_ITEMS, TopicOffsets
+from odradek.node.coordinator.group.stored import ENTRY_OFFSETS_MAX, STEP_ITEMS, TopicOffsets
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.services import Services
@@ -39,8 +39,6 @@ from odradek.proto.slices import Steps, collect, run
 
 _FIRST_WITH_GROUPS: Final = 8
 _FIRST_WITH_TOPIC_IDS: Final = 10
-_ENTRY_OFFSETS: Final = 2_000
-"""A larger request is written part after part, because all groups of a shard wait for each entry of its log."""
 _Group = OffsetFetchResponse.OffsetFetchResponseGroup
 _Topic = OffsetFetchResponse.OffsetFetchResponseTopics
 
@@ -76,8 +74,8 @@ def offset_commit(
         return Deferred.resolved(response)
 
     def commit_part() -> Deferred[OffsetCommitResponse]:
-        part, answered = tuple(offsets[:_ENTRY_OFFSETS]), results[:_ENTRY_OFFSETS]
-        del offsets[:_ENTRY_OFFSETS], results[:_ENTRY_OFFSETS]
+        part, answered = tuple(offsets[:ENTRY_OFFSETS_MAX]), results[:ENTRY_OFFSETS_MAX]
+        del offsets[:ENTRY_OFFSETS_MAX], results[:ENTRY_OFFSETS_MAX]
 
         def respond(answer: CommitResult | ErrorCode) -> OffsetCommitResponse:
             if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
@@ -99,7 +97,7 @@ def offset_commit(
             await asyncio.sleep(0)  # a part that fails is answered at once
         return response
 
-    return commit_part() if len(offsets) <= _ENTRY_OFFSETS else commit_all()
+    return commit_part() if len(offsets) <= ENTRY_OFFSETS_MAX else commit_all()
 
 
 async def offset_fetch(
@@ -206,15 +204,15 @@ async def offset_delete(
 
     await run(resolve())
     while True:  # also without a known partition, because the group may be unknown too
-        command = DeleteOffsets(request.group_id, tuple(known[:_ENTRY_OFFSETS]))
+        command = DeleteOffsets(request.group_id, tuple(known[:ENTRY_OFFSETS_MAX]))
         answer = await node.coordinators.write(
             GroupShard, request.group_id, GroupShard.delete_offsets, command
         ).wait()
         if isinstance(answer, ErrorCode) or answer.error:
             return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
-        for result, error in zip(results[:_ENTRY_OFFSETS], answer.errors, strict=True):
+        for result, error in zip(results[:ENTRY_OFFSETS_MAX], answer.errors, strict=True):
             result.error_code = error
-        del known[:_ENTRY_OFFSETS], results[:_ENTRY_OFFSETS]
+        del known[:ENTRY_OFFSETS_MAX], results[:ENTRY_OFFSETS_MAX]
         if not known:
             return response
         await asyncio.sleep(0)  # a part that deletes nothing is answered at once

@@ -28,7 +28,7 @@ def commit(topic, partition, offset, at_ms=1, expires_ms=-1, group_id="g"):
         topics=[
             OffsetCommitRecord.Topic(
                 topic=topic,
-                topic_id=topic.encode() * 16,
+                topic_id=(topic.encode() * 16)[:16],
                 partitions=[OffsetCommitRecord.Partition(partition=partition, offset=offset, metadata="m")],
             )
         ],
@@ -110,15 +110,25 @@ def test_a_commit_during_a_snapshot_copies_only_the_topic_that_it_changes():
     assert restored(pieces).offsets_of("g") == before
 
 
+def test_the_records_of_a_snapshot_are_applied_without_a_copy_of_their_group():
+    stored, restored = StoredGroups(), StoredGroups()
+    for number in range(600):
+        stored.apply(commit(f"t{number}", 0, 1))
+    restored.apply(commit("t0", 0, 1))
+    offsets = restored.offsets_of("g")
+    restored.apply_entry(b"\0" + b"".join(stored.snapshot()))
+    assert restored.offsets_of("g") is offsets and offsets == stored.offsets_of("g")
+
+
 def test_readers_see_all_of_a_large_commit_or_nothing():
     stored = StoredGroups()
     stored.apply(commit("t", 0, 1))
-    large = OffsetCommitRecord.Topic(topic="t", partitions=_partitions(600))
+    large = OffsetCommitRecord.Topic(topic="t", partitions=_partitions(1100))
     steps = stored.apply(OffsetCommitRecord(group_id="g", topics=[large]))
-    assert [len(stored.offsets_of("g")["t"]) for _ in steps] == [1, 1, 1, 600]
+    assert [len(stored.offsets_of("g")["t"]) for _ in steps] == [1] * 5 + [1100]
     read = stored.frozen_offsets("g")
     stored.apply(offset_tombstone("g", [("t", 0)]))
-    assert (len(read["t"]), len(stored.offsets_of("g")["t"])) == (600, 599)
+    assert (len(read["t"]), len(stored.offsets_of("g")["t"])) == (1100, 1099)
 
 
 def _partitions(count):

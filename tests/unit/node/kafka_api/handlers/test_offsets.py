@@ -128,7 +128,7 @@ async def test_requests_of_several_steps(kafka):
 
 
 async def test_a_large_request_is_several_entries_with_their_own_outcomes(kafka, monkeypatch):
-    await kafka.create("large", *[[1]] * 4500)
+    await kafka.create("large", *[[1]] * 2500)
     log, sizes = kafka.node.quorum.shards[0], []
     propose = log.propose
 
@@ -137,12 +137,12 @@ async def test_a_large_request_is_several_entries_with_their_own_outcomes(kafka,
         return propose(data if len(sizes) != 2 else bytes(log.raft.config.proposal_bytes_max + 1))
 
     monkeypatch.setattr(log, "propose", reject_the_second)
-    expected = ["NONE"] * 2000 + ["INVALID_COMMIT_OFFSET_SIZE"] * 2000 + ["NONE"] * 500
-    assert await commit(kafka, range(4500), ["large"]) == expected
-    topics = [{"name": "large", "partitions": [{"partition_index": index} for index in range(1, 4499)]}]
+    expected = ["NONE"] * 1000 + ["INVALID_COMMIT_OFFSET_SIZE"] * 1000 + ["NONE"] * 500
+    assert await commit(kafka, range(2500), ["large"]) == expected
+    topics = [{"name": "large", "partitions": [{"partition_index": index} for index in range(1, 2499)]}]
     response = await kafka.ask("OFFSET_DELETE", group_id="g", topics=topics)
-    assert error(response.topics[0].partitions) == ["NONE"] * 4498 and len(sizes) == 6
-    assert pick((await fetch(kafka)).topics[0].partitions, "partition_index") == [0, 4499]
+    assert error(response.topics[0].partitions) == ["NONE"] * 2498 and len(sizes) == 6
+    assert pick((await fetch(kafka)).topics[0].partitions, "partition_index") == [0, 2499]
 
 
 async def test_a_paused_commit_to_a_deleted_topic_does_not_replace_an_offset_of_its_successor(kafka):
