@@ -324,6 +324,10 @@ class ReplicaChecks:
                 continue
             if node.has_lost_records:
                 continue  # the controller hears of it once the log is opened
+            if place.directories and (broker := self._image.brokers.get(node.node_id)):
+                directory = place.directories[place.replicas.index(node.node_id)]
+                if directory not in (bytes(16), *broker.directories) and node.has_new_disks:
+                    continue  # it cannot be elected for a directory that it no longer has
             end = self._kept(node, tp).end_offset
             self._verdict.check(
                 end >= truth.committed_end,

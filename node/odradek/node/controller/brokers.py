@@ -15,7 +15,7 @@ the last one stays: where all have lost power, that one leads, and what it lacks
 A controller that has just become active may not have heard of the brokers that an ISR consists of; they may all be
 restarting. Taking one member after the other out would leave the last one as the only possible leader, though all hold
 the same records. So an ISR is only reduced while it has another member that this controller has heard of; what was left
-in is taken out once one of them is heard of (`settle_heard`).
+in is taken out once one of them is heard of (`settle_heard`). A member that is back with a new disk does not count.
 
 A replica in a log directory that takes no writes for now (its disk is full, or hangs) leaves the ISR, and the
 leadership, as long as another member can write. Where none can, everything stays as it is: reads go on, and writes as
@@ -254,7 +254,7 @@ def settle_heard(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Ste
     electorate = Electorate.of(image)
 
     def settle(before: PartitionImage, rules: TopicRules) -> PartitionImage:
-        if not electorate.is_active(broker_id):
+        if not electorate.may_lead_partition(broker_id, before):
             return before
         isr = tuple(member for member in before.isr if electorate.is_active(member))
         return next_state(before, electorate, rules, Target(isr=isr))
@@ -325,7 +325,9 @@ def _leave_isrs(
 
     def leave(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         rest = tuple(member for member in before.isr if member != broker_id)
-        others_unknown = rest and not any(member in heard and electorate.is_active(member) for member in rest)
+        others_unknown = rest and not any(
+            member in heard and electorate.may_lead_partition(member, before) for member in rest
+        )
         target = Target() if others_unknown else Target(isr=rest)
         return next_state(before, electorate, rules, target, unclean_if_allowed(rules))
 

@@ -107,6 +107,12 @@ class Electorate:
     def may_lead(self, broker_id: int, directory: bytes) -> bool:
         return broker_id in self._active and has_directory(self._brokers[broker_id], directory)
 
+    def may_lead_partition(self, broker_id: int, partition: PartitionImage) -> bool:
+        """For one of its replicas."""
+        if not partition.directories:
+            return self.is_active(broker_id)
+        return self.may_lead(broker_id, partition.directories[partition.replicas.index(broker_id)])
+
     def can_write(self, broker_id: int, directory: bytes) -> bool:
         """Whether it may lead and its disk takes records at present."""
         return self.may_lead(broker_id, directory) and directory not in self._brokers[broker_id].unwritable

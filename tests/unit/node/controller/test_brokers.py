@@ -12,6 +12,7 @@ from odradek.node.controller.brokers import (
     found_cluster,
     on_heartbeat,
     register_broker,
+    settle_heard,
     unregister_broker,
 )
 from odradek.node.controller.elections import ELR_FEATURE, TopicRules, elect_leaders
@@ -241,6 +242,22 @@ def test_a_controller_that_has_not_heard_of_all_moves_nothing():
     world.heard = frozenset((1, 2, 3))
     world.heartbeat(1, unwritable_directories=[directory(1)])
     assert world.at("t").leader == 2
+
+
+@pytest.mark.parametrize("order", [(1, 2), (2, 1)])
+def test_a_member_with_a_new_disk_does_not_push_the_others_out_of_the_isr(order):
+    world = ImageWorld((1, 2), min_isr=1)
+    world.create("t", (1, 2))
+    world.heard = frozenset()
+    for broker_id in order:
+        new_disk = {"directories": (directory(2, 9),)} if broker_id == 2 else {}
+        world.register(replace(broker(broker_id, incarnation=1), **new_disk))
+        if new_disk:
+            world.heard = frozenset((2,))
+            world.unfence(2)
+            world.run(lambda image: settle_heard(image, 2, world.rules_of))
+    world.unfence(1)
+    assert world.at("t").leader == 1
 
 
 def test_a_broker_that_registers_anew_says_again_what_is_full():
