@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
@@ -165,16 +164,6 @@ async def test_a_request_that_is_sent_again_is_written_once(
     assert later[0] not in first
     ends = [(await apis["kafka"].list_offset(topic, at, "latest")).offset for at in range(3)]
     assert sum(ends) == 21
-
-
-async def test_a_small_request_does_not_overtake_a_large_one_of_its_sender(carrier, new_topic):
-    topic = await new_topic(1)
-    records = [Record(partition=0, value=b"v")] * 5000
-    large, small = await asyncio.gather(
-        publish(carrier, topic, *records, producer_name="p", sequence=0),
-        publish(carrier, topic, records[0], producer_name="p", sequence=5000),
-    )
-    assert large + small == [(0, offset) for offset in range(5001)]
 
 
 async def test_a_number_that_was_passed_long_ago_is_refused(

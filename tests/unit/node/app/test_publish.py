@@ -1,6 +1,8 @@
 """Publish when Produce fails: every record is written once, and a retry gets the same answer."""
 
+import asyncio
 import contextlib
+from itertools import count
 from random import Random
 
 import pytest
@@ -57,6 +59,15 @@ async def test_the_error_at_the_deadline_says_whether_a_retry_is_safe(node, firs
     node.errors["Produce"] = [first, *[E.NOT_ENOUGH_REPLICAS] * 100]
     with pytest.raises(RefusalError, match=f"^{text}"):
         await node.publish(ONE, Record(partition=1, value=bytes(1_048_550)), producer_name=name, timeout_s=1)
+
+
+@on_node
+async def test_a_small_request_does_not_overtake_a_large_one_of_its_sender(node):
+    asyncio.get_running_loop().slice_clock = count().__next__  # long work pauses after each step
+    large, small = await asyncio.gather(
+        node.publish(*[ONE] * 500, producer_name="me"), node.publish(ONE, producer_name="me", sequence=500)
+    )
+    assert [*large.offsets, *small.offsets] == list(range(501))
 
 
 @on_node
