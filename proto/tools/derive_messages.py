@@ -22,6 +22,9 @@ from typing import Any
 TARGET = Path(__file__).resolve().parents[1] / "odradek" / "proto" / "kafka" / "messages"
 FOLDER = "common/message/"
 
+OWN_APIS = {10000: "OpenRaftStream"}
+"""Those of `messages/between_nodes`, which is written by hand."""
+
 FAMILIES: dict[str, list[int | str]] = {
     "acls": [29, 30, 31],
     "api_versions": [18],
@@ -276,6 +279,9 @@ def write_index(definitions: dict[str, Facts], family_of: dict[int, str], source
         rows.append(
             f'    {key}: ("{name}", "{family_of[key]}", {first}, {last or first}, {flexible}, {unstable}),'
         )
+    for key, name in OWN_APIS.items():
+        members.append(f"    {snake(name).upper()} = {key}")
+        rows.append(f'    {key}: ("{name}", "between_nodes", 0, 0, 0, False),')
     return (
         f'"""Derived from {source} by `proto/tools/derive_messages.py`: the index.\n\n'
         "What `odradek.proto.kafka.api` must know of a message without importing its module. Do not edit.\n"

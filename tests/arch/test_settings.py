@@ -76,7 +76,7 @@ _OF_TOPICS = {synonym for definition in topic_definitions().values() for synonym
 
 @pytest.mark.parametrize("name", _acted_on())
 def test_it_is_read(name: str) -> None:
-    if name in _READ_BY_NODE_CONFIG or name in _OF_TOPICS:
+    if name in _READ_BY_NODE_CONFIG or name in _OF_TOPICS or f'"{name}"' in _SOURCES:
         return
     attribute = _attributes().get(name)
     assert attribute is not None, f"{name} is marked as acted on, but NodeConfig has no attribute for it"

@@ -17,7 +17,6 @@ from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Protocol
 
 from odradek.node.app.api import Route
-from odradek.node.app.context import RequestContext
 from odradek.node.config import ConfigError, Listener, NodeConfig
 from odradek.node.config.bootstrap import look_for_other_controllers
 from odradek.node.config.identity import (
@@ -35,9 +34,8 @@ from odradek.node.grpc_listener import bind_grpc_listener, grpc_endpoints
 from odradek.node.interbroker.lifecycle import Lifecycle, RegistrationRefusedError
 from odradek.node.interbroker.registration import registration_request
 from odradek.node.kafka_api.handlers.envelope import answer_node
-from odradek.node.kafka_api.session import Session
 from odradek.node.kafka_api.table import TABLE
-from odradek.node.net.connection import Connection
+from odradek.node.kafka_listener import kafka_listener
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import Listener as NetListener
 from odradek.node.net.own_host import EVERYWHERE, own_host
@@ -187,6 +185,8 @@ class Broker:
                 " for another voter that has it",
                 self._identity.lost_metadata,
             )
+        if not self._quorum.is_alone:
+            self._services.dialer.prepare()
         for listener in config.client_listeners:
             self._listeners.append(await self._bind(listener))
         between = None if self._between is None else self._between.servicer
@@ -210,6 +210,7 @@ class Broker:
         await self._join(self._identity)
         self._quorum.on_joined()
         self._is_joined = True
+        services.logins.start()
         self._maintenance.start()
         self._cleaner.start()
 
@@ -379,6 +380,7 @@ class Broker:
         if config is not self._limited_by:
             self._limited_by = config
             self._cleaner.announce()
+            self._services.certificates.on_config()
             try:
                 limits = connection_limits(config)
             except ConfigError as error:
@@ -389,16 +391,7 @@ class Broker:
 
     async def _bind(self, listener: Listener) -> NetListener:
         config = self._config
-        bound = NetListener(
-            listener.name,
-            connection_limits(config),
-            lambda connection: Session(connection, self._routes, make_context),
-            self._services.memory,
-        )
-
-        def make_context(connection: Connection, client_id: str | None) -> RequestContext:
-            return self._context(bound, connection, client_id)
-
+        bound = kafka_listener(self._services, listener.name, self._routes)
         try:
             await bound.bind(listener.host, listener.port, config.socket_listen_backlog_size)
         except OSError as error:
@@ -424,19 +417,6 @@ class Broker:
             endpoints=endpoints,
             rack=config.rack,
             directories=tuple(identity.directory_ids.values()),
-        )
-
-    def _context(self, bound: NetListener, connection: Connection, client_id: str | None) -> RequestContext:
-        dialled = connection.local_address
-        return RequestContext(
-            client_id=client_id,
-            principal="User:ANONYMOUS",
-            listener=bound.name,
-            local_host=dialled[0],
-            local_port=dialled[1],
-            connection_id=f"{dialled[0]}:{dialled[1]}-{connection.peer_host}:{connection.peer_port}",
-            client_host=connection.peer_host,
-            connected_ms=connection.connected_ms,
         )
 
     async def _on_ask(self, frame: bytes) -> bytes:

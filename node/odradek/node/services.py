@@ -10,6 +10,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
+from odradek.node.app.access import Access
 from odradek.node.app.api import Api
 from odradek.node.app.auto_topics import AutoTopics
 from odradek.node.app.calls import Calls, after
@@ -20,10 +21,12 @@ from odradek.node.app.data_format import DataFormat
 from odradek.node.app.fetch import Fetches
 from odradek.node.app.internal_topics import InternalTopics
 from odradek.node.app.log_dirs import LogDirsService
+from odradek.node.app.logins import Logins
 from odradek.node.app.markers import Markers
 from odradek.node.app.produce import Produces
 from odradek.node.app.producer_id_block import ProducerIdBlock
 from odradek.node.app.publish import PublishService
+from odradek.node.app.quotas import Quotas
 from odradek.node.config import NodeConfig
 from odradek.node.config.identity import random_uuid
 from odradek.node.controller.controller import Controller
@@ -42,13 +45,14 @@ from odradek.node.interbroker.lease import Lease
 from odradek.node.interbroker.lifecycle import Lifecycle, Obstacles
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
-from odradek.node.net.peer import Peers
+from odradek.node.net.peer import Dialer, Peers
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replication import Replication
 from odradek.node.partition.replication_config import replication_config
 from odradek.node.ports import NodePorts
 from odradek.node.quorum import Quorum
 from odradek.node.runtime.alarm import Alarm
+from odradek.node.security.tls import Certificates
 from odradek.proto import slices
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
 from odradek.storage.log import PartitionLog
@@ -102,7 +106,11 @@ class Services:
         self._loop = asyncio.get_running_loop()
         self._effective = EffectiveConfigs(config)
         settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
-        self._peers = Peers(BrokerEndpoints(listener, self.broker))
+        self.certificates = Certificates(lambda: self.node_config)
+        self.access = Access(config, lambda: self.image, ports.wall_ms)
+        self.quotas = Quotas(lambda: self.node_config, lambda: self.image, self.monotonic_ms)
+        self.dialer = Dialer(config, listener, self.certificates)
+        self._peers = Peers(BrokerEndpoints(listener, self.broker), self.dialer)
         controllers = ControllerRequests(quorum.ask, quorum.address_of, self._peers)
         self.controller = Controller(
             config.node_id, self._effective, ports.random, new_alarm, settings, controllers
@@ -126,6 +134,7 @@ class Services:
             controllers,
             quorum.current,
             listener,
+            self.access,
         )
         self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.calls)
@@ -134,6 +143,7 @@ class Services:
         self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)
         self._markers = Markers(self.calls, self.coordinators, quorum.current)
         self.data_format = DataFormat(self.calls, lambda: self.image)
+        self.logins = Logins(lambda: self.node_config, self.controller, self.data_format, ports.wall_ms)
         self._make_data_path(config, log_dirs, ports, new_alarm)
         self.cluster = ClusterService(config.node_id, config.advertised_listeners, lambda: self.image)
         self.publish = PublishService(
@@ -208,6 +218,9 @@ class Services:
             self.lifecycle.stop()
         self._directory_reports.stop()
         self._peers.close()
+        self.logins.stop()
+        self.certificates.stop()
+        self.access.stop()
 
     @property
     def image(self) -> MetadataImage:

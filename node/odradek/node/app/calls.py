@@ -16,6 +16,7 @@ from functools import partial
 from types import GeneratorType
 from typing import Any, Final
 
+from odradek.node.app.access import Access
 from odradek.node.app.api import (
     Api,
     CloseConnection,
@@ -97,9 +98,11 @@ class Calls:
         controllers: ControllerRequests,
         catch_up: Callable[[], Awaitable[None]],
         inter_broker_listener: str,
+        access: Access,
     ) -> None:
         """Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before."""
         self._node = node
+        self._access = access
         self._node_id = controller.node_id
         self._controller = controller
         self._coordinators = coordinators
@@ -110,7 +113,14 @@ class Calls:
         self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
         """By API key: from the arrival of a request on a socket to its response."""
         self.own = RequestContext(
-            CLIENT_ID, "User:ANONYMOUS", inter_broker_listener, "localhost", 0, "own", "localhost"
+            CLIENT_ID,
+            "User:ANONYMOUS",
+            inter_broker_listener,
+            "localhost",
+            0,
+            "own",
+            "localhost",
+            is_node=True,
         )
         """The context of requests that a node makes for itself."""
 
@@ -215,11 +225,12 @@ class Calls:
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
         """Check the access and run the handler on this node. Returns an `Answer`."""
         api = self.apis[request.INFO.key]
-        if api.is_inter_broker and context.listener != self.own.listener:
-            return answer_of(error_response_steps(request, ErrorCode.CLUSTER_AUTHORIZATION_FAILED))
+        return self._access.guard(api, context, request, _version(api, version), self._carry_out)
+
+    def _carry_out(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
         if api.owner is Owner.CONTROLLER:
-            return self._as_controller(api, context, request, _version(api, version))
-        answer = api.handler(self._node, context, request, _version(api, version))
+            return self._as_controller(api, context, request, version)
+        answer = api.handler(self._node, context, request, version)
         return answer_of(answer) if isinstance(answer, GeneratorType) else answer
 
     def owner(self, request: Message) -> int | None:

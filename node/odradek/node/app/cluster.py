@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.node.app.context import RequestContext
-from odradek.node.config import Listener
+from odradek.node.config import Listener, security
 from odradek.node.controller.image import BrokerImage, MetadataImage
 
-GRPC_LISTENER: Final = "GRPC"
+GRPC_LISTENER: Final = security.GRPC_LISTENER
 """Under this name a broker tells clients where it speaks gRPC."""
 GRPC_NODES_LISTENER: Final = "GRPC_NODES"
 """And under this one the other nodes, which may live in another network than clients do."""

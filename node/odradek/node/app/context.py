@@ -12,7 +12,8 @@ class RequestContext:
     `local_host` and `local_port` are the address that this client dialled: a node without
     `advertised.listeners` answers Metadata and FindCoordinator with it. `received_by` is the node whose connection
     it is, where another node passed the request on; None where it is this node's. `connected_ms` is
-    when a Kafka connection was accepted, by the event loop's clock.
+    when a Kafka connection was accepted, by the event loop's clock. `is_token_login`: the client has logged in with a
+    delegation token. `is_node`: a node makes the request for itself, and may do everything.
     """
 
     client_id: str | None
@@ -24,3 +25,5 @@ class RequestContext:
     client_host: str
     received_by: int | None = None
     connected_ms: int | None = None
+    is_token_login: bool = False
+    is_node: bool = False

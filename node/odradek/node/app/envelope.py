@@ -21,7 +21,7 @@ from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.headers import RequestHeader, request_frame_steps
 from odradek.proto.kafka.messages.controller import EnvelopeRequest, EnvelopeResponse
 from odradek.proto.kafka.primitives import DecodeError
-from odradek.proto.kafka.schema import Buffer, Message, boolean, int32, string
+from odradek.proto.kafka.schema import Buffer, Message, boolean, int32, int64, string
 from odradek.proto.slices import Steps
 
 _VERSION: Final = Struct(">h")
@@ -42,6 +42,8 @@ class ForwardedIdentity(Message, versions="0", flexible="0+"):
     local_host: str = string("0+", tag=1002)
     local_port: int = int32("0+", tag=1003)
     connection_id: str = string("0+", tag=1004)
+    is_node: bool = boolean("0+", tag=1005)
+    connected_ms: int = int64("0+", default=-1, tag=1006)
 
 
 class IdentityError(Exception):
@@ -54,6 +56,9 @@ def wrap(context: RequestContext, request: Message, version: int, node_id: int) 
     identity = ForwardedIdentity(
         type=kind,
         name=name,
+        token_authenticated=context.is_token_login,
+        is_node=context.is_node,
+        connected_ms=-1 if context.connected_ms is None else context.connected_ms,
         node_id=node_id if context.received_by is None else context.received_by,
         listener=context.listener,
         local_host=context.local_host,
@@ -87,6 +92,9 @@ def unwrap(envelope: EnvelopeRequest, carrier: RequestContext) -> RequestContext
         connection_id=identity.connection_id or carrier.connection_id,
         client_host=_host(envelope.client_host_address),
         received_by=None if identity.node_id == _NOBODY else identity.node_id,
+        connected_ms=None if identity.connected_ms < 0 else identity.connected_ms,
+        is_token_login=identity.token_authenticated,
+        is_node=identity.is_node,
     )
 
 

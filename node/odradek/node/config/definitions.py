@@ -149,9 +149,17 @@ def closest_name(name: str) -> str | None:
 
 @cache
 def _rows() -> Mapping[str, Row]:
-    from odradek.node.config import table_cluster, table_groups, table_log, table_network, table_security
+    from odradek.node.config import (
+        table_access,
+        table_cluster,
+        table_groups,
+        table_log,
+        table_logins,
+        table_network,
+        table_tls,
+    )
 
-    tables = (table_cluster, table_groups, table_log, table_network, table_security)
+    tables = (table_access, table_cluster, table_groups, table_log, table_logins, table_network, table_tls)
     return {row[0]: row for table in tables for row in table.ROWS}
 
 

@@ -36,6 +36,7 @@ from odradek.node.config.listeners import (
     parse_security_map,
     parse_voters,
 )
+from odradek.node.config.security import ListenerSecurity
 from odradek.proto.kafka.config_types import ConfigError, ConfigValue
 from odradek.storage.log_config import (
     LogConfig,
@@ -299,6 +300,9 @@ class NodeConfig:
     def controller_listeners(self) -> tuple[Listener, ...]:
         """Listeners of the controller role."""
         return tuple(one for one in self.listeners if one.name in self.controller_listener_names)
+
+    def security_of(self, listener: str) -> ListenerSecurity:
+        return ListenerSecurity(self, listener)
 
     @cached_property
     def max_connections_per_ip_overrides(self) -> Mapping[str, int]:

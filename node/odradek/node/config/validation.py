@@ -4,8 +4,8 @@ Decides: the rules between settings. What a single value may be is in the tables
 is in `listeners`. Every function returns nothing or raises `ConfigError`.
 
 Source: the rules of Kafka 4.4.0's KafkaConfig for KRaft, tried case by case. Differences: a listener on
-0.0.0.0 needs no `advertised.listeners`, because clients are told the address they used; TLS and SASL are
-refused for now."""
+0.0.0.0 needs no `advertised.listeners`, because clients are told the address they used.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +60,6 @@ def check(config: NodeConfig) -> None:
         _check_quorum(config)
         _check_controller_listeners(config)
     _check_broker_listeners(config)
-    _check_security(config)
     _check_limits(config)
     _check_ordered(config)
 
@@ -151,15 +150,6 @@ def _check_broker_listeners(config: NodeConfig) -> None:
             f"brokers reach each other at the listener {config.inter_broker_listener_name} (inter.broker.listener.name"
             f" or security.inter.broker.protocol), but this node advertises only {', '.join(advertised)}"
         )
-
-
-def _check_security(config: NodeConfig) -> None:
-    for listener in config.listeners:
-        if listener.protocol != "PLAINTEXT":
-            raise ConfigError(
-                f"{listener.name} in listeners uses {listener.protocol}, which Odradek does not support yet; it serves"
-                " only listeners that listener.security.protocol.map makes PLAINTEXT"
-            )
 
 
 def _check_limits(config: NodeConfig) -> None:

@@ -49,6 +49,7 @@ from odradek.node.controller.metadata_records import (
     UnregisterBrokerRecord,
 )
 from odradek.node.controller.partition_changes import apply_change, decode_indexes, decoded
+from odradek.node.controller.tables import TABLES, Row
 from odradek.proto.slices import Steps
 
 INTERNED_PARTITIONS_MAX: Final = 4096
@@ -79,6 +80,8 @@ class MetadataDelta:
         self.changed_configs: dict[ConfigResource, Configs | None] = {}
         self.changed_brokers: dict[int, BrokerImage | None] = {}
         self.changed_features: dict[str, int] = {}
+        self._changed_rows: dict[str, dict[Any, Row | None]] = {}
+        """By table. Listeners compare the tables of two images instead."""
         self.cluster_id = before.cluster_id
         self.next_producer_id = before.next_producer_id
         self.snapshot_index = -1
@@ -102,6 +105,9 @@ class MetadataDelta:
         before = self.before
         by_id: dict[bytes, TopicImage | None] = {**dict.fromkeys(self.deleted_topics), **self.changed_topics}
         by_name, collisions = yield from self._build_names()
+        tables = {table: getattr(before, table) for table in TABLES.values()}
+        for table, rows in self._changed_rows.items():
+            tables[table] = yield from tables[table].updated_in_steps(rows)
         return MetadataImage(
             applied_index=index,
             cluster_id=self.cluster_id,
@@ -114,6 +120,7 @@ class MetadataDelta:
             features=_merged(before.features, {n: v or None for n, v in self.changed_features.items()}),
             partition_count=sum(self._layouts.values()),
             layouts={layout: count for layout, count in self._layouts.items() if count},
+            **tables,
         )
 
     def _build_names(self) -> Steps[tuple[dict[str, TopicImage | None], dict[str, tuple[str, ...] | None]]]:
@@ -279,6 +286,9 @@ class MetadataDelta:
         assert record.next_producer_id >= self.next_producer_id, "producer ids are never given out twice"
         self.next_producer_id = record.next_producer_id
 
+    def _replay_row(self, row: Row, index: int) -> None:
+        self._changed_rows.setdefault(TABLES[type(row)], {})[row.key] = None if row.is_removed else row
+
 
 _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None] | None]]] = {
     SnapshotRecord: MetadataDelta._replay_snapshot,
@@ -293,6 +303,7 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None
     ProducerIdsRecord: MetadataDelta._replay_producer_ids,
     BrokerChangeRecord: MetadataDelta._replay_broker_change,
     PartitionChangesRecord: MetadataDelta._replay_partition_changes,
+    **dict.fromkeys(TABLES, MetadataDelta._replay_row),
 }
 
 

@@ -37,7 +37,8 @@ KRAFT_VERSION: Final = "kraft.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 """From level 2 on, clients that can do so follow KIP-890's second protocol. Lower levels permit transactions too."""
 DATA_VERSION: Final = "odradek.data.version"
-"""The data format that nodes may write (`app/data_format`). Level 3 has transactions and compacted logs."""
+"""The data format that nodes may write (`app/data_format`). Level 3 has transactions and compacted logs, level 4
+the `tables`."""
 
 
 class FeatureRange(NamedTuple):
@@ -51,13 +52,13 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         KRAFT_VERSION: FeatureRange(0, 1),
         METADATA_VERSION: FeatureRange(7, 30),
         TRANSACTION_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, 3),
+        DATA_VERSION: FeatureRange(0, 4),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
 
 FOUNDING_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
-    {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 3}
+    {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 4}
 )
 """What a new cluster begins with."""
 

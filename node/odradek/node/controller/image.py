@@ -19,6 +19,15 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from odradek.node.controller.persistent_map import PersistentMap
+from odradek.node.controller.tables import (
+    AclPattern,
+    AclsRecord,
+    ControllerRecord,
+    QuotaEntity,
+    QuotaRecord,
+    ScramRecord,
+    TokenRecord,
+)
 
 NO_LEADER: Final = -1
 PARTITIONS_PER_STEP: Final = 512
@@ -136,6 +145,7 @@ class MetadataImage:
 
     `next_producer_id` is the first id no broker has been given. `partition_count` is the number of partitions of all
     topics. `layouts` counts them by layout, so that the controller knows the load of each broker without a scan.
+    A table (`tables`) stays the same object until one of its rows changes.
     """
 
     applied_index: int = 0
@@ -149,6 +159,11 @@ class MetadataImage:
     features: Mapping[str, int] = field(default_factory=dict)
     partition_count: int = 0
     layouts: Mapping[Layout, int] = field(default_factory=dict)
+    acls: PersistentMap[AclPattern, AclsRecord] = field(default_factory=PersistentMap)
+    scram: PersistentMap[str, ScramRecord] = field(default_factory=PersistentMap)
+    tokens: PersistentMap[str, TokenRecord] = field(default_factory=PersistentMap)
+    quotas: PersistentMap[QuotaEntity, QuotaRecord] = field(default_factory=PersistentMap)
+    controllers: PersistentMap[int, ControllerRecord] = field(default_factory=PersistentMap)
 
     def topic(self, name: str) -> TopicImage | None:
         return self.topics_by_name.get(name)

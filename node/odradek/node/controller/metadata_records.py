@@ -22,6 +22,14 @@ from itertools import groupby
 from typing import Final, Generic, Self, TypeVar
 
 from odradek.node.controller.image import PARTITIONS_PER_STEP, BrokerImage, Endpoint, PartitionImage
+from odradek.node.controller.tables import (
+    AclsRecord,
+    ControllerRecord,
+    QuotaRecord,
+    Row,
+    ScramRecord,
+    TokenRecord,
+)
 from odradek.proto.kafka.codec import decode_exactly, decode_from, decode_steps, encode_steps
 from odradek.proto.kafka.schema import (
     Message,
@@ -291,6 +299,7 @@ Record = (
     | ProducerIdsRecord
     | BrokerChangeRecord
     | PartitionChangesRecord
+    | Row
 )
 
 _CLASSES: Final[dict[int, type[Record]]] = {
@@ -306,6 +315,11 @@ _CLASSES: Final[dict[int, type[Record]]] = {
     10: SnapshotRecord,
     11: BrokerChangeRecord,
     12: PartitionChangesRecord,
+    13: AclsRecord,
+    14: ScramRecord,
+    15: TokenRecord,
+    16: QuotaRecord,
+    17: ControllerRecord,
 }
 _TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
 

@@ -43,7 +43,9 @@ def _stable_hash(key: object) -> int:
     if type(key) is int:
         return crc32(key.to_bytes(8, "big", signed=True))
     assert isinstance(key, tuple), f"not a key of this map: {key!r}"
-    return crc32(key[1].encode(), key[0])
+    if len(key) == 2 and type(key[0]) is int:
+        return crc32(key[1].encode(), key[0])
+    return crc32(repr(key).encode())
 
 
 class PersistentMap(Mapping[K, V], Generic[K, V]):

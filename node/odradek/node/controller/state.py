@@ -31,6 +31,7 @@ from odradek.node.controller.metadata_records import (
     read_records,
     runs_of,
 )
+from odradek.node.controller.tables import TABLES
 from odradek.proto.slices import Steps, collect, in_order
 
 _PARTITIONS_PER_RECORD: Final = 2_000
@@ -135,6 +136,9 @@ def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
     for resource in (yield from in_order(image.configs)):
         configs = dict(sorted(image.configs[resource].items()))
         yield from append_records(frame, [ConfigRecord.of(*resource, configs)])
+    for table in TABLES.values():
+        rows = yield from in_order(getattr(image, table).values(), lambda row: repr(row.key))
+        yield from append_records(frame, rows)
     if image.next_producer_id:
         yield from append_records(
             frame, [ProducerIdsRecord(broker_id=-1, next_producer_id=image.next_producer_id)]

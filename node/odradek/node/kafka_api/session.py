@@ -14,13 +14,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from struct import Struct
 from time import perf_counter_ns
 from typing import Any
 
 from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of, settled
 from odradek.node.app.context import RequestContext
+from odradek.node.app.quotas import Quotas
 from odradek.node.kafka_api.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.peer import CLIENT_ID
@@ -64,8 +65,9 @@ class Session:
     def __init__(
         self,
         connection: Connection,
-        served: dict[int, Route],
+        served: Mapping[int, Route],
         make_context: Callable[[Connection, str | None], RequestContext],
+        quotas: Quotas | None = None,
     ) -> None:
         self._connection: Connection | None = connection
         self._served = served

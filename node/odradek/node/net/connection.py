@@ -79,10 +79,12 @@ class Connection(asyncio.BufferedProtocol):
         "_taken",
         "connected_ms",
         "descriptor",
+        "is_token_login",
         "local_address",
         "memory",
         "peer_host",
         "peer_port",
+        "principal",
         "transport",
     )
 
@@ -114,6 +116,9 @@ class Connection(asyncio.BufferedProtocol):
         self.peer_port = 0
         self.local_address = ("", 0)
         self.connected_ms = 0
+        self.principal = "User:ANONYMOUS"
+        """TLS and the login set it."""
+        self.is_token_login = False
 
     # -- asyncio's side
 
@@ -249,6 +254,16 @@ class Connection(asyncio.BufferedProtocol):
                 asyncio.get_running_loop().call_later(_CLOSE_GRACE_S, self.abort)
             if self._outbox is None:
                 transport.close()
+
+    def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
+        """The socket leaves the listener and speaks another protocol. The peer must be waiting for a response."""
+        transport = self.transport
+        assert transport is not None
+        self._uncork()
+        self._set_reading()
+        self.connection_lost(None)
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
 
     # -- the listener's side
 

@@ -70,7 +70,11 @@ class Listener:
         limits: ConnectionLimits,
         open_session: Callable[[Connection], FrameHandler],
         memory: MemoryLimit,
+        throttle_ms: Callable[[str], int] = lambda host: 0,
     ) -> None:
+        """`throttle_ms` counts a new connection against the quota of its address."""
+        self.wrap: Callable[[Connection], asyncio.BaseProtocol] = lambda connection: connection
+        """Gives the protocol of an accepted socket, such as TLS around the connection."""
         self.memory = memory
         self.name = name
         self.limits = limits
@@ -100,7 +104,7 @@ class Listener:
         """Take the address (an empty host is every address); accepts nothing yet. Raises OSError."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(
-            lambda: Connection(self),
+            lambda: self.wrap(Connection(self)),
             host or None,
             port,
             backlog=backlog,

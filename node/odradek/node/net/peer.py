@@ -16,7 +16,10 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
+from odradek.node.config import NodeConfig
+from odradek.node.net import tls
 from odradek.node.runtime.memory_limit import Claim
+from odradek.node.security.tls import Certificates
 from odradek.proto import slices
 from odradek.proto.kafka.api import ApiKey, response_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
@@ -148,6 +151,14 @@ class PeerConnection(asyncio.BufferedProtocol):
         finally:
             self._answer = self._claim = None
 
+    def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
+        """The socket speaks another protocol from here on. The other node must not have sent any of it yet."""
+        transport, self._transport = self._transport, None
+        if transport is None:
+            raise PeerUnavailableError("the connection is closed")
+        transport.set_protocol(protocol)
+        protocol.connection_made(transport)
+
     def close(self) -> None:
         if self._transport is not None:
             self._transport.abort()
@@ -168,10 +179,31 @@ class PeerConnection(asyncio.BufferedProtocol):
             self._answer.set_exception(error)
 
 
+class Dialer:
+    """Opens connections to one listener of other nodes, with its TLS and its login."""
+
+    def __init__(self, config: NodeConfig, listener: str, certificates: Certificates) -> None:
+        self._security = config.security_of(listener)
+        self._certificates = certificates
+
+    def prepare(self) -> None:
+        """Reads the settings, before the first connection. Raises ConfigError."""
+
+    async def connect(self, connection: PeerConnection, address: Address) -> None:
+        """Raises OSError, also for a login that is refused."""
+        if self._security.uses_tls:
+            await tls.connect(self._certificates, self._security.name, connection, *address)
+        else:
+            await asyncio.get_running_loop().create_connection(lambda: connection, *address)
+
+
 class Peers:
     """Connections to all other nodes, made when they are needed. `resolve` gives the address of a node."""
 
-    def __init__(self, resolve: Callable[[int], Address | None], connect_timeout_ms: int = 2_000) -> None:
+    def __init__(
+        self, resolve: Callable[[int], Address | None], dialer: Dialer, connect_timeout_ms: int = 2_000
+    ) -> None:
+        self._dialer = dialer
         self._resolve = resolve
         self._connect_timeout_ms = connect_timeout_ms
         self._buffer = memoryview(bytearray(_RECEIVE_BUFFER_BYTES))
@@ -210,21 +242,6 @@ class Peers:
             else:
                 connection.close()
 
-    async def is_listening(self, node_id: int, timeout_ms: int = 250) -> bool:
-        """False only if a connection to `node_id` is refused: the process is gone."""
-        address = self._resolve(node_id)
-        if address is None:
-            return True
-        try:
-            async with asyncio.timeout(timeout_ms / 1000):
-                transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, *address)
-        except ConnectionRefusedError:
-            return False
-        except OSError:
-            return True  # no answer in time, or nothing was asked: this node has no descriptor, or no route
-        transport.abort()
-        return True
-
     def close(self) -> None:
         """Requests under way fail with PeerUnavailableError."""
         self._is_closed = True
@@ -242,11 +259,10 @@ class Peers:
         return None
 
     async def _connect(self, node_id: int, address: Address) -> PeerConnection:
-        loop = asyncio.get_running_loop()
-        make: Callable[[], PeerConnection] = lambda: PeerConnection(self._buffer)  # noqa: E731
+        connection = PeerConnection(self._buffer)
         try:
             async with asyncio.timeout(self._connect_timeout_ms / 1000):
-                _, connection = await loop.create_connection(make, *address)
+                await self._dialer.connect(connection, address)
         except OSError as error:  # TimeoutError is one
             reason = str(error) or f"no answer in {self._connect_timeout_ms} ms"
             raise PeerNotReachedError(

@@ -8,10 +8,13 @@ import pytest
 from tests.unit.node.kafka_api.kafka_errors import errors_in
 
 from odradek.node.app import calls
+from odradek.node.app.access import Access
 from odradek.node.app.api import CloseConnection, settled
 from odradek.node.app.calls import Calls, after
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import unwrap, unwrap_response, wrap
+from odradek.node.config import NodeConfig
+from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.handlers.envelope import answer_node
 from odradek.node.kafka_api.table import TABLE
@@ -43,6 +46,7 @@ TRIM = DeleteRecordsRequest(
         )
     ]
 )
+ACCESS = Access(NodeConfig(), lambda: EMPTY_IMAGE, lambda: 0)
 REFUSED, BROKEN, FROZEN = PeerNotReachedError(), PeerUnavailableError(), None
 
 
@@ -61,7 +65,7 @@ class Cluster:
         self.first, self.successor, self.active_controller_id = first, successor, 2
         self.events, self.image, self.catch_up_s = [], self, 0
         table = [api._replace(handler=self.handler) for api in TABLE]
-        self.calls = Calls(table, None, self, self, self, self, self.catch_up, "INTERNAL")
+        self.calls = Calls(table, None, self, self, self, self, self.catch_up, "INTERNAL", ACCESS)
 
     @property
     def is_active(self):

@@ -7,7 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from odradek.node.net.peer import PeerConnection, PeerNotReachedError, Peers, PeerUnavailableError
+from odradek.node.config import NodeConfig
+from odradek.node.net.peer import Dialer, PeerConnection, PeerNotReachedError, Peers, PeerUnavailableError
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.kafka.headers import decode_request_header, encode_response_frame
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
@@ -58,12 +59,15 @@ class Node:
             writer.close()
 
 
+PLAIN = Dialer(NodeConfig(), "PLAINTEXT", None)
+
+
 @asynccontextmanager
 async def running():
     node = Node()
     server = await asyncio.start_server(node.serve, "127.0.0.1", 0)
     node.port = server.sockets[0].getsockname()[1]
-    peers = Peers(lambda node_id: ("127.0.0.1", node.port) if node_id == 7 else None)
+    peers = Peers(lambda node_id: ("127.0.0.1", node.port) if node_id == 7 else None, PLAIN)
     try:
         yield node, peers
     finally:
@@ -95,7 +99,7 @@ async def test_a_node_nobody_knows_and_one_that_does_not_listen():
     async with running() as (_, peers):
         with pytest.raises(PeerUnavailableError, match="node 8"):
             await peers.request(8, heartbeat(1), 1, 100)
-    closed = Peers(lambda node_id: ("127.0.0.1", 1))
+    closed = Peers(lambda node_id: ("127.0.0.1", 1), PLAIN)
     with pytest.raises(PeerNotReachedError, match=r"127\.0\.0\.1:1, .* node 1 .*advertised\.listeners"):
         await closed.request(1, heartbeat(1), 1, 5_000)
 

@@ -100,6 +100,7 @@ class ApiKey(IntEnum):
     DELETE_SHARE_GROUP_OFFSETS = 92
     STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93
     UNREGISTER_CONTROLLER = 94
+    OPEN_RAFT_STREAM = 10000
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -195,4 +196,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     92: ("DeleteShareGroupOffsets", "share", 0, 0, 0, False),
     93: ("StreamsGroupTopologyDescriptionUpdate", "streams", 0, 0, 0, False),
     94: ("UnregisterController", "cluster", 0, 0, 0, False),
+    10000: ("OpenRaftStream", "between_nodes", 0, 0, 0, False),
 }

@@ -1,4 +1,4 @@
-"""Broker settings: authentication, authorization and TLS.
+"""Broker settings: SASL and delegation tokens.
 
 Facts only, of Kafka 4.4.0 (KafkaConfig), in the notation of `definitions`.
 """
@@ -6,7 +6,6 @@ Facts only, of Kafka 4.4.0 (KafkaConfig), in the notation of `definitions`.
 from __future__ import annotations
 
 ROWS: tuple[tuple[str, str, str | None, str, str, str], ...] = (
-    ("authorizer.class.name", "STRING", "", "", "lr!", ""),
     ("connection.failed.authentication.delay.ms", "INT", "100", ">=0", "lr~", ""),
     ("connections.max.reauth.ms", "LONG", "0", "", "mr~", ""),
     ("delegation.token.expiry.check.interval.ms", "LONG", "3600000", ">=1", "lr~", ""),
@@ -71,28 +70,4 @@ ROWS: tuple[tuple[str, str, str | None, str, str, str], ...] = (
     ("sasl.oauthbearer.token.endpoint.url", "STRING", None, "", "mr~", ""),
     ("sasl.server.callback.handler.class", "CLASS", None, "", "mr~", ""),
     ("sasl.server.max.receive.size", "INT", "524288", "", "mr~", ""),
-    ("security.providers", "STRING", None, "", "lr~", ""),
-    ("ssl.allow.dn.changes", "BOOLEAN", "false", "", "lr~", ""),
-    ("ssl.allow.san.changes", "BOOLEAN", "false", "", "lr~", ""),
-    ("ssl.cipher.suites", "LIST", "", "", "mb~", ""),
-    ("ssl.client.auth", "STRING", "none", "required|requested|none", "mb!", ""),
-    ("ssl.enabled.protocols", "LIST", "TLSv1.2,TLSv1.3", "", "mb~", ""),
-    ("ssl.endpoint.identification.algorithm", "STRING", "https", "", "lb~", ""),
-    ("ssl.engine.factory.class", "CLASS", None, "", "lb~", ""),
-    ("ssl.key.password", "PASSWORD", None, "", "mb~", ""),
-    ("ssl.keymanager.algorithm", "STRING", "SunX509", "", "mb~", ""),
-    ("ssl.keystore.certificate.chain", "PASSWORD", None, "", "mb~", ""),
-    ("ssl.keystore.key", "PASSWORD", None, "", "mb~", ""),
-    ("ssl.keystore.location", "STRING", None, "", "mb~", ""),
-    ("ssl.keystore.password", "PASSWORD", None, "", "mb~", ""),
-    ("ssl.keystore.type", "STRING", "JKS", "", "mb~", ""),
-    ("ssl.principal.mapping.rules", "STRING", "DEFAULT", "", "lr~", ""),
-    ("ssl.protocol", "STRING", "TLSv1.3", "", "mb~", ""),
-    ("ssl.provider", "STRING", None, "", "mb~", ""),
-    ("ssl.secure.random.implementation", "STRING", None, "", "lb~", ""),
-    ("ssl.trustmanager.algorithm", "STRING", "PKIX", "", "mb~", ""),
-    ("ssl.truststore.certificates", "PASSWORD", None, "", "mb~", ""),
-    ("ssl.truststore.location", "STRING", None, "", "mb~", ""),
-    ("ssl.truststore.password", "PASSWORD", None, "", "mb~", ""),
-    ("ssl.truststore.type", "STRING", "JKS", "", "mb~", ""),
 )  # fmt: skip

@@ -1,0 +1,139 @@
+"""The tables of the metadata: ACLs, SCRAM credentials, delegation tokens, client quotas and controllers.
+
+A record of the metadata log is a whole row. It replaces the row with its key, or removes that row if it `is_removed`.
+The image holds the records themselves, so nobody may change one. They need data format 4 (`app/data_format`).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.proto.kafka.schema import (
+    Message,
+    Struct,
+    array,
+    boolean,
+    float64,
+    int8,
+    int32,
+    int64,
+    octets,
+    string,
+    uuid,
+)
+
+AclPattern = tuple[int, int, str]
+"""Resource type, pattern type and name, with the numbers of the wire."""
+QuotaEntity = tuple[tuple[str, str | None], ...]
+"""Pairs of entity type and name, sorted by type. None is the default of the type."""
+
+
+class AclsRecord(Message, versions="0", flexible="0+"):
+    """All ACLs of one resource pattern."""
+
+    class Entry(Struct):
+        principal: str = string("0+")
+        host: str = string("0+")
+        operation: int = int8("0+")
+        permission_type: int = int8("0+")
+
+    resource_type: int = int8("0+")
+    pattern_type: int = int8("0+")
+    name: str = string("0+")
+    entries: list[Entry] = array("Entry", "0+")
+
+    @property
+    def key(self) -> AclPattern:
+        return self.resource_type, self.pattern_type, self.name
+
+    @property
+    def is_removed(self) -> bool:
+        return not self.entries
+
+
+class ScramRecord(Message, versions="0", flexible="0+"):
+    """The SCRAM credentials of one user (RFC 5802), one for each mechanism."""
+
+    class Credential(Struct):
+        mechanism: int = int8("0+")
+        iterations: int = int32("0+")
+        salt: bytes = octets("0+")
+        stored_key: bytes = octets("0+")
+        server_key: bytes = octets("0+")
+
+    user: str = string("0+")
+    credentials: list[Credential] = array("Credential", "0+")
+
+    @property
+    def key(self) -> str:
+        return self.user
+
+    @property
+    def is_removed(self) -> bool:
+        return not self.credentials
+
+
+class TokenRecord(Message, versions="0", flexible="0+"):
+    """A delegation token. Its HMAC is not stored: nodes compute it from `delegation.token.secret.key`."""
+
+    token_id: str = string("0+")
+    owner: str = string("0+")
+    requester: str = string("0+")
+    renewers: list[str] = array(string, "0+")
+    issue_ms: int = int64("0+")
+    expiry_ms: int = int64("0+")
+    max_ms: int = int64("0+")
+    is_removed: bool = boolean("0+")
+
+    @property
+    def key(self) -> str:
+        return self.token_id
+
+
+class QuotaRecord(Message, versions="0", flexible="0+"):
+    """All quotas of one entity."""
+
+    class Part(Struct):
+        entity_type: str = string("0+")
+        name: str | None = string("0+", nullable="0+", default=None)
+
+    class Limit(Struct):
+        name: str = string("0+")
+        value: float = float64("0+")
+
+    entity: list[Part] = array("Part", "0+")
+    limits: list[Limit] = array("Limit", "0+")
+
+    @property
+    def key(self) -> QuotaEntity:
+        return tuple((part.entity_type, part.name) for part in self.entity)
+
+    @property
+    def is_removed(self) -> bool:
+        return not self.limits
+
+
+class ControllerRecord(Message, versions="0", flexible="0+"):
+    """Where other nodes reach the controller listener of a node."""
+
+    node_id: int = int32("0+")
+    directory_id: bytes = uuid("0+")
+    host: str = string("0+")
+    port: int = int32("0+")
+    is_removed: bool = boolean("0+")
+
+    @property
+    def key(self) -> int:
+        return self.node_id
+
+
+Row = AclsRecord | ScramRecord | TokenRecord | QuotaRecord | ControllerRecord
+
+TABLES: Final[dict[type[Row], str]] = {
+    AclsRecord: "acls",
+    ScramRecord: "scram",
+    TokenRecord: "tokens",
+    QuotaRecord: "quotas",
+    ControllerRecord: "controllers",
+}
+"""The attribute of `MetadataImage` that has the rows of each class."""
