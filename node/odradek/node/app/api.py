@@ -40,6 +40,9 @@ class Operation(IntEnum):
     DESCRIBE_CONFIGS = 10
     ALTER_CONFIGS = 11
     IDEMPOTENT_WRITE = 12
+    CREATE_TOKENS = 13
+    DESCRIBE_TOKENS = 14
+    TWO_PHASE_COMMIT = 15
 
 
 class Resource(Enum):
@@ -48,7 +51,9 @@ class Resource(Enum):
     TOPIC = (3, 4, 5, 6, 7, 8, 10, 11)
     GROUP = (3, 6, 8, 10, 11)
     CLUSTER = (5, 7, 8, 9, 10, 11, 12)
-    TRANSACTIONAL_ID = (4, 8)
+    TRANSACTIONAL_ID = (4, 8, 15)
+    DELEGATION_TOKEN = (8,)
+    USER = (13, 14)
     NAMED = ()
     """The request names the type."""
 

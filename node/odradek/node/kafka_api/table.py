@@ -31,7 +31,7 @@ from odradek.node.kafka_api.handlers.heartbeat_lane import heartbeat_lane
 from odradek.proto.kafka.api import ApiKey as Key
 
 ANY, CONTROLLER, COORDINATOR, LEADER, BROKER = Owner
-TOPIC, GROUP, CLUSTER, TXN_ID, NAMED = Resource
+TOPIC, GROUP, CLUSTER, TXN_ID, TOKEN, USER, NAMED = Resource
 
 # fmt: off
 TABLE: Final = (
