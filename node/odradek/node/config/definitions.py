@@ -1,14 +1,14 @@
 """Every broker setting: what is known about a name, and which name an unknown one was probably meant to be.
 
 Decides: the definition behind a name, the groups of names that stand for one another, and whether a name
-belongs to a plugin or a listener and is therefore not checked. Does not read files or values.
+belongs to a plugin and is therefore not checked. Does not read files or values.
 
 A row of a table is (name, type, default, allowed, flags, documentation); types and allowed values as in
 `odradek.proto.kafka.config_types`. The flags are one letter each:
   importance  h high, m medium, l low
   update mode c for the whole cluster at runtime, b per broker at runtime, r at start only
   support     + this node acts on it, ~ nothing here that it could tune, - not acted on yet,
-              ! keeps clients out in Kafka and is not served: a node refuses to start with it
+              ! keeps clients out in Kafka, or says who they are, and is not served: only its default lets a node start
   visibility  i internal: listed by DescribeConfigs only when it is set
 
 The tables are imported when a definition is first asked for.
@@ -18,12 +18,16 @@ Source: Kafka 4.4.0, KafkaConfig and DynamicBrokerConfig, dumped. `log.flush.int
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum
 from functools import cache
 from typing import Final, NamedTuple
 
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
+
+LISTENER_PREFIX: Final = "listener.name."
+#: A variable turns each _ into a dot, as in listener.name.sasl.ssl.scram.sha.256.
+_PREFIX_PARTS_MAX: Final = 12
 
 #: Settings of one meaning, the strongest first. The first of them that has a value counts.
 _SYNONYM_GROUPS: Final = (
@@ -35,17 +39,13 @@ _SYNONYM_GROUPS: Final = (
     ("node.id", "broker.id"),
 )
 
-#: Beginnings of names that belong to plugins and clients: passed on, never checked. The first two are the authorizer's.
+#: Beginnings of names that belong to plugins and clients: passed on, never checked.
 _FOREIGN_PREFIXES: Final = (
-    "super.users",
-    "allow.everyone.if.no.acl.found",
-    "listener.name.",
     "config.providers.",
     "rlmm.config.",
     "rsm.config.",
     "log4j.",
     "metrics.context.",
-    "ssl.engine.",
     "confluent.",
 )
 
@@ -107,10 +107,25 @@ def broker_definition(name: str) -> BrokerDefinition | None:
     return None if row is None else _definition(*row)
 
 
-def listener_definition(name: str) -> BrokerDefinition | None:
-    """The definition of a listener's own setting (`listener.name.NAME.max.connections`); None for any other name."""
-    row = _rows().get(synonyms_of(name)[-1]) if name.startswith("listener.name.") else None
+def definition_of(name: str) -> BrokerDefinition | None:
+    """The same, also for a listener's own setting, such as `listener.name.NAME.max.connections`."""
+    row = _rows().get(plain_name(name))
     return None if row is None else _definition(name, *row[1:])
+
+
+def plain_name(name: str) -> str:
+    """The known setting at the end of `listener.name.NAME.[MECHANISM.]SETTING`. Any other name stays as it is."""
+    if not name.startswith(LISTENER_PREFIX):
+        return name
+    parts = name.split(".", _PREFIX_PARTS_MAX)
+    endings = (".".join(parts[start:]) for start in range(3, len(parts)))
+    return next((ending for ending in endings if ending in _rows()), name)
+
+
+def is_secret(name: str) -> bool:
+    """True for a password, and for a name that nobody knows: it may be a plugin's password, or a misspelt one."""
+    definition = definition_of(name)
+    return definition is None or definition.value.type is ConfigType.PASSWORD
 
 
 @cache
@@ -127,24 +142,21 @@ def synonyms_of(name: str) -> tuple[str, ...]:
     for group in _SYNONYM_GROUPS:
         if name in group:
             return group
-    if name.startswith("listener.name."):
-        plain = name.split(".", 3)[3:]
-        if plain and plain[0] in _rows():
-            return (name, plain[0])
-    return (name,)
+    return tuple(dict.fromkeys((name, plain_name(name))))
 
 
 def is_foreign(name: str) -> bool:
-    """True for a name that belongs to a plugin, a listener or a client, which nobody here can check."""
+    """True for a name that belongs to a plugin or a client, which nobody here can check."""
     return name.startswith(_FOREIGN_PREFIXES)
 
 
-def closest_name(name: str) -> str | None:
-    """The known name that is most like `name`, None if none is like it."""
+def closest_name(name: str, among: Iterable[str] | None = None, cutoff: float = 0.7) -> str | None:
+    """The name that is most like `name`, None if none is like it. Without `among`, of all broker settings."""
     from difflib import get_close_matches
 
-    matches = get_close_matches(name.lower().replace("_", "."), broker_names(), n=1, cutoff=0.7)
-    return matches[0] if matches else None
+    names = {one.replace("_", "."): one for one in among or broker_names()}
+    matches = get_close_matches(name.lower().replace("_", "."), names, n=1, cutoff=cutoff)
+    return names[matches[0]] if matches else None
 
 
 @cache

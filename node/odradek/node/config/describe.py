@@ -16,7 +16,7 @@ from odradek.node.config.definitions import (
     UpdateMode,
     broker_definition,
     broker_names,
-    listener_definition,
+    definition_of,
     synonyms_of,
 )
 from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue
@@ -95,7 +95,7 @@ def _topic_entry(
 def _broker_entry(name: str, config: NodeConfig, values: list[SetValue]) -> ConfigEntry:
     """`values` are those of the name and its synonyms, the strongest first."""
     known = broker_definition(name)
-    definition = known or listener_definition(name)
+    definition = definition_of(name)
     own = next((value for value in values if value.name == name), None)
     source = ConfigSource.DEFAULT_CONFIG if own is None else own.source
     if definition is None:  # a plugin's or a tool's: it may be secret

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from odradek.node.config.definitions import Support, broker_definition, synonyms_of
+from odradek.node.config.definitions import Support, definition_of
 from odradek.proto.kafka.config_types import ConfigError, InvalidValueError
 
 _ADDRESSES: Final = (
@@ -38,8 +38,6 @@ _WORD: Final = (
 )
 #: C:\\kafka, C:/kafka, and C:kafka, which is what a properties file makes of C:\kafka.
 _DRIVE: Final = r"[A-Za-z]:"
-#: Values with which a setting that restricts clients restricts none.
-_OPEN: Final = ("", "none", "requested")
 _QUOTE: Final = r"^['\"‘’“”„«»]|['\"‘’“”„«»]$"
 #: Not a name such as "rack #1".
 _COMMENT: Final = r"(^|\s)#(?!\d)"
@@ -50,11 +48,11 @@ _LIST_OR_URL: Final = r"^\[|;$|[:;\s]\s*/"
 def check_intent(name: str, text: str) -> None:
     """Raises `ConfigError` for a setting that would silently do something else than it says."""
     text = text.strip()
-    definition = broker_definition(synonyms_of(name)[-1])
-    if definition is not None and definition.support is Support.RESTRICTS and text not in _OPEN:
+    definition = definition_of(name)
+    if definition and definition.support is Support.RESTRICTS and text not in ("", definition.value.default):
         raise ConfigError(
-            f"{name}={text} restricts what clients may do, and Odradek does not support that yet:"
-            " remove it only if every client may do everything"
+            f"{name}={text} decides who clients are or what they may do, and Odradek does not support it:"
+            " remove it only if the cluster is safe without it"
         )
     if name in _ADDRESSES:
         _check_place(name, text, "an address", re.search(_PLACEHOLDER, text) or re.search(_WORD, f",{text}"))

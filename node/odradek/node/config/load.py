@@ -16,6 +16,7 @@ from odradek.node.config.names import Note, notes_on_names
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.origins import Given, hints, with_places
 from odradek.node.config.properties import decode, is_damaged, read_properties
+from odradek.node.config.security import OWN_LISTENERS
 from odradek.proto.kafka.config_types import ConfigError, split_list
 
 GRPC_LISTENER: Final = "odradek.grpc.listener"
@@ -82,7 +83,8 @@ def load_config(
         _check_locale(config)
     except ConfigError as error:
         raise ConfigError(with_places(str(error), given)) from error
-    notes += (Note(is_warning, with_places(text, given)) for is_warning, text in notes_on_names(settings))
+    on_names = notes_on_names(settings, [*config.security_map, *OWN_LISTENERS])
+    notes += (Note(is_warning, with_places(text, given)) for is_warning, text in on_names)
     for name in ("broker.rack", "odradek.cluster.id"):
         # Not refused: as in Kafka, nodes that all have the same text share a rack or a cluster.
         if (text := settings.get(name, "").strip()) and hints(text):

@@ -6,14 +6,27 @@ Decides: the sentences. A configuration is never refused for its names.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
-from odradek.node.config.definitions import Support, broker_definition, closest_name, is_foreign
+from odradek.node.config.definitions import (
+    LISTENER_PREFIX,
+    Support,
+    broker_definition,
+    broker_names,
+    closest_name,
+    definition_of,
+    is_foreign,
+    plain_name,
+)
 from odradek.storage.log_config import topic_definitions
 
-#: Settings of the authorizer and of encrypted listeners: without one of them they have no effect in Kafka either.
-_OF_SECURITY: Final = r"super\.users|allow\.everyone|listener\.name\.[^.]+\.(.*\.)?(ssl|sasl)\."
+#: The settings that count behind `listener.name.NAME.`.
+_OF_LISTENERS: Final = (
+    r"(odradek\.)?(ssl|sasl)\..*|principal\.builder\.class|connections\.max\.reauth\.ms"
+    r"|max\.connections|max\.connection\.creation\.rate|num\.network\.threads"
+)
+_MECHANISMS: Final = ("", "plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi.")
 
 #: Settings that Kafka 4.0 removed, with what says the same since.
 _REMOVED: Final = {
@@ -41,27 +54,19 @@ class Note(NamedTuple):
     text: str
 
 
-def notes_on_names(settings: Mapping[str, str]) -> tuple[Note, ...]:
+def notes_on_names(settings: Mapping[str, str], listeners: Collection[str] = ()) -> tuple[Note, ...]:
     """One warning for each unknown name; one line each for the known names that have no effect.
 
     A name set to its default is not mentioned. `settings`: text by name; every value of a known name is
-    valid."""
+    valid. `listeners`: the names that `listener.name.NAME.` may have; none for any."""
     notes: list[Note] = []
     unused: dict[Support, list[str]] = {Support.NOT_YET: [], Support.NO_MEANING: []}
     for name, text in settings.items():
-        definition = broker_definition(name)
-        if definition is None:
-            if unknown := note_on_unknown(name):
-                notes.append(Note(True, unknown))
-            elif re.match(_OF_SECURITY, name):
-                unused[Support.NO_MEANING].append(name)
-            elif name.startswith("listener.name."):
-                unused[Support.NOT_YET].append(name)
-            continue
-        value = definition.value
-        if definition.support is not Support.ACTS and value.parse(text) != value.default_value:
-            # What restricts clients was refused, unless its value lets all of them in.
-            unused.get(definition.support, unused[Support.NO_MEANING]).append(name)
+        known = definition_of(name)
+        if unknown := note_on_unknown(name, listeners):
+            notes.append(Note(True, unknown))
+        elif known and known.support in unused and known.value.parse(text) != known.value.default_value:
+            unused[known.support].append(name)
     if unused[Support.NOT_YET]:
         notes.append(Note(True, f"these settings have no effect yet: {_list(unused[Support.NOT_YET])}"))
     if unused[Support.NO_MEANING]:
@@ -72,10 +77,12 @@ def notes_on_names(settings: Mapping[str, str]) -> tuple[Note, ...]:
     return tuple(notes)
 
 
-def note_on_unknown(name: str) -> str | None:
+def note_on_unknown(name: str, listeners: Collection[str] = ()) -> str | None:
     """Says that brokers have no setting with this name; None if they have one, here or in Kafka."""
     if broker_definition(name) is not None or is_foreign(name):
         return None
+    if name.startswith(LISTENER_PREFIX):
+        return _note_on_prefixed(name, listeners)
     topic = topic_definitions().get(name)
     if topic is not None and topic.synonyms:
         return f"{name} is a topic setting and is ignored; the broker setting is {topic.synonyms[0]}"
@@ -84,9 +91,30 @@ def note_on_unknown(name: str) -> str | None:
         return f"{name} is not a known setting and is ignored; Kafka 4.0 removed it{f': use {since}' if since else ''}"
     if not name:
         return "a line begins with its separator and is ignored: the name of the setting is missing"
-    closest = closest_name(name)
-    meant = f"; did you mean {closest}?" if closest is not None else ""
-    return f"{name} is not a known setting and is ignored{meant}"
+    return _ignored(name, "is not a known setting", closest_name(name))
+
+
+def _note_on_prefixed(name: str, listeners: Collection[str]) -> str | None:
+    setting = plain_name(name)
+    prefixes = [
+        f"{LISTENER_PREFIX}{listener.lower()}.{mechanism}"
+        for listener in listeners or [name.split(".")[2]]
+        for mechanism in _MECHANISMS
+    ]
+    if setting == name:
+        prefix = max((one for one in prefixes if name.startswith(one)), key=len, default=prefixes[0])
+        names = (prefix + one for one in broker_names() if re.fullmatch(_OF_LISTENERS, one))
+        return _ignored(name, "is not a known setting", closest_name(name, names))
+    if not re.fullmatch(_OF_LISTENERS, setting):
+        return _ignored(name, "cannot be set for one listener", setting)
+    if name.removesuffix(setting) in prefixes:
+        return None
+    closest = closest_name(name.removesuffix(setting), prefixes, cutoff=0.85)
+    return _ignored(name, "names no listener or mechanism of this node", closest and closest + setting)
+
+
+def _ignored(name: str, why: str, meant: str | None) -> str:
+    return f"{name} {why} and is ignored{f'; did you mean {meant}?' if meant else ''}"
 
 
 def _list(names: Iterable[str]) -> str:

@@ -20,10 +20,12 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from odradek.node.config import validation
 from odradek.node.config.definitions import (
+    LISTENER_PREFIX,
     PER_LISTENER,
     UpdateMode,
     broker_definition,
-    listener_definition,
+    definition_of,
+    is_secret,
     synonyms_of,
 )
 from odradek.node.config.intent import check_intent
@@ -37,7 +39,7 @@ from odradek.node.config.listeners import (
     parse_voters,
 )
 from odradek.node.config.security import ListenerSecurity
-from odradek.proto.kafka.config_types import ConfigError, ConfigValue
+from odradek.proto.kafka.config_types import HIDDEN, ConfigError, ConfigValue
 from odradek.storage.log_config import (
     LogConfig,
     log_config_from_broker,
@@ -75,6 +77,9 @@ class SetValue(NamedTuple):
     name: str
     text: str
     source: ConfigSource
+
+    def __repr__(self) -> str:
+        return f"SetValue({self.name}={HIDDEN if is_secret(self.name) else self.text}, {self.source.name})"
 
 
 class _Setting(Generic[T]):
@@ -201,7 +206,7 @@ class NodeConfig:
             }
             settings |= self._standalone_defaults
         for name, text in settings.items():
-            definition = broker_definition(name)
+            definition = definition_of(name)
             if definition is not None:
                 self._values[name] = definition.value.parse(text)
         self._read_identity()
@@ -383,9 +388,9 @@ def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:
         raise ConfigError(f"{name} cannot be changed while the node runs")
     if name in PER_LISTENER:
         raise ConfigError(f"{name} can be changed for single listeners only, as listener.name.NAME.{name}")
-    definition = known or listener_definition(name)
+    definition = definition_of(name)
     if definition is None:
-        is_of_broker = name.startswith("listener.name.")
+        is_of_broker = name.startswith(LISTENER_PREFIX)
     else:
         is_of_broker = definition.update_mode is not UpdateMode.CLUSTER_WIDE
         definition.value.parse(text)

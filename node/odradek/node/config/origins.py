@@ -25,6 +25,9 @@ class Given(NamedTuple):
     source: str
     line: int | None = None
 
+    def __repr__(self) -> str:
+        return f"Given({self.place})"  # the text may be a password
+
     @property
     def place(self) -> str:
         """The place in words."""

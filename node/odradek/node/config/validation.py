@@ -60,6 +60,7 @@ def check(config: NodeConfig) -> None:
         _check_quorum(config)
         _check_controller_listeners(config)
     _check_broker_listeners(config)
+    _check_security(config)
     _check_limits(config)
     _check_ordered(config)
 
@@ -106,6 +107,12 @@ def _check_controller_listeners(config: NodeConfig) -> None:
         raise ConfigError(
             f"controller.listener.names has {', '.join(missing)}, which listeners does not have"
         )
+    for name in config.controller_listener_names:
+        if name not in config.security_map:
+            raise ConfigError(
+                f"controller.listener.names has {name}, which has no security protocol in"
+                " listener.security.protocol.map: add it there as the controllers have it"
+            )
     if not config.is_controller and config.controller_listeners:
         raise ConfigError(
             f"listeners has {config.controller_listeners[0].name}, a controller listener, on a node without"
@@ -149,6 +156,31 @@ def _check_broker_listeners(config: NodeConfig) -> None:
         raise ConfigError(
             f"brokers reach each other at the listener {config.inter_broker_listener_name} (inter.broker.listener.name"
             f" or security.inter.broker.protocol), but this node advertises only {', '.join(advertised)}"
+        )
+
+
+def _check_security(config: NodeConfig) -> None:
+    if config.is_broker and not config.is_standalone:
+        _check_mechanism(config, config.inter_broker_listener_name, "sasl.mechanism.inter.broker.protocol")
+    if config.is_controller and not config.is_alone:
+        _check_mechanism(config, config.controller_listener_names[0], "sasl.mechanism.controller.protocol")
+    name = "connection.failed.authentication.delay.ms"
+    delay, idle = config.value(name), config.connections_max_idle_ms
+    if config.is_set(name) and isinstance(delay, int) and 0 <= idle <= delay:
+        raise InvalidValueError(
+            name, str(delay), f"expected less than connections.max.idle.ms, which is {idle}"
+        )
+
+
+def _check_mechanism(config: NodeConfig, listener: str, setting: str) -> None:
+    """The other nodes log in at this listener as this node does at theirs."""
+    security = config.security_of(listener)
+    enabled_by = security.name_of("sasl.enabled.mechanisms")
+    enabled, mechanism = config.elements(enabled_by), str(config.value(setting))
+    if security.uses_sasl and mechanism.upper() not in map(str.upper, enabled):
+        raise ConfigError(
+            f"nodes log in at the listener {listener} with {setting}={mechanism}, but {enabled_by} has only"
+            f" {', '.join(enabled)}"
         )
 
 

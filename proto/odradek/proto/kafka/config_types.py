@@ -22,12 +22,25 @@ Source: the behaviour of Kafka's ConfigDef, observed.
 
 from __future__ import annotations
 
+import re
 from enum import IntEnum
 from typing import Final, NamedTuple
 
 ConfigValue = bool | int | float | str | tuple[str, ...] | None
 
 INT64_MAX: Final = 2**63 - 1
+HIDDEN: Final = "(hidden)"
+#: A backslash too many, or a line break too few, makes the next setting a part of a value.
+_SWALLOWED_SECRET: Final = r"(?is)((?:password|passphrase|secret|\.key|jaas\.config)\s*[=:]).*"
+
+
+class Secret(str):
+    """The value of a password. The repr of whatever holds it does not show it."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return HIDDEN
 
 
 class ConfigType(IntEnum):
@@ -53,9 +66,9 @@ class InvalidValueError(ConfigError):
 
     def __init__(self, name: str, value: str, allowed: str) -> None:
         self.name = name
-        self.value = value
+        self.value = re.sub(_SWALLOWED_SECRET, rf"\1{HIDDEN}", value)
         self.allowed = allowed
-        super().__init__(f"{name}={value} is not valid: {allowed}")
+        super().__init__(f"{name}={self.value} is not valid: {allowed}")
 
 
 class ConfigDefinition(NamedTuple):
@@ -73,7 +86,7 @@ class ConfigDefinition(NamedTuple):
         text = text.strip()
         value = _read(self.type, text)
         if value is None or not _is_allowed(self.allowed, value):
-            shown = "(hidden)" if self.type is ConfigType.PASSWORD else text
+            shown = HIDDEN if self.type is ConfigType.PASSWORD else text
             raise InvalidValueError(self.name, shown, describe_allowed(self.type, self.allowed))
         return value
 
@@ -150,7 +163,7 @@ def _read(kind: ConfigType, text: str) -> ConfigValue:
         elements = split_list(text)
         # An element given twice counts once, as in Kafka.
         return tuple(dict.fromkeys(elements)) if all(elements) else None
-    return text
+    return Secret(text) if kind is ConfigType.PASSWORD else text
 
 
 def _read_whole_number(text: str, bits: int) -> int | None:

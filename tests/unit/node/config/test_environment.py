@@ -155,13 +155,8 @@ def test_it_starts_with_the_meaning_it_has_there(environ, node_id, cluster_id, v
     [
         (ZOOKEEPER, r"remove zookeeper.connect for a node on its own; .*\(KAFKA_ZOOKEEPER_CONNECT"),
         (
-            APACHE | {"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": _PLAIN.replace("HOST:PLAINTEXT", "HOST:SSL")},
-            r"PLAINTEXT_HOST in listeners uses SSL, .*\(.*KAFKA_LISTENER_SECURITY_PROTOCOL_MAP",
-        ),
-        (
-            CONFLUENT
-            | {"KAFKA_AUTHORIZER_CLASS_NAME": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"},
-            r"authorizer.class.name=.*\(KAFKA_AUTHORIZER_CLASS_NAME",
+            CONFLUENT | {"KAFKA_CREATE_TOPIC_POLICY_CLASS_NAME": "acme.Policy"},
+            r"create.topic.policy.class.name=.*\(KAFKA_CREATE_TOPIC_POLICY_CLASS_NAME",
         ),
         (
             BITNAMI | {"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://:9092,CONTROLLER://:9093"},
@@ -176,7 +171,7 @@ def test_it_starts_with_the_meaning_it_has_there(environ, node_id, cluster_id, v
             r"is a placeholder; .*\(.*KAFKA_ADVERTISED_LISTENERS",
         ),
     ],
-    ids=["zookeeper", "ssl", "authorizer", "sasl", "quotes", "placeholder"],
+    ids=["zookeeper", "policy", "sasl", "quotes", "placeholder"],
 )
 def test_it_is_refused_with_the_setting_and_its_variable(environ, said):
     with pytest.raises(ConfigError, match=f"(?s){said}"):

@@ -12,16 +12,13 @@ from odradek.storage.memory_disk import MemoryDisk
 @pytest.mark.parametrize(
     ("name", "text"),
     [
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("create.topic.policy.class.name", "acme.Policy"),
         ("alter.config.policy.class.name", "acme.Policy"),
         ("client.quota.callback.class", "acme.Quotas"),
-        ("ssl.client.auth", "required"),
-        ("listener.name.external.ssl.client.auth", "required"),
     ],
 )
 def test_what_restricts_clients_and_is_not_served_is_refused(name, text):
-    with pytest.raises(ConfigError, match=f"{name}={text} restricts what clients may do"):
+    with pytest.raises(ConfigError, match=f"{name}={text} decides who clients are or what they may do"):
         NodeConfig({name: text})
     check_intent(name, "")
 
@@ -30,7 +27,6 @@ def test_what_restricts_clients_and_is_not_served_is_refused(name, text):
     ("name", "text"),
     [
         ("ssl.client.auth", "none"),
-        ("ssl.client.auth", "requested"),
         ("ssl.keystore.location", "/etc/kafka/secrets/k.jks"),
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("super.users", "User:admin"),

@@ -42,28 +42,43 @@ def test_an_unknown_name_is_one_warning(name, text):
 
 
 def test_known_names_without_effect_are_one_line_together():
-    notes = notes_on_names(
-        {"principal.builder.class": "P", "cordoned.log.dirs": "false", "num.io.threads": "3"}
-    )
+    notes = notes_on_names({"request.timeout.ms": "1", "cordoned.log.dirs": "false", "num.io.threads": "3"})
     assert [note.is_warning for note in notes] == [True, False]
-    assert notes[0].text == "these settings have no effect yet: cordoned.log.dirs, principal.builder.class"
+    assert notes[0].text == "these settings have no effect yet: cordoned.log.dirs, request.timeout.ms"
     assert notes[1].text.endswith("does not have: num.io.threads")
 
 
-def test_settings_of_security_without_effect_in_kafka_either_are_no_warning():
-    (note,) = notes_on_names(
-        {
-            "sasl.enabled.mechanisms": "PLAIN",
-            "ssl.client.auth": "requested",
-            "super.users": "User:admin",
-            "listener.name.a.ssl.keystore.location": "f",
-            "listener.name.a.plain.sasl.jaas.config": "c",
-        }
-    )
+def test_a_setting_of_one_listener_has_the_effect_of_the_setting_for_all():
+    settings = {
+        "listener.name.sasl_ssl.max.connections": "9",
+        "listener.name.sasl_ssl.gssapi.sasl.kerberos.kinit.cmd": "k",
+    }
+    (note,) = notes_on_names(settings, ["SASL_SSL"])
     assert not note.is_warning
+    assert note.text.endswith("does not have: listener.name.sasl_ssl.gssapi.sasl.kerberos.kinit.cmd")
+
+
+@pytest.mark.parametrize(
+    ("name", "meant"),
+    [
+        ("externl.ssl.client.auth", "external.ssl.client.auth"),
+        ("EXTERNAL.ssl.client.auth", "external.ssl.client.auth"),
+        ("external.ssl.client.aut", "external.ssl.client.auth"),
+        ("external.plain.sasl.jass.config", "external.plain.sasl.jaas.config"),
+        ("external.scram.sha.256.sasl.jaas.config", "external.scram-sha-256.sasl.jaas.config"),
+        ("sasl.ssl.plain.sasl.jaas.config", "sasl_ssl.plain.sasl.jaas.config"),
+    ],
+)
+def test_a_misspelt_setting_of_a_listener_gets_the_likely_name(name, meant):
+    (note,) = notes_on_names({f"listener.name.{name}": "none"}, ["INTERNAL", "EXTERNAL", "SASL_SSL"])
+    assert note.is_warning
+    assert note.text.endswith(f"is ignored; did you mean listener.name.{meant}?")
+
+
+def test_not_every_setting_exists_for_one_listener():
+    (note,) = notes_on_names({"listener.name.a.authorizer.class.name": ""})
     assert note.text.endswith(
-        ": listener.name.a.plain.sasl.jaas.config, listener.name.a.ssl.keystore.location,"
-        " sasl.enabled.mechanisms, ssl.client.auth, super.users"
+        "cannot be set for one listener and is ignored; did you mean authorizer.class.name?"
     )
 
 
@@ -71,7 +86,5 @@ def test_a_default_is_not_worth_a_line():
     assert notes_on_names({"ssl.client.auth": "none", "num.io.threads": "8", "node.id": "1"}) == ()
 
 
-def test_plugins_are_left_alone_but_listener_settings_are_named():
+def test_plugins_are_left_alone():
     assert notes_on_names({"log4j.rootLogger": "INFO", "rlmm.config.x": "1"}) == ()
-    (note,) = notes_on_names({"listener.name.a.max.connections": "9"})
-    assert note.is_warning and "listener.name.a.max.connections" in note.text

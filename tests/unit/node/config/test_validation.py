@@ -21,16 +21,14 @@ _ACCEPTED_HERE = {
     "log.cleaner.dedupe.buffer.size=100",
     "offsets.topic.compression.codec=9",
     "early.start.listeners=X",
-    "connection.failed.authentication.delay.ms=700000",
     "max.connections.per.ip.overrides=no such host!!:5",
 }
-#: Refused here: ports that do not exist, one id for two voters, and protocols that are not spoken yet.
+#: Refused here: ports that do not exist, and one id for two voters.
 _REFUSED_HERE = {
     "listeners=PLAINTEXT://:70000,CONTROLLER://:9093",
     "listeners=PLAINTEXT://:-1,CONTROLLER://:9093",
     "controller.quorum.voters=1@a:1,1@b:2; controller.quorum.bootstrap.servers",
     "controller.quorum.voters=1@a:1,1@b:2",
-    "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
 }
 
 
@@ -84,8 +82,23 @@ def test_the_same_verdict_as_kafka(verdict, changes):
         ("advertised.listeners=PLAINTEXT://0.0.0.0:9092", "an address that no client can connect to"),
         ("security.inter.broker.protocol=PLAINTEXT", "cannot be used together"),
         (
-            "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
-            "uses SSL, which Odradek does not support",
+            "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT; sasl.enabled.mechanisms=GSSAPI;"
+            " listener.name.plaintext.sasl.enabled.mechanisms=PLAIN",
+            "inter.broker.protocol=GSSAPI, but listener.name.plaintext.sasl.enabled.mechanisms has only PLAIN",
+        ),
+        (
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_SSL; sasl.enabled.mechanisms=PLAIN;"
+            " controller.quorum.voters=1@a:9093,2@b:9093",
+            "at the listener CONTROLLER with sasl.mechanism.controller.protocol=GSSAPI",
+        ),
+        (
+            "process.roles=broker; listeners=PLAINTEXT://:9092; advertised.listeners;"
+            " listener.security.protocol.map=PLAINTEXT:PLAINTEXT",
+            "controller.listener.names has CONTROLLER, which has no security protocol",
+        ),
+        (
+            "listener.name.plaintext.connections.max.reauth.ms=1h",
+            "listener.name.plaintext.connections.max.reauth.ms=1h is not valid",
         ),
         ("queued.max.request.bytes=5", "at least socket.request.max.bytes, which is 104857600"),
         ("max.connections.per.ip=0", "needs exceptions in max.connections.per.ip.overrides"),
@@ -109,10 +122,9 @@ def test_sentences(changes, sentence):
         NodeConfig(_changed(changes))
 
 
-@pytest.mark.parametrize("protocol", ["SSL", "SASL_PLAINTEXT", "SASL_SSL"])
-def test_other_protocols_are_recognised_and_refused(protocol):
-    with pytest.raises(ConfigError, match=f"uses {protocol}, which Odradek does not support yet"):
-        NodeConfig({"listeners": f"{protocol}://:9092"})
+def test_a_node_without_process_roles_needs_no_mechanism_between_nodes():
+    config = NodeConfig({"listeners": "SASL_SSL://:9092", "sasl.enabled.mechanisms": "PLAIN"})
+    assert config.security_of(config.inter_broker_listener_name).uses_sasl
 
 
 @pytest.mark.parametrize(

@@ -96,13 +96,7 @@ class TestChecks:
             (METRICS, "m", "interval.ms", "1", "from 100 to 3600000"),
             (METRICS, "m", "match", "nope=a", "client_id"),
             (METRICS, "m", "nope", "a", "nope is not a client metrics"),
-            (
-                BROKER,
-                "2",
-                "listener.name.external.ssl.client.auth",
-                "required",
-                "restricts what clients may do",
-            ),
+            (BROKER, "2", "create.topic.policy.class.name", "acme.Policy", "decides who clients are"),
         ],
     )
     def test_refused_with_a_sentence(self, image, effective, kind, name, config, value, wrong):
