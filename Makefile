@@ -8,7 +8,7 @@ SOURCES := proto storage raft node client jepsen-lite
 
 .DEFAULT_GOAL := help
 .PHONY: help start cluster test test-clients test-languages sim mutants generate fix clean
-.PHONY: bench bench-cluster bench-eos bench-grpc bench-growth bench-compaction bench-instructions bench-compare
+.PHONY: bench bench-cluster bench-eos bench-grpc bench-growth bench-compaction bench-instructions bench-compare bench-quotas
 .PHONY: jepsen jepsen-mutants jepsen-canary jepsen-tools
 .PHONY: check check-format check-lint check-types check-imports check-house
 
@@ -74,6 +74,9 @@ bench-compaction: $(VENV)/.installed-test ## measure the speed of compaction, an
 
 bench-instructions: $(VENV)/.installed-test ## count the instructions of a Produce, a Fetch and a Heartbeat (needs valgrind)
 	$(PY) -m tests.bench.instructions $(ARGS)
+
+bench-quotas: $(VENV)/.installed-test ## measure how much a client at ten times its quota delays others
+	$(PY) -m tests.bench.quotas $(ARGS)
 
 bench-compare: $(VENV)/.installed-test ## measure this checkout beside another (ARGS=path)
 	$(PY) -m tests.bench.compare $(ARGS)

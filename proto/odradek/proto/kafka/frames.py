@@ -47,12 +47,12 @@ def allocate(size: int) -> memoryview:
 class FrameReader:
     """One connection's position in its byte stream."""
 
-    __slots__ = ("_end", "_frame_bytes_max", "_have", "_large", "_shared", "_size", "_start", "_window")
+    __slots__ = ("_end", "_have", "_large", "_shared", "_size", "_start", "_window", "frame_bytes_max")
 
     def __init__(self, shared: memoryview, frame_bytes_max: int) -> None:
         assert len(shared) >= 2 * _LARGE_FROM, f"receive buffer of {len(shared)} bytes is too small"
         self._shared = shared
-        self._frame_bytes_max = frame_bytes_max
+        self.frame_bytes_max = frame_bytes_max
         # Unconsumed bytes are _window[_start:_end]; between turns _window is a stash of our own.
         self._window: memoryview | None = None
         self._start = 0
@@ -80,7 +80,7 @@ class FrameReader:
         """The frame, if the `count` bytes that arrived are exactly one. Otherwise call `buffer_updated`."""
         if self._window is None and self._large is None:
             (size,) = _LENGTH.unpack_from(self._shared)
-            if size == count - 4 and 0 <= size <= self._frame_bytes_max:
+            if size == count - 4 and 0 <= size <= self.frame_bytes_max:
                 return self._shared[4:count]
         return None
 
@@ -111,12 +111,12 @@ class FrameReader:
             return None
         start = self._start
         (size,) = _LENGTH.unpack_from(window, start)
-        if not 0 <= size <= self._frame_bytes_max:
+        if not 0 <= size <= self.frame_bytes_max:
             if size >> 16 == _TLS_HANDSHAKE:
                 raise FrameError("TLS is not supported: set security.protocol=PLAINTEXT in the client")
             if bytes(window[start : start + 4]) in _HTTP:
                 raise FrameError("this is the Kafka listener, and the client uses HTTP or gRPC")
-            raise FrameError(f"frame of {size} bytes; allowed are 0 to {self._frame_bytes_max}")
+            raise FrameError(f"frame of {size} bytes; allowed are 0 to {self.frame_bytes_max}")
         if available - 4 >= size:
             self._start = start + 4 + size
             return window[start + 4 : start + 4 + size]
