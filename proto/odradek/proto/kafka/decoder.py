@@ -33,6 +33,9 @@ from odradek.proto.kafka.source import Source
 
 Decoder = Callable[[Any, int], Any]
 
+_FEW_TAGS = 4
+"""A section with more tagged fields ends a step, because each element of an array may have thousands."""
+
 
 def compile_decoder(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
     """The function for a version that the message has."""
@@ -44,14 +47,12 @@ class _DecoderWriter:
     def __init__(self, cls: type[Message], version: int, in_steps: bool) -> None:
         self.version = version
         self.flexible = version >= cls.INFO.flexible_from
+        self.is_request = cls.INFO.key is not None and cls.__name__.endswith("Request")
         self.zero_copy = in_steps or has_records(cls, version)
         self.source = Source(
             {
                 "new": object.__new__,
                 "errors": (struct.error, IndexError, UnicodeDecodeError, DecodeError),
-                "FLOOR": primitives.MEMORY_FLOOR,
-                "PER_BYTE": primitives.MEMORY_PER_BYTE,
-                "CEILING": primitives.MEMORY_CEILING,
                 "long_uvarint": primitives.long_uvarint,
                 "read_uvarint": primitives.read_uvarint,
                 "read_tag": primitives.read_tag,
@@ -81,9 +82,9 @@ class _DecoderWriter:
             emit("n = len(b)")
             self.source.begin_steps()
             if has_arrays(cls, self.version):
-                emit("m = FLOOR + PER_BYTE * n")
-                with self.source.block("if m > CEILING:"):
-                    emit("m = CEILING")
+                emit(f"m = {primitives.MEMORY_FLOOR} + {primitives.MEMORY_PER_BYTE} * n")
+                with self.source.block(f"if m > {primitives.MEMORY_CEILING}:"):
+                    emit(f"m = {primitives.MEMORY_CEILING}")
             with self.source.block("try:"):
                 self._structure(layout_of(cls, self.version, self.flexible), 0)
             with self.source.block("except errors as error:"):
@@ -217,6 +218,8 @@ class _DecoderWriter:
             condition = f"k > {primitives.MAX_EMPTY_ELEMENTS}"
         else:
             condition = "k > n - p" if least == 1 else f"k * {least} > n - p"
+        if self.is_request:
+            condition += f" or k > {primitives.MAX_ELEMENTS}"
         with self.source.block(f"if {condition}:"):
             self.source.emit(f'fail_count("{label}", k, n - p)')
         self.source.emit(f"m -= k * {object_bytes(item.element, self.version)}")
@@ -242,7 +245,8 @@ class _DecoderWriter:
         emit = self.source.emit
         if not layout.tagged:
             with self.source.block("if b[p]:"):
-                emit("p = skip_tags(b, p, n)")
+                emit("k = b[p]; p = skip_tags(b, p, n)")
+                self.source.pause_if(f"k > {_FEW_TAGS}")
             with self.source.block("else:"):
                 emit("p += 1")
             return
@@ -253,6 +257,7 @@ class _DecoderWriter:
                 emit("k, p = long_uvarint(b, p, k)")
             with self.source.block(f"if k > {primitives.MAX_TAGS}:"):
                 emit("fail_tags(k)")
+            self.source.pause_if(f"k > {_FEW_TAGS}")
             emit(f"{tag} = -1")
             with self.source.block("for _ in range(k):"):
                 emit(f"{tag}, k, p = read_tag(b, p, n, {tag})")

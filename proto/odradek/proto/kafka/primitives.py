@@ -8,6 +8,7 @@ read from the wire.
 Limits, and why they suffice: lengths and counts are compared with the bytes that remain before anything is
 made; a tag section holds at most `MAX_TAGS` entries in ascending order; and every array is charged to a
 memory budget that grows with the frame, because an element of one byte becomes an object of a hundred.
+Nesting needs no limit here: the schema fixes it, and the bytes cannot add a level.
 Source: KIP-482; CVE-2026-111115, CVE-2026-111108, CVE-2022-34917.
 """
 
@@ -20,8 +21,11 @@ from typing import Any, Final, NoReturn
 
 from odradek.proto.kafka.schema import Buffer
 
-MAX_TAGS: Final = 64
-"""Most entries in one section of tagged fields, known and unknown together (Kafka defines at most four)."""
+MAX_TAGS: Final = 10_000
+"""Most entries in one section of tagged fields, known and unknown together. Kafka's MAX_TAGGED_FIELD_COUNT."""
+
+MAX_ELEMENTS: Final = 1_000_000
+"""Most elements of an array in a request. Kafka's MAX_ARRAY_LENGTH. Responses and stored records may have more."""
 
 MAX_EMPTY_ELEMENTS: Final = 1024
 """Most elements of an array whose elements take no bytes at all."""
@@ -159,6 +163,8 @@ def fail_length(field: str, length: int, remaining: int) -> NoReturn:
 
 
 def fail_count(field: str, count: int, remaining: int) -> NoReturn:
+    if MAX_ELEMENTS < count <= remaining:
+        raise DecodeError(f"{field} of {count} elements, more than {MAX_ELEMENTS}")
     raise DecodeError(f"{field} of {count} elements where {remaining} bytes remain")
 
 

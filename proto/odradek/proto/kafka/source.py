@@ -60,8 +60,11 @@ class Source:
 
     def count_copy(self, length: str, before_pause: str | None = None) -> None:
         """Bytes were copied. Many end the step, such as a subscription to thousands of topics."""
+        self.pause_if(f"{length} > {LONG_COPY_BYTES}", before_pause)
+
+    def pause_if(self, condition: str, before_pause: str | None = None) -> None:
         if self._in_steps:
-            with self.block(f"if {length} > {LONG_COPY_BYTES}:"):
+            with self.block(f"if {condition}:"):
                 self._pause(before_pause)
 
     def _pause(self, before: str | None) -> None:

@@ -7,14 +7,19 @@ from contextlib import contextmanager
 
 import pytest
 
-from odradek.proto.kafka.codec import DecodeError, decode, encode_to_bytes
+from odradek.proto.kafka.codec import DecodeError, decode, decode_steps, encode_to_bytes
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
-from odradek.proto.kafka.messages.metadata import DescribeTopicPartitionsRequest, MetadataRequest
-from odradek.proto.kafka.messages.offsets import OffsetDeleteRequest
+from odradek.proto.kafka.messages.fetch import FetchRequest
+from odradek.proto.kafka.messages.metadata import (
+    DescribeTopicPartitionsRequest,
+    MetadataRequest,
+    MetadataResponse,
+)
+from odradek.proto.kafka.messages.offsets import OffsetDeleteRequest, OffsetFetchRequest
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
-from odradek.proto.kafka.primitives import MAX_EMPTY_ELEMENTS, MAX_TAGS, uvarint
+from odradek.proto.kafka.primitives import MAX_EMPTY_ELEMENTS, uvarint
 from odradek.proto.kafka.schema import Message, Struct, array, int8, int32, string
 
 LARGEST_VARINT = bytes.fromhex("ffffffff0f")
@@ -39,15 +44,50 @@ def test_cve_2026_111115_a_huge_count_of_tagged_fields_allocates_nothing():
         decode_request_header(bytes.fromhex("0003 000c 00000001 ffff") + LARGEST_VARINT)
 
 
+def unknown_tags(count):
+    return uvarint(count) + b"".join(uvarint(tag) + b"\0" for tag in range(100, 100 + count))
+
+
 def test_cve_2026_111115_many_small_tagged_fields_are_refused():
     body = encode_to_bytes(MetadataRequest(topics=None), 12)[:-1]
+    header = bytes.fromhex("0003 000c 00000001 ffff")
+    for read in (
+        lambda tags: decode(MetadataRequest, 12, body + tags),
+        lambda tags: decode(Tagged, 0, tags),
+        lambda tags: decode_request_header(header + tags),
+    ):
+        assert read(unknown_tags(10_000)) is not None
+        with pytest.raises(DecodeError, match="10001 tagged fields, more than 10000"):
+            read(unknown_tags(10_001))
 
-    def tags(count):
-        return uvarint(count) + b"".join(uvarint(tag) + b"\0" for tag in range(100, 100 + count))
 
-    assert decode(MetadataRequest, 12, body + tags(MAX_TAGS)).topics is None
-    with pytest.raises(DecodeError, match="tagged fields"):
-        decode(MetadataRequest, 12, body + tags(MAX_TAGS + 1))
+def test_each_long_section_of_tagged_fields_ends_a_step():
+    body = b"\4" + (bytes(16) + b"\1" + unknown_tags(1000)) * 3 + bytes(3)
+    assert len(list(decode_steps(MetadataRequest, 12, body))) == 3
+    body = encode_to_bytes(FetchRequest(), 12)[:-1] + unknown_tags(1000)
+    assert len(list(decode_steps(FetchRequest, 12, body))) == 1
+
+
+@pytest.mark.parametrize("version", [5, 6])
+def test_an_array_of_a_request_has_at_most_a_million_elements(version):
+    def body(count):
+        topic = OffsetFetchRequest.OffsetFetchRequestTopic(partition_indexes=[0] * count)
+        return encode_to_bytes(OffsetFetchRequest(topics=[topic]), version)
+
+    assert len(decode(OffsetFetchRequest, version, body(1_000_000)).topics[0].partition_indexes) == 1_000_000
+    with pytest.raises(DecodeError, match="partition_indexes of 1000001 elements, more than 1000000"):
+        decode(OffsetFetchRequest, version, body(1_000_001))
+
+
+def test_responses_and_stored_records_may_have_longer_arrays():
+    class Stored(Message, versions="0"):
+        numbers: list[int] = array(int32, "0+")
+
+    numbers = [0] * 1_000_001
+    partition = MetadataResponse.MetadataResponsePartition(isr_nodes=numbers)
+    response = MetadataResponse(topics=[MetadataResponse.MetadataResponseTopic(partitions=[partition])])
+    for message in Stored(numbers=numbers), response:
+        assert decode(type(message), 0, encode_to_bytes(message, 0)) == message
 
 
 def test_cve_2026_111108_an_array_count_beyond_the_data_allocates_nothing():
@@ -66,8 +106,8 @@ def test_cve_2026_111108_a_count_is_bounded_by_the_least_size_of_an_element():
 
 
 def test_cve_2026_111108_small_elements_do_not_become_a_hundredfold_of_objects():
-    """Three bytes per topic on the wire, two hundred as objects: four megabytes of them are too many."""
-    count = 1_400_000
+    """Three bytes per topic on the wire, two hundred as objects: three megabytes of them are too many."""
+    count = 1_000_000
     body = bytes(1) + bytes(6) + uvarint(count + 1) + b"\1\1\0" * count + b"\0"
     with memory_below(100_000_000), pytest.raises(DecodeError, match="more memory than a frame of this size"):
         decode(ProduceRequest, 9, body)
@@ -129,7 +169,6 @@ class Tagged(Message, versions="0", flexible="0+"):
         ("01 02 03 00000001", "the field of tag 2 took 4 bytes, not the 3 declared"),
         ("01 01 01 05 61626364", "the field of tag 1 took 5 bytes, not the 1 declared"),
         ("01 01 01 00", "null in Tagged.name"),
-        ("41", "65 tagged fields, more than 64"),
     ],
 )
 def test_sections_of_known_tagged_fields(data, problem):
