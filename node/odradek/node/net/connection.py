@@ -125,7 +125,7 @@ class Connection(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
         # Why: asyncio's own writelines never tells the protocol to pause before 3.12.9 and 3.13.2 (CVE-2024-12254).
-        self._has_writelines = type(transport).__module__.startswith("uvloop")
+        self._has_writelines = type(transport).__module__.startswith(("uvloop", "odradek"))
         accepted = transport.get_extra_info("socket")
         self.descriptor = accepted.fileno() if accepted else -1
         peer = transport.get_extra_info("peername")
@@ -257,13 +257,20 @@ class Connection(asyncio.BufferedProtocol):
 
     def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
         """The socket leaves the listener and speaks another protocol. The peer must be waiting for a response."""
-        transport = self.transport
-        assert transport is not None
         self._uncork()
-        self._set_reading()
+        transport = self.transport
+        if transport is None or transport.is_closing():
+            return
         self.connection_lost(None)
         transport.set_protocol(protocol)
+        transport.set_write_buffer_limits()
+        transport.resume_reading()
         protocol.connection_made(transport)
+
+    def limit_frames(self, bytes_max: int | None) -> None:
+        """Lowers `socket.request.max.bytes` from the next frame on. None restores it."""
+        usual = self._listener.limits.frame_bytes_max
+        self._reader.frame_bytes_max = usual if bytes_max is None else min(bytes_max, usual)
 
     # -- the listener's side
 

@@ -337,3 +337,50 @@ async def test_frames_that_have_arrived_are_handled_after_the_peer_resets_the_co
     connection.connection_lost(ConnectionResetError())
     await until(lambda: session.closed.called)
     assert session.receive.call_count == 200
+
+
+async def test_a_lowered_frame_limit_holds_until_it_is_restored():
+    async with listening(ConnectionLimits(10, 10, -1, 1000)) as (listener, handlers):
+        clients = [await asyncio.open_connection("127.0.0.1", listener.port) for _ in range(2)]
+        await until(lambda: len(handlers) == 2)
+        for handler in handlers:
+            handler.connection.limit_frames(10)
+        handlers[1].connection.limit_frames(None)
+        for _, writer in clients:
+            writer.write(frame(bytes(11)))
+        assert await closed(clients[0][0])
+        assert await clients[1][0].readexactly(15) == frame(bytes(11))
+        for _, writer in clients:
+            writer.close()
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+@pytest.mark.parametrize("before", [b"", frame(b"first")])
+def test_a_socket_that_is_handed_over_leaves_the_listener_after_its_responses(new_loop, before):
+    class Shouting(asyncio.Protocol):
+        def connection_made(self, transport):
+            self.transport = transport
+
+        def data_received(self, data):
+            self.transport.write(data.upper())
+            self.transport.close()
+
+    class Switching(Echo):
+        def receive(self, frame):
+            super().receive(frame)
+            if frame == b"switch":
+                self.connection.hand_over(Shouting())
+            return True
+
+    async def switch():
+        async with listening(ConnectionLimits(10, 10, -1, 1000)) as (listener, _):
+            listener.open_session = Switching
+            reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
+            writer.write(sent := before + frame(b"switch"))
+            assert await reader.readexactly(len(sent)) == sent and not listener.connection_count
+            writer.write(b"no frame")
+            assert await asyncio.wait_for(reader.read(), 10) == b"NO FRAME"
+            writer.close()
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(switch())
