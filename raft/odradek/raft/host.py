@@ -151,6 +151,7 @@ class RaftHost:
         self._loop = loop
         self._deadlines = Deadlines(self._groups, self._now_ms, self._call_later)
         make_directory(self._disk, self.path)
+        self._disk.make_private(self.path)  # entries may hold credentials
         self._disk.sync_dir(self.path.rpartition("/")[0] or ".")  # a killed process may have made it
         self._lock = self._disk.lock(f"{self.path}/.lock")
         wal = Wal(

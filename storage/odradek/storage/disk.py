@@ -145,6 +145,9 @@ class Disk(Protocol):
     def makedirs(self, path: str) -> None:
         """Make the directory and its parents; it may exist. Raises DiskError."""
 
+    def make_private(self, path: str) -> None:
+        """Let only its owner into the directory, where this process may decide that. Raises DiskError."""
+
     def rename(self, old: str, new: str) -> None:
         """Atomic, replaces a file at `new`. Open files keep their old path: close them. DiskError."""
 

@@ -322,6 +322,9 @@ class MemoryDisk:
             elif name and self._names[name] is not None:
                 raise DiskError(path, "is a file")
 
+    def make_private(self, path: str) -> None:
+        """See `Disk.make_private`. There are no other users."""
+
     def rename(self, old: str, new: str) -> None:
         """See `Disk.rename`."""
         self.count("rename", old)

@@ -407,6 +407,15 @@ class OsDisk:
         except OSError as error:
             raise _translate(path, error) from error
 
+    def make_private(self, path: str) -> None:
+        """See `Disk.make_private`."""
+        try:
+            os.chmod(path, os.stat(path).st_mode & ~0o077)
+        except OSError as error:
+            # The directory is another user's, or its file system has no modes.
+            if error.errno not in (errno.EPERM, errno.ENOTSUP):
+                raise _translate(path, error) from error
+
     def rename(self, old: str, new: str) -> None:
         """See `Disk.rename`."""
         try:

@@ -122,10 +122,10 @@ def plain_name(name: str) -> str:
     return next((ending for ending in endings if ending in _rows()), name)
 
 
-def is_secret(name: str) -> bool:
-    """True for a password, and for a name that nobody knows: it may be a plugin's password, or a misspelt one."""
-    definition = definition_of(name)
-    return definition is None or definition.value.type is ConfigType.PASSWORD
+def is_password(name: str) -> bool:
+    """True for a known setting whose value is never shown."""
+    row = _rows().get(plain_name(name))
+    return row is not None and row[1] == "PASSWORD"
 
 
 @cache

@@ -3,29 +3,55 @@
 Decides: which variable stands for which setting. `KAFKA_` is dropped, the rest is lower-cased, `_` is a dot,
 `__` an underscore, `___` a dash. Bitnami's `KAFKA_CFG_` is read the same way. `CLUSTER_ID`, and Bitnami's two names for
 it, is the id for directories that are still empty. Variables that configure the JVM, log4j or the image itself, and
-those that Kubernetes sets for a service called kafka, stand for no setting.
+those that Kubernetes sets for a service called kafka, stand for no setting. A few others stand for one
+indirectly: they name a file in /etc/kafka/secrets, or are arguments of the JVM or of `kafka-storage format`.
 
 A value is taken as it is; the image passes it through a properties file, where backslashes mean something.
 """
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
+
+from odradek.node.config.origins import Given
+from odradek.node.config.providers import Provided, read_text
+from odradek.proto.kafka.config_types import ConfigError
 
 CLUSTER_ID: Final = "odradek.cluster.id"
 _CLUSTER_IDS: Final = ("KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "CLUSTER_ID")
 
-#: Variables of the images, their start scripts, and of Kubernetes service links. What Bitnami's image makes of users,
-#: passwords and certificates counts only for listeners that are encrypted or ask for a password.
+SECRETS_DIR: Final = "/etc/kafka/secrets"
+#: Variables that name a file there: a key store, or a file that holds a password.
+_SECRET_FILES: Final = {
+    "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
+    "KAFKA_SSL_KEYSTORE_CREDENTIALS": "ssl.keystore.password",
+    "KAFKA_SSL_KEY_CREDENTIALS": "ssl.key.password",
+    "KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
+    "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
+}
+#: What Bitnami's image makes settings of, by a part of the security protocols that need them, with what to set instead.
+_OF_BITNAMI: Final = {
+    "SASL": (
+        r"KAFKA_(CLIENT|INTER_BROKER|CONTROLLER)_(USER|PASSWORD)S?(_FILE)?",
+        "listener.name.NAME.MECHANISM.sasl.jaas.config",
+    ),
+    "SSL": (
+        r"KAFKA_(CERTIFICATE_PASSWORD(_FILE)?|TLS_.*)",
+        "ssl.keystore.location, ssl.client.auth and so on",
+    ),
+}
+
+#: Variables of the images, their start scripts, and of Kubernetes service links.
 _NOT_SETTINGS: Final = (
     r"KAFKA_(HOME|VERSION|DEBUG|DEBUG_.*|USER|(.*_)?OPTS?|LOG4J_.*|TOOLS_LOG4J_.*|JMX_.*|CLASSPATH|MODE"
     r"|SERVICE_(HOST|PORT).*|PORT|PORT_[0-9]+_.*"
     r"|(KRAFT_)?CLUSTER_ID|ENABLE_KRAFT|SKIP_KRAFT_STORAGE_INIT|(CLIENT|INTER_BROKER|CONTROLLER)_(USER|PASSWORD)S?"
     r"|CLIENT_LISTENER_NAME|CERTIFICATE_PASSWORD|TLS_.*|(BASE|VOLUME|DATA|CONF|MOUNTED_CONF|CERTS|INITSCRIPTS)_DIR"
     r"|CONF_FILE|DAEMON_.*|CUB_ZK_TIMEOUT|(NODE_ID|CONTROLLER_QUORUM_VOTERS)_COMMAND"
-    r"|(.*_)?(CLUSTER_ID|PASSWORDS?|USERS?|OPTS)_FILE)"
+    r"|SSL_(KEY|KEYSTORE|TRUSTSTORE)_(FILENAME|CREDENTIALS)|(.*_)?(CLUSTER_ID|PASSWORDS?|USERS?|OPTS)_FILE)"
 )
 
 
@@ -47,3 +73,43 @@ def variables_by_setting(environ: Mapping[str, str]) -> dict[str, str]:
         else:
             plain[variable_to_name(variable.removeprefix("KAFKA_"))] = variable
     return found | plain
+
+
+def add_environment(given: dict[str, Given], environ: Mapping[str, str]) -> None:
+    """Puts the settings of the environment over those of a file. Raises `ConfigError`."""
+    for name, variable in variables_by_setting(environ).items():
+        given[name] = Given(environ[variable], variable)
+    _add_secret_files(given, environ)
+    for path in re.findall(r"-Djava\.security\.auth\.login\.config=+(\S+)", environ.get("KAFKA_OPTS", ""))[
+        -1:
+    ]:
+        given.setdefault(
+            "odradek.sasl.jaas.file", Given(path.strip("\"'").removeprefix("file:"), "KAFKA_OPTS")
+        )
+    for voters in re.findall(r"--initial-controllers[=\s]+(\S+)", environ.get("STORAGE_FORMAT_ARGS", "")):
+        without_directories = re.sub(r":[\w-]{22}(?=,|$)", "", voters.strip("\"'"))
+        given.setdefault("controller.quorum.voters", Given(without_directories, "STORAGE_FORMAT_ARGS"))
+
+
+def _add_secret_files(given: dict[str, Given], environ: Mapping[str, str]) -> None:
+    # The images look at these variables only for such a listener name. For others they count where nothing else does.
+    is_needed = "SSL://" in environ.get("KAFKA_ADVERTISED_LISTENERS", "")
+    asks_clients = "requ" in environ.get("KAFKA_SSL_CLIENT_AUTH", "")
+    for variable, name in _SECRET_FILES.items():
+        path = f"{SECRETS_DIR}/{environ.get(variable, '')}"
+        wins = is_needed and (asks_clients or "TRUSTSTORE" not in variable)
+        if environ.get(variable) and (wins or (name not in given and os.path.exists(path))):
+            try:
+                given[name] = Given(
+                    path if name.endswith("location") else Provided(read_text(path)), variable
+                )
+            except ConfigError as error:
+                raise ConfigError(f"{variable}: {error}") from None
+
+
+def refuse_bitnami_security(protocols: Collection[str], environ: Mapping[str, str]) -> None:
+    """Raises `ConfigError` for a variable with which Bitnami's image secures a listener of these protocols."""
+    for part, (pattern, instead) in _OF_BITNAMI.items():
+        variable = next((one for one in environ if environ[one] and re.fullmatch(pattern, one)), None)
+        if variable is not None and any(part in protocol for protocol in protocols):
+            raise ConfigError(f"{variable} of Bitnami's image is not supported: remove it, and set {instead}")

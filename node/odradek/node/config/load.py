@@ -1,7 +1,7 @@
 """From a file, the environment and the command line to one `NodeConfig`.
 
 Decides: which source wins (command line over environment over file), what `--data` and `--listen` stand for, and that
-every message says where its settings were given. Reads the one file it is given and nothing else."""
+every message says where its settings were given. No message shows a password."""
 
 from __future__ import annotations
 
@@ -10,17 +10,20 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from odradek.node.config.environment import variables_by_setting
+from odradek.node.config.definitions import definition_of, is_password
+from odradek.node.config.environment import add_environment, refuse_bitnami_security
 from odradek.node.config.listeners import Listener, format_address, parse_address
 from odradek.node.config.names import Note, notes_on_names
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.origins import Given, hints, with_places
 from odradek.node.config.properties import decode, is_damaged, read_properties
+from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided, fill_in
 from odradek.node.config.security import OWN_LISTENERS
 from odradek.proto.kafka.config_types import ConfigError, split_list
 
 GRPC_LISTENER: Final = "odradek.grpc.listener"
 GRPC_PORT: Final = 50051
+_DOTTED_NAME: Final = r"[\w-]+(\.[\w-]+)+|listeners"
 #: Copied along with a value from a page or a dialogue; without meaning in any setting.
 _INVISIBLE: Final = "[\xad\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069\ufeff]"
 
@@ -55,11 +58,11 @@ def load_config(
     notes: list[Note] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
-    for name, variable in variables_by_setting(environ).items():
-        given[name] = Given(environ[variable], variable)
+    add_environment(given, environ)
     assigned = parse_assignments(assignments)
     given |= {name: Given(text, "--set") for name, text in assigned.items()}
     try:
+        notes += _fill_in(given, environ)
         if data is not None:
             _refuse_both("--data", "log.dirs", assigned)
             if not data.strip() or "," in data:
@@ -81,6 +84,7 @@ def load_config(
             settings.setdefault("odradek.grpc.required", "false")
         config = NodeConfig(settings)
         _check_locale(config)
+        refuse_bitnami_security([one.protocol for one in config.listeners], environ)
     except ConfigError as error:
         raise ConfigError(with_places(str(error), given)) from error
     on_names = notes_on_names(settings, [*config.security_map, *OWN_LISTENERS])
@@ -91,6 +95,17 @@ def load_config(
             notes.append(Note(True, with_places(f"{name}={text} is used exactly as written", given)))
     notes.extend(Note(True, with_places(text, given)) for text in _unreachable(config))
     return Loaded(config, tuple(notes), given)
+
+
+def _fill_in(given: dict[str, Given], environ: Mapping[str, str]) -> Iterator[Note]:
+    """Replaces references to config providers by their values, and warns of those that stay in a known setting."""
+    settings = {name: one.text for name, one in given.items()}
+    for name in filter(definition_of, settings):
+        text = fill_in(name, settings, environ)
+        given[name] = given[name]._replace(text=text)
+        if re.search(REFERENCE, text) and not isinstance(text, Provided):
+            warning = f"{name} is used as written: its ${{...}} names no provider of {PROVIDERS}"
+            yield Note(True, with_places(warning, given))
 
 
 def _unreachable(config: NodeConfig) -> Iterator[str]:
@@ -109,8 +124,9 @@ def parse_assignments(assignments: Sequence[str]) -> dict[str, str]:
     settings: dict[str, str] = {}
     for assignment in assignments:
         name, separator, value = assignment.partition("=")
-        if not separator or not name.strip():
-            raise ConfigError(f"--set {assignment}: expected name=value, for example num.partitions=3")
+        if not separator or not re.fullmatch(r"\s*[^\s:]+\s*", name):
+            start = re.sub(r"(?s)(?<=\S)[\s:].*|=.+", "...", assignment)  # the rest may be a password
+            raise ConfigError(f"--set {start}: expected name=value, for example num.partitions=3")
         settings[name.strip()] = value
     return settings
 
@@ -181,8 +197,15 @@ def _read(file: str, notes: list[Note]) -> dict[str, Given]:
     except OSError as error:
         raise ConfigError(f"--config {file}: {error.strerror}") from None
     given: dict[str, Given] = {}
+    last = ""
     try:
         for name, value, line in read_properties(text):
+            if is_password(last) and not re.fullmatch(_DOTTED_NAME, name):
+                # A line of a key or of a JAAS entry. As an unknown name it would be logged and described.
+                advice = f"if it belongs to {last}, end the line before it with a backslash"
+                notes.append(Note(True, f"line {line} of {file} is not a setting and is ignored: {advice}"))
+                continue
+            last = name
             if name in given and given[name].text != value:
                 lines = f"lines {given[name].line} and {line} of {file}"
                 notes.append(Note(True, f"{name} is set in {lines}: the last value counts"))

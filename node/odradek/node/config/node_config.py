@@ -12,6 +12,7 @@ KafkaConfig."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from enum import IntEnum
 from functools import cached_property
@@ -25,7 +26,6 @@ from odradek.node.config.definitions import (
     UpdateMode,
     broker_definition,
     definition_of,
-    is_secret,
     synonyms_of,
 )
 from odradek.node.config.intent import check_intent
@@ -38,8 +38,9 @@ from odradek.node.config.listeners import (
     parse_security_map,
     parse_voters,
 )
+from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided
 from odradek.node.config.security import ListenerSecurity
-from odradek.proto.kafka.config_types import HIDDEN, ConfigError, ConfigValue
+from odradek.proto.kafka.config_types import ConfigError, ConfigValue
 from odradek.storage.log_config import (
     LogConfig,
     log_config_from_broker,
@@ -79,7 +80,7 @@ class SetValue(NamedTuple):
     source: ConfigSource
 
     def __repr__(self) -> str:
-        return f"SetValue({self.name}={HIDDEN if is_secret(self.name) else self.text}, {self.source.name})"
+        return f"SetValue({self.name}, {self.source.name})"  # the text may be a password
 
 
 class _Setting(Generic[T]):
@@ -361,6 +362,10 @@ class NodeConfig:
             if synonym in settings
         ]
 
+    def written(self) -> dict[str, str]:
+        """The settings of the start, but for those whose value comes from a config provider."""
+        return {name: text for name, text in self._layers[2][1].items() if not isinstance(text, Provided)}
+
     def with_dynamic(self, cluster_wide: Mapping[str, str], per_broker: Mapping[str, str]) -> NodeConfig:
         """The same node with other values changed while running. Raises `ConfigError`."""
         return NodeConfig(self._layers[2][1], cluster_wide=cluster_wide, per_broker=per_broker)
@@ -383,6 +388,10 @@ def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:
 
     `per_broker`: the change is for one broker; otherwise for all of them.
     """
+    if name.startswith(PROVIDERS) or re.search(REFERENCE, text):
+        raise ConfigError(
+            f"{name} cannot be set so while the node runs: config providers work only at its start"
+        )
     known = broker_definition(name)
     if known is not None and known.update_mode is UpdateMode.READ_ONLY:
         raise ConfigError(f"{name} cannot be changed while the node runs")

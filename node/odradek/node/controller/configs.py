@@ -11,7 +11,7 @@ Source: KIP-133, KIP-226, KIP-339; Kafka 4.3 ConfigAdminManager and Configuratio
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import IntEnum
 
 from odradek.node.controller.effective import EffectiveConfigs
@@ -35,7 +35,7 @@ class ConfigOperation(IntEnum):
 class ConfigChange:
     name: str
     operation: int
-    value: str | None
+    value: str | None = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -106,7 +106,7 @@ def _change(change: pb.ConfigChange) -> IncrementalAlterConfigsRequest.Alterable
     chosen(change.operation, dict(pb.ConfigOperation.items()), "operation")
     operation = _OPERATIONS[change.operation]
     if operation is ConfigOperation.DELETE and change.value:
-        raise invalid(f"{change.name}: CONFIG_OPERATION_DELETE takes no value, not '{change.value}'")
+        raise invalid(f"{change.name}: CONFIG_OPERATION_DELETE takes no value")
     value = None if operation is ConfigOperation.DELETE else change.value
     return IncrementalAlterConfigsRequest.AlterableConfig(
         name=change.name, config_operation=operation, value=value

@@ -83,10 +83,9 @@ class ConfigDefinition(NamedTuple):
 
     def parse(self, text: str) -> ConfigValue:
         """The value of `text`. Raises `InvalidValueError`."""
-        text = text.strip()
-        value = _read(self.type, text)
+        value = _read(self.type, text.strip())
         if value is None or not _is_allowed(self.allowed, value):
-            shown = HIDDEN if self.type is ConfigType.PASSWORD else text
+            shown = HIDDEN if self.type is ConfigType.PASSWORD or isinstance(text, Secret) else text.strip()
             raise InvalidValueError(self.name, shown, describe_allowed(self.type, self.allowed))
         return value
 

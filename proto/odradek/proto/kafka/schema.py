@@ -29,6 +29,19 @@ NO_VERSION: Final = 1 << 15
 """Larger than any version: the first version of something that never happens."""
 
 _MISSING: Final[Any] = object()
+_SECRET_FIELDS: Final = frozenset(
+    (
+        "auth_bytes",
+        "salted_password",
+        "stored_key",
+        "server_key",
+        "hmac",
+        "value",
+        "request_data",
+        "response_data",
+    )
+)
+"""No repr shows them. A `value` is that of a setting, and the last two are whole messages in an Envelope."""
 
 
 class VersionRange(NamedTuple):
@@ -289,7 +302,7 @@ class Struct(metaclass=StructType):
 
     def __repr__(self) -> str:
         cls = _declared(type(self))
-        shown = [f"{field.name}={_show(getattr(self, field.name))}" for field in cls.FIELDS]
+        shown = [f"{field.name}={_show(field.name, getattr(self, field.name))}" for field in cls.FIELDS]
         return f"{cls.__name__}({', '.join(shown)})"
 
 
@@ -317,7 +330,9 @@ def _declared(cls: type[Struct]) -> type[Struct]:
     return cls.__bases__[1] if cls.__bases__[0] is _FrozenDefault else cls
 
 
-def _show(value: Any) -> str:
+def _show(name: str, value: Any) -> str:
+    if name in _SECRET_FIELDS and value and isinstance(value, (str, bytes, bytearray, memoryview)):
+        return "(hidden)"
     if isinstance(value, (bytes, bytearray, memoryview)) and len(value) > 64:
         return f"<{len(value)} bytes>"
     return repr(value)

@@ -4,7 +4,7 @@ Each environment starts with the meaning that it has there, or is refused with t
 
 import pytest
 
-from odradek.node.config import ConfigError, load_config
+from odradek.node.config import ConfigError, environment, load_config
 from odradek.node.config.definitions import broker_names
 from odradek.node.config.environment import CLUSTER_ID, variables_by_setting
 
@@ -170,9 +170,56 @@ def test_it_starts_with_the_meaning_it_has_there(environ, node_id, cluster_id, v
             APACHE | {"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://${HOST_IP}:9092"},
             r"is a placeholder; .*\(.*KAFKA_ADVERTISED_LISTENERS",
         ),
+        (
+            {"KAFKA_CFG_LISTENERS": "SASL_SSL://:9092", "KAFKA_CLIENT_USERS": "a"},
+            "KAFKA_CLIENT_USERS of Bitnami's image is not supported: .*sasl.jaas.config",
+        ),
+        (
+            {"KAFKA_CFG_LISTENERS": "SSL://:9092", "KAFKA_TLS_CLIENT_AUTH": "required"},
+            "KAFKA_TLS_CLIENT_AUTH of Bitnami's image is not supported: .*ssl.client.auth",
+        ),
+        (
+            {"KAFKA_ADVERTISED_LISTENERS": "SSL://a:9092", "KAFKA_SSL_KEY_CREDENTIALS": "no-such"},
+            "KAFKA_SSL_KEY_CREDENTIALS: cannot read /etc/kafka/secrets/no-such",
+        ),
     ],
-    ids=["zookeeper", "policy", "sasl", "quotes", "placeholder"],
+    ids=["zookeeper", "policy", "sasl", "quotes", "placeholder", "users", "certificates", "credentials"],
 )
 def test_it_is_refused_with_the_setting_and_its_variable(environ, said):
     with pytest.raises(ConfigError, match=f"(?s){said}"):
         load_config(environ=environ)
+
+
+@pytest.mark.parametrize(("listener", "location"), [("SSL", "SECRETS/k.jks"), ("OUTSIDE", "/elsewhere.jks")])
+def test_key_stores_and_their_passwords_are_files_among_the_secrets(
+    tmp_path, monkeypatch, listener, location
+):
+    monkeypatch.setattr(environment, "SECRETS_DIR", str(tmp_path))
+    (tmp_path / "k.jks").touch()
+    (tmp_path / "creds").write_text("abcdefgh\n")
+    environ = {
+        "KAFKA_LISTENERS": f"{listener}://:9092",
+        "KAFKA_ADVERTISED_LISTENERS": f"{listener}://a:9092",
+        "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": f"{listener}:SSL",
+        "KAFKA_SSL_KEYSTORE_LOCATION": "/elsewhere.jks",
+        "KAFKA_SSL_KEYSTORE_FILENAME": "k.jks",
+        "KAFKA_SSL_KEYSTORE_CREDENTIALS": "creds",
+        "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "not-needed",
+    }
+    config = load_config(environ=environ).config
+    assert config.value("ssl.keystore.location") == location.replace("SECRETS", str(tmp_path))
+    assert config.value("ssl.keystore.password") == "abcdefgh"
+    assert "ssl.keystore.password" not in config.written()
+
+
+def test_arguments_of_the_jvm_and_of_the_format_step_that_are_settings():
+    environ = {
+        "KAFKA_OPTS": "-Xss1m -Djava.security.auth.login.config=/etc/kafka/jaas.conf -Da=b",
+        "STORAGE_FORMAT_ARGS": "--initial-controllers 1@a:9093:HuwpaoxFHE2B-Yj6GvZ1Tw,2@b:9093:3F8JcoXA2wdo2wrJ8PZUQQ",
+    }
+    given = {}
+    environment.add_environment(given, environ)
+    assert {name: one.text for name, one in given.items()} == {
+        "odradek.sasl.jaas.file": "/etc/kafka/jaas.conf",
+        "controller.quorum.voters": "1@a:9093,2@b:9093",
+    }

@@ -1,0 +1,91 @@
+"""Config providers (KIP-421): `${NAME:PATH:KEY}` in a value stands for text from a file or the environment.
+
+Only the settings of the start are filled in. A client that may change settings could otherwise read any file of the
+node (CVE-2024-31141). Kafka keeps a reference that its provider has no value for; here it stops the start, because the
+reference itself would be the password.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from odradek.node.config.properties import decode, parse_properties
+from odradek.proto.kafka.config_types import ConfigError, Secret, split_list
+
+PROVIDERS: Final = "config.providers"
+REFERENCE: Final = r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}"
+_PACKAGE: Final = "org.apache.kafka.common.config.provider."
+_FILE, _DIRECTORY, _VARIABLE = "FileConfigProvider", "DirectoryConfigProvider", "EnvVarConfigProvider"
+
+
+class Provided(Secret):
+    """The text of a setting whose secret is kept outside the settings."""
+
+    __slots__ = ()
+
+
+def fill_in(name: str, settings: Mapping[str, str], environ: Mapping[str, str]) -> str:
+    """The text of a setting with the values of its references. Raises `ConfigError`."""
+    providers = split_list(settings.get(PROVIDERS, ""))
+
+    def value(reference: re.Match[str]) -> str:
+        provider, path, key = reference.groups("")
+        if provider not in providers:
+            return reference[0]
+        try:
+            return _look_up(f"{PROVIDERS}.{provider}", path, key, settings, environ)
+        except ConfigError as error:
+            raise ConfigError(f"{reference[0]} in {name} has no value: {error}") from None
+
+    text = re.sub(REFERENCE, value, settings[name])
+    return settings[name] if text == settings[name] else Provided(text)
+
+
+def read_text(path: str) -> str:
+    """A file that holds secrets, without the line end that editors add. Raises `ConfigError`."""
+    try:
+        return decode(Path(path).read_bytes()).rstrip("\r\n")
+    except OSError as error:
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from None
+
+
+def _look_up(
+    prefix: str, path: str, key: str, settings: Mapping[str, str], environ: Mapping[str, str]
+) -> str:
+    kind = settings.get(f"{prefix}.class", "").strip().removeprefix(_PACKAGE)
+    if kind not in (_FILE, _DIRECTORY, _VARIABLE):
+        raise ConfigError(f"{prefix}.class must be {_PACKAGE}{_FILE}, {_DIRECTORY} or {_VARIABLE}")
+    if bool(path) == (kind == _VARIABLE):
+        raise ConfigError(f"{kind} takes {'a variable without a path' if path else 'a path and a key'}")
+    if kind == _VARIABLE:
+        _check_variable(key, f"{prefix}.param.allowlist.pattern", settings)
+        if key not in environ:
+            raise ConfigError(f"the variable {key} is not set")
+        return environ[key]
+    _check_path(path, f"{prefix}.param.allowed.paths", settings)
+    if kind == _DIRECTORY:
+        if os.path.basename(key) != key:
+            raise ConfigError(f"{key} is not the name of a file in {path}")
+        return read_text(os.path.join(path, key))
+    properties = parse_properties(read_text(path))
+    if key not in properties:
+        raise ConfigError(f"{path} has no line for {key}")
+    return properties[key]
+
+
+def _check_variable(variable: str, limit: str, settings: Mapping[str, str]) -> None:
+    try:
+        if not re.fullmatch(settings.get(limit, ".*").strip(), variable):
+            raise ConfigError(f"{variable} does not match {limit}")
+    except re.error as error:
+        raise ConfigError(f"{limit} is not a regular expression: {error}") from None
+
+
+def _check_path(path: str, limit: str, settings: Mapping[str, str]) -> None:
+    allowed = [os.path.realpath(one) for one in split_list(settings.get(limit, "")) if one]
+    if allowed and not any(map(Path(os.path.realpath(path)).is_relative_to, allowed)):
+        raise ConfigError(f"{path} is outside {limit}")
