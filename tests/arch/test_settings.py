@@ -16,6 +16,7 @@ ROOT = Path(__file__).parents[2]
 
 #: Settings that `NodeConfig` itself turns into roles, listeners, directories and identity.
 _READ_BY_NODE_CONFIG = {
+    "config.providers",
     "process.roles",
     "node.id",
     "broker.id",

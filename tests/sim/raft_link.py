@@ -3,7 +3,7 @@
 That is less than a stream gives and all that Raft asks for. A broken connection is noticed as with a stream: when a
 process ends, the others hear of it (unless its machine lost its power or a link is cut), and when it is back.
 
-Requests have a connection of the simulated network each, on the port where Raft listens: their answers come late, or
+Requests have a connection of the simulated network each, on a port of their own: their answers come late, or
 never, where a link is cut, a connection breaks or a node is frozen.
 """
 
@@ -21,8 +21,9 @@ from tests.sim.network import Machine, Network, SimServer
 
 from odradek.node.ports import Address, Batch, OnAsk
 from odradek.raft.greeting import History
-from odradek.raft.ports import NotAskedError
+from odradek.raft.ports import NotAskedError, Relay
 
+_ASK_PORT = 9099
 _RECONNECT_US = 200_000
 _SIZE = struct.Struct(">i")
 OnSend = Callable[[int, int, Batch], None]
@@ -121,7 +122,7 @@ class RaftLink:
     ) -> None:
         self.machine = machine
         self.node_id = node_id
-        self.address: Address = (machine.address, 0)
+        self.address: Address = (machine.address, _ASK_PORT)
         self.on_batch = on_batch
         self.on_peer_lost = on_peer_lost
         self.on_peer_found = on_peer_found
@@ -130,6 +131,7 @@ class RaftLink:
         self._peers = dict(peers)
         self.history = History()
         self.former_peers: Mapping[int, Address] = {}
+        self.relay: Relay | None = None
         self._server: SimServer | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -140,8 +142,9 @@ class RaftLink:
     async def start(self, host: str, port: int) -> None:
         """See `RaftTransport.start`."""
         loop = asyncio.get_running_loop()
-        self._server = cast(SimServer, await loop.create_server(lambda: _Exchange(self._answer), host, port))
-        self.address = (self.machine.address, self._server.port)
+        self._server = cast(
+            SimServer, await loop.create_server(lambda: _Exchange(self._answer), *self.address)
+        )
         self._directory.on_start(self)
 
     def set_peers(self, peers: Mapping[int, Address]) -> None:
@@ -162,7 +165,7 @@ class RaftLink:
             return
 
         def deliver() -> None:
-            link = directory.links.get(address)
+            link = directory.links.get((address[0], _ASK_PORT))
             if link is not None:
                 link.on_batch(batch)
 
@@ -179,7 +182,8 @@ class RaftLink:
 
         async with asyncio.timeout(timeout_ms / 1000):
             try:
-                _, exchange = await loop.create_connection(lambda: _Exchange(on_frame), *self._peers[to])
+                host, _ = self._peers[to]
+                _, exchange = await loop.create_connection(lambda: _Exchange(on_frame), host, _ASK_PORT)
             except OSError as error:
                 raise NotAskedError(f"node {to}: {error}") from None
             try:

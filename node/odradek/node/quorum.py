@@ -21,12 +21,13 @@ from typing import Final
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.identity import METADATA_FOLDER
 from odradek.node.config.known_voters import KnownVoters, read_known_voters, write_known_voters
-from odradek.node.config.listeners import Voter, cannot_listen, format_address
+from odradek.node.config.listeners import Voter, format_address
 from odradek.node.config.shard_count import check_shard_count, note_shard_count
 from odradek.node.coordinator.loading import ShardLoading
 from odradek.node.interbroker.leader_watch import LeaderWatch
 from odradek.node.interbroker.voter_setting import VoterSetting
 from odradek.node.interbroker.voters import VoterChanges, follow
+from odradek.node.net.raft_relay import LOOPBACK, RaftRelay
 from odradek.node.ports import Address, Batch, NodePorts, OnAsk, RaftTransport
 from odradek.proto.durations import Durations
 from odradek.raft.greeting import History
@@ -82,7 +83,7 @@ class Quorum:
         self._known = known or read_known_voters(disk, config)
         self._loop = asyncio.get_running_loop()
         self._on_peer_lost = on_peer_lost
-        self.voter_ids = sorted(self._known.named)
+        self.relay = RaftRelay()
         self._transport: RaftTransport | None = None
         has_peers = any(voter.node_id != config.node_id for voter in config.quorum_voters)
         # Nodes that were given up may come back, and must learn that.
@@ -181,11 +182,15 @@ class Quorum:
         # A forced node starts even if the others have given it up, and takes no history over.
         self._transport.history = History(history.ids, history.is_blank) if self._known.given_up else history
         self._transport.former_peers = _addresses(self._known.moved_from)
-        listener = self._config.controller_listeners[0]
+        self._transport.relay = self.relay
         try:
-            await self._transport.start(listener.host, listener.port)
+            unrelayed = None if self.relay.dialer else self._config.controller_listeners[0]
+            if unrelayed:
+                self._transport.relay = None
+            await self._transport.start(*(unrelayed[1:3] if unrelayed else (LOOPBACK, 0)))
         except OSError as error:
-            raise cannot_listen(listener.address, "listeners", error) from None
+            raise ConfigError(f"Raft needs a port on {LOOPBACK}: {error}") from None
+        self.relay.port = self._transport.port
         if self._known.given_up:
             await self._refuse_to_give_up_a_quorum()
             self._transport.set_peers(_addresses(self._config.quorum_voters))
@@ -213,7 +218,7 @@ class Quorum:
             groups = [
                 self._host.open_group(
                     METADATA_GROUP + number,
-                    self.voter_ids,
+                    sorted(self._known.named),
                     machine,
                     may_found=may_found,
                     only_here=self._known.is_forced,
@@ -350,6 +355,7 @@ class Quorum:
         try:
             await self._host.stop()
         finally:
+            self.relay.port = 0
             if self._transport is not None:
                 await self._transport.stop()
 
@@ -367,6 +373,10 @@ class Quorum:
             return self._transport.address_of(node_id)
         voters = self._config.quorum_voters
         return next(((voter.host, voter.port) for voter in voters if voter.node_id == node_id), None)
+
+    @property
+    def voters(self) -> frozenset[int]:
+        return self._known.named if self._metadata is None else self._metadata.membership.voters
 
     def _receive(self, batch: Batch) -> None:
         if self._watch is not None:

@@ -14,7 +14,7 @@ be told to stop waiting.
 import asyncio
 import logging
 import re
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
@@ -243,16 +243,26 @@ class PeerLink:
         """The boundary of the task: a bug costs this stream, and the next one is tried. The reason is returned and not
         raised, because nobody looks at it when the link is stopped in that moment."""
         try:
-            return await self._converse()
+            relay = self._owner.relay
+            async with relay.proxy_to(self.address) if relay else nullcontext() as proxy:
+                return await self._converse(proxy)
         except _LinkBrokenError as broken:
             return broken
+        except OSError as error:
+            reason = "connection refused" if isinstance(error, ConnectionRefusedError) else str(error)
+            return _LinkBrokenError(reason or "no answer", is_refusal=isinstance(error, PermissionError))
         except Exception as error:
             logger.exception("the connection to node %d failed", self.peer)
             return _LinkBrokenError(repr(error))
 
-    async def _converse(self) -> _LinkBrokenError:
+    async def _converse(self, proxy: tuple[str, str] | None) -> _LinkBrokenError:
         """Returns why a stream that was up ended; raises _LinkBrokenError when there was none."""
-        channel = grpc.aio.insecure_channel(_target(self.address), options=_options(self._limits))
+        way: list[tuple[str, Any]]
+        if proxy is None:  # a proxy for the world is none for the neighbours
+            target, way = _target(self.address), [("grpc.enable_http_proxy", 0)]
+        else:
+            target, way = f"dns:///{proxy[1]}", [("grpc.http_proxy", proxy[0])]
+        channel = grpc.aio.insecure_channel(target, options=_options(self._limits) + way)
         try:
             call: Any = channel.stream_stream(METHOD)(metadata=(WANTS_RECEIPTS,))
             welcome = await self._greet(call)
@@ -399,7 +409,6 @@ def _options(limits: TransportLimits) -> list[tuple[str, Any]]:
         ("grpc.keepalive_timeout_ms", limits.keepalive_timeout_ms),
         ("grpc.http2.ping_timeout_ms", limits.keepalive_timeout_ms),
         ("grpc.http2.max_pings_without_data", 0),
-        ("grpc.enable_http_proxy", 0),  # a proxy for the world is none for the neighbours
         ("grpc.enable_retries", 0),
         ("grpc.use_local_subchannel_pool", 1),  # see the module's docstring
     ]

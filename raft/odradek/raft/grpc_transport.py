@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from .core.messages import Message
 from .greeting import PROTOCOL_VERSION, Address, Greeter, Hello, History, Refusal, Welcome
 from .peer_addresses import PeerAddresses
-from .ports import NotAskedError
+from .ports import NotAskedError, Relay
 from .transport_limits import TransportLimits
 
 if TYPE_CHECKING:
@@ -69,6 +69,8 @@ class GrpcTransport:
         """Of the log here; may be set until `start`."""
         self.former_peers: Mapping[int, Address] = {}
         """Where peers listened before the setting changed, as a second try; may be set until `start`."""
+        self.relay: Relay | None = None
+        """May be set until `start`."""
         self._greeter = Greeter(node_id, self._peers)
         self._links: dict[int, PeerLink] = {}
         self._server: RaftServer | None = None
@@ -181,10 +183,11 @@ class GrpcTransport:
         """A peer says that the cluster goes on without the log of this node."""
         self.history.give_up(reason)
 
-    def on_hello(self, hello: Hello, source: str) -> Welcome | Refusal:
-        """`source` is the caller's address, for the log."""
+    def on_hello(self, hello: Hello, caller: str) -> Welcome | Refusal:
+        """`caller` is gRPC's name for the other end of the connection."""
+        source, objection = self.relay.caller(caller) if self.relay else (caller, "")
         cluster_id, history = self._cluster_id(), self.history
-        refusal = self._greeter.judge(hello, cluster_id, history)
+        refusal = Refusal(objection) if objection else self._greeter.judge(hello, cluster_id, history)
         link = self._links.get(hello.node_id)
         if refusal is not None:
             if refusal.redial and link is not None:

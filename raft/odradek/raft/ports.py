@@ -4,9 +4,22 @@ Decides nothing. Everything here is called on the event loop's thread.
 """
 
 from collections.abc import Iterator, Sequence
+from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
 from .core.messages import Message
+
+
+class Relay(Protocol):
+    """Stands between the gRPC transport and the network, for a node whose port serves another protocol too."""
+
+    def caller(self, peer: str) -> tuple[str, str]:
+        """For gRPC's name of a caller: its true address, and why it is refused (empty if it is not)."""
+
+    def proxy_to(self, address: tuple[str, int]) -> AbstractAsyncContextManager[tuple[str, str] | None]:
+        """An HTTP proxy and the target to ask it for, good for one connection. None: dial directly.
+
+        Raises OSError, and PermissionError where the peer refuses this node."""
 
 
 class StateMachine(Protocol):

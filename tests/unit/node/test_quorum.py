@@ -41,8 +41,7 @@ class Network:
         return self
 
     async def start(self, host, port):
-        if port == 1:
-            raise OSError(13, "Permission denied")
+        """Nothing to open."""
 
     def send(self, to, batch):
         asyncio.get_running_loop().call_soon(self._deliver, to, batch)
@@ -81,12 +80,12 @@ class Machine:
         """Nobody asks."""
 
 
-def config(node_id, voters, controller_port=19093):
+def config(node_id, voters):
     return NodeConfig(
         {
             "process.roles": "broker,controller",
             "node.id": str(node_id),
-            "listeners": f"PLAINTEXT://h:9092,CONTROLLER://h:{controller_port}",
+            "listeners": "PLAINTEXT://h:9092,CONTROLLER://h:19093",
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(f"{one}@h:{one}" for one in range(1, voters + 1)),
             "controller.quorum.fetch.timeout.ms": "50",
@@ -98,7 +97,7 @@ def failed(error):
     raise AssertionError("consensus failed") from error
 
 
-def made(network, node_id, voters, controller_port=19093, disk=None, fail=failed):
+def made(network, node_id, voters, disk=None, fail=failed):
     ports = replace(
         system_ports(asyncio.get_running_loop()),
         random=Random(node_id),
@@ -110,7 +109,7 @@ def made(network, node_id, voters, controller_port=19093, disk=None, fail=failed
         return b"%d: %s" % (node_id, frame)
 
     return Quorum(
-        config(node_id, voters, controller_port),
+        config(node_id, voters),
         ports,
         disk or MemoryDisk(),
         lambda: "c",
@@ -260,14 +259,6 @@ async def test_a_voter_is_taken_out_and_comes_back_in_all_groups():
         assert machine.applied == [b"agreed"], "who only learns has it too"
     await change({1, 2, 3})
     await everywhere({1, 2, 3})
-
-
-@in_virtual_time
-async def test_an_address_that_cannot_be_had_is_named():
-    quorum = made(Network(), 1, 3, controller_port=1)
-    with pytest.raises(ConfigError, match="cannot listen on h:1: Permission denied"):
-        await quorum.start()
-    await quorum.stop()
 
 
 async def write_and_damage(disks):

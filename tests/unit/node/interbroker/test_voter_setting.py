@@ -40,6 +40,7 @@ class Link:
         return [link for link in links if link is not None and self.node_id in link.peers]
 
     async def start(self, host, port):
+        self.port = port
         self.cluster.links[self.node_id] = self
         for other in self.others():
             other.on_found(self.node_id)

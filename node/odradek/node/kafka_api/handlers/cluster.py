@@ -11,11 +11,13 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Final
 
-from odradek.node.app.api import Api, Resource
+from odradek.node.app.api import Api, Owner, Resource
 from odradek.node.app.calls import NoAnswerError, after
+from odradek.node.app.cluster import BrokerAddress
 from odradek.node.app.context import RequestContext
 from odradek.node.controller.features import SUPPORTED, FeatureUpdate, UpgradeType, is_supported
 from odradek.node.controller.operations import ControllerError
+from odradek.node.net.peer import CLIENT_ID
 from odradek.node.services import Services
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
@@ -30,9 +32,25 @@ from odradek.proto.kafka.messages.cluster import (
 _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 _BROKERS: Final = 1
 _CONTROLLERS: Final = 2
+_ENDPOINT_TYPES: Final = {_BROKERS: "brokers", _CONTROLLERS: "controllers"}
 _ASK_TIMEOUT_S: Final = 2
 _TELEMETRY: Final = (ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY)
 """Advertised only by a node that can show the metrics, because each librdkafka client logs a line about them."""
+_ALSO_ON_CONTROLLERS: Final = (
+    ApiKey.API_VERSIONS,
+    ApiKey.SASL_HANDSHAKE,
+    ApiKey.SASL_AUTHENTICATE,
+    ApiKey.DESCRIBE_CLUSTER,
+    ApiKey.DESCRIBE_CONFIGS,
+    ApiKey.DESCRIBE_ACLS,
+    ApiKey.DESCRIBE_DELEGATION_TOKEN,
+    ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
+)
+
+
+def is_served_by_controllers(api: Api) -> bool:
+    """Whether a controller listener has the API."""
+    return api.owner is Owner.CONTROLLER or api.is_inter_broker or api.key in _ALSO_ON_CONTROLLERS
 
 
 def api_versions(
@@ -44,7 +62,9 @@ def api_versions(
     if version >= 3:
         node.client_metrics.note_software(context, *software)
     response = ApiVersionsResponse(finalized_features_epoch=node.image.applied_index)
-    response.api_keys = _advertised(tuple(node.calls.apis.values()), bool(node.config.http_listener))
+    is_controller = context.listener in node.config.controller_listener_names
+    table = tuple(node.calls.apis.values())
+    response.api_keys = _advertised(table, is_controller, bool(node.config.http_listener))
     response.supported_features = [
         response.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
         for name, levels in sorted(SUPPORTED.items())
@@ -59,7 +79,9 @@ def api_versions(
 
 
 @cache
-def _advertised(table: tuple[Api, ...], has_telemetry: bool) -> list[ApiVersionsResponse.ApiVersion]:
+def _advertised(
+    table: tuple[Api, ...], is_controller: bool, has_telemetry: bool
+) -> list[ApiVersionsResponse.ApiVersion]:
     return [
         ApiVersionsResponse.ApiVersion(
             api_key=api.key,
@@ -69,26 +91,36 @@ def _advertised(table: tuple[Api, ...], has_telemetry: bool) -> list[ApiVersions
             max_version=5 if api.key is ApiKey.INIT_PRODUCER_ID else api.max_version,
         )
         for api in sorted(table)
-        if not api.is_inter_broker and (has_telemetry or api.key not in _TELEMETRY)
+        if (is_served_by_controllers(api) if is_controller else not api.is_inter_broker)
+        and api.key < ApiKey.OPEN_RAFT_STREAM  # from there on they are not Kafka's
+        and (has_telemetry or api.key not in _TELEMETRY)
     ]
 
 
 def describe_cluster(
     node: Services, context: RequestContext, request: DescribeClusterRequest, version: int
 ) -> DescribeClusterResponse:
-    if request.endpoint_type != _BROKERS:
-        if request.endpoint_type == _CONTROLLERS:
-            error = ErrorCode.MISMATCHED_ENDPOINT_TYPE
-            message = "this listener describes brokers, not controllers"
-        else:
-            error = ErrorCode.UNSUPPORTED_ENDPOINT_TYPE
-            message = f"endpoint type {request.endpoint_type} is unknown: 1 is brokers, 2 is controllers"
+    served = _CONTROLLERS if context.listener in node.config.controller_listener_names else _BROKERS
+    if request.endpoint_type not in _ENDPOINT_TYPES:
+        message = f"endpoint type {request.endpoint_type} is unknown: 1 is brokers, 2 is controllers"
+        return DescribeClusterResponse(error_code=ErrorCode.UNSUPPORTED_ENDPOINT_TYPE, error_message=message)
+    if request.endpoint_type != served:
+        # Version 0 has neither the field nor its error.
+        error = ErrorCode.MISMATCHED_ENDPOINT_TYPE if version else ErrorCode.INVALID_REQUEST
+        message = (
+            f"this listener describes {_ENDPOINT_TYPES[served]}, not {_ENDPOINT_TYPES[request.endpoint_type]}"
+        )
         return DescribeClusterResponse(error_code=error, error_message=message)
-    brokers = node.cluster.brokers(context, include_fenced=request.include_fenced_brokers)
+    if served == _CONTROLLERS:
+        controller_id, brokers = _controllers(node, context)
+    else:
+        controller_id = node.cluster.controller_id
+        brokers = node.cluster.brokers(context, include_fenced=request.include_fenced_brokers)
     asks_operations = request.include_cluster_authorized_operations
     return DescribeClusterResponse(
         cluster_id=node.image.cluster_id,
-        controller_id=node.cluster.controller_id,
+        endpoint_type=served,
+        controller_id=controller_id,
         brokers=[
             DescribeClusterResponse.DescribeClusterBroker(
                 broker_id=broker.broker_id,
@@ -101,6 +133,25 @@ def describe_cluster(
         ],
         cluster_authorized_operations=Resource.CLUSTER.authorized_operations(asks_operations),
     )
+
+
+def _controllers(node: Services, context: RequestContext) -> tuple[int, list[BrokerAddress]]:
+    """The active controller, and where the client reaches the controllers."""
+    quorum, active_id = node.quorum, node.controller.active_controller_id
+    advertised = node.config.advertised_listeners.get(context.listener)
+    own = (
+        (advertised and advertised.host) or context.local_host,
+        (advertised and advertised.port) or context.local_port,
+    )
+    addresses = {node.node_id: own}
+    if context.listener == node.config.controller_listener_names[0]:
+        for node_id in {*quorum.voters, *node.image.controllers}:
+            if (node_id != node.node_id or not advertised) and (address := quorum.address_of(node_id)):
+                addresses[node_id] = address
+    elif active_id is not None and context.client_id != CLIENT_ID:
+        active_id = node.node_id  # it knows only the first listener of the others, and forwards to them
+    controllers = [BrokerAddress(node_id, *address, None) for node_id, address in sorted(addresses.items())]
+    return -1 if active_id is None else active_id, controllers
 
 
 async def update_features(
