@@ -22,7 +22,9 @@ from typing import Any
 TARGET = Path(__file__).resolve().parents[1] / "odradek" / "proto" / "kafka" / "messages"
 FOLDER = "common/message/"
 
-OWN_APIS = {10000: "OpenRaftStream"}
+OWN_APIS = dict(
+    enumerate(("OpenRaftStream", "PollController", "AnswerController", "ReadIndex", "FindQuorum"), 10000)
+)
 """Those of `messages/between_nodes`, which is written by hand."""
 
 FAMILIES: dict[str, list[int | str]] = {

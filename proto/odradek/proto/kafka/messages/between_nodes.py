@@ -2,7 +2,18 @@
 
 from __future__ import annotations
 
-from odradek.proto.kafka.schema import Message, int16, string
+from odradek.proto.kafka.schema import (
+    Message,
+    Struct,
+    array,
+    boolean,
+    int16,
+    int32,
+    int64,
+    octets,
+    string,
+    uuid,
+)
 
 
 class OpenRaftStreamRequest(Message, key=10000, versions="0", flexible="0+"):
@@ -12,3 +23,92 @@ class OpenRaftStreamRequest(Message, key=10000, versions="0", flexible="0+"):
 class OpenRaftStreamResponse(Message, key=10000, versions="0", flexible="0+"):
     error_code: int = int16("0+")
     error_message: str | None = string("0+", nullable="0+", default=None)
+
+
+class PollControllerRequest(Message, key=10001, versions="0", flexible="0+"):
+    """Waits until the controller has news for a broker.
+
+    `groups`: the Raft groups that this controller led in its last response. `working_on`: the ids of its relayed
+    requests that the broker has taken and not answered yet.
+    """
+
+    broker_id: int = int32("0+")
+    applied_index: int = int64("0+")
+    wants_snapshot: bool = boolean("0+")
+    max_wait_ms: int = int32("0+")
+    groups: list[int] = array(int32, "0+")
+    working_on: list[int] = array(int64, "0+")
+
+
+class PollControllerResponse(Message, key=10001, versions="0", flexible="0+"):
+    """Only the active controller sends metadata. `needs_snapshot`: it no longer has the next entry of the broker."""
+
+    class Leadership(Struct):
+        group: int = int32("0+")
+        term: int = int64("0+")
+
+    class Voter(Struct):
+        node_id: int = int32("0+")
+        host: str = string("0+")
+        port: int = int32("0+")
+
+    class Entry(Struct):
+        previous_index: int = int64("0+")
+        index: int = int64("0+")
+        data: bytes = octets("0+")
+
+    class Relayed(Struct):
+        request_id: int = int64("0+")
+        frame: bytes = octets("0+")
+
+    error_code: int = int16("0+")
+    node_id: int = int32("0+")
+    leads: list[Leadership] = array("Leadership", "0+")
+    voters: list[Voter] = array("Voter", "0+")
+    entries: list[Entry] = array("Entry", "0+")
+    needs_snapshot: bool = boolean("0+")
+    snapshot_index: int = int64("0+")
+    snapshot: bytes = octets("0+")
+    relayed: list[Relayed] = array("Relayed", "0+")
+
+
+class AnswerControllerRequest(Message, key=10002, versions="0", flexible="0+"):
+    """The response of a broker to a relayed request."""
+
+    broker_id: int = int32("0+")
+    request_id: int = int64("0+")
+    frame: bytes = octets("0+")
+
+
+class AnswerControllerResponse(Message, key=10002, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+
+
+class ReadIndexRequest(Message, key=10003, versions="0", flexible="0+"):
+    """Asks for an index of the metadata log that covers everything committed before."""
+
+
+class ReadIndexResponse(Message, key=10003, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    index: int = int64("0+")
+
+
+class FindQuorumRequest(Message, key=10004, versions="0", flexible="0+"):
+    """A controller asks another one which quorum it belongs to."""
+
+
+class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
+    class Controller(Struct):
+        node_id: int = int32("0+")
+        host: str = string("0+")
+        port: int = int32("0+")
+
+    error_code: int = int16("0+")
+    node_id: int = int32("0+")
+    directory_id: bytes = uuid("0+")
+    cluster_id: str = string("0+")
+    has_log: bool = boolean("0+")
+    leader_id: int = int32("0+", default=-1)
+    voters: list[int] = array(int32, "0+")
+    """Without a log: those that it would found a quorum with."""
+    controllers: list[Controller] = array("Controller", "0+")

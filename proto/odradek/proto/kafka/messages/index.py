@@ -101,6 +101,10 @@ class ApiKey(IntEnum):
     STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93
     UNREGISTER_CONTROLLER = 94
     OPEN_RAFT_STREAM = 10000
+    POLL_CONTROLLER = 10001
+    ANSWER_CONTROLLER = 10002
+    READ_INDEX = 10003
+    FIND_QUORUM = 10004
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -197,4 +201,8 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     93: ("StreamsGroupTopologyDescriptionUpdate", "streams", 0, 0, 0, False),
     94: ("UnregisterController", "cluster", 0, 0, 0, False),
     10000: ("OpenRaftStream", "between_nodes", 0, 0, 0, False),
+    10001: ("PollController", "between_nodes", 0, 0, 0, False),
+    10002: ("AnswerController", "between_nodes", 0, 0, 0, False),
+    10003: ("ReadIndex", "between_nodes", 0, 0, 0, False),
+    10004: ("FindQuorum", "between_nodes", 0, 0, 0, False),
 }
