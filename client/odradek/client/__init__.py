@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from odradek.client.consumer import Consumer as Consumer
     from odradek.client.errors import (
         AccessDeniedError,
+        AuthenticationError,
         CallTimeoutError,
         ClosedError,
         CommitFailedError,
@@ -39,11 +40,13 @@ if TYPE_CHECKING:
     )
     from odradek.client.producer import Producer as Producer
     from odradek.client.records import ConsumerRecord, OutputRecord, Position, RecordMetadata, TopicPartition
+    from odradek.client.security import Security as Security
     from odradek.client.serializers import json_deserializer, json_serializer
 
 __all__ = [
     "AccessDeniedError",
     "Admin",
+    "AuthenticationError",
     "CallTimeoutError",
     "ClosedError",
     "CommitFailedError",
@@ -66,6 +69,7 @@ __all__ = [
     "Producer",
     "RecordMetadata",
     "RecordTooLargeError",
+    "Security",
     "SequenceError",
     "TopicExistsError",
     "TopicPartition",
@@ -84,6 +88,7 @@ _MODULES = {
     "Position": "records",
     "Producer": "producer",
     "RecordMetadata": "records",
+    "Security": "security",
     "TopicPartition": "records",
     "json_deserializer": "serializers",
     "json_serializer": "serializers",

@@ -41,6 +41,7 @@ from odradek.client.descriptions import (
 )
 from odradek.client.errors import OdradekError, from_proto, from_reason
 from odradek.client.records import Position, TopicPartition, isolation_of
+from odradek.client.security import Security
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import group_service_pb2 as group_pb
@@ -58,9 +59,14 @@ class Admin:
     `timeout_ms` limits each call with all its retries. Belongs to one event loop."""
 
     def __init__(
-        self, bootstrap: str, *, client_id: str = DEFAULT_CLIENT_ID, timeout_ms: int = DEFAULT_TIMEOUT_MS
+        self,
+        bootstrap: str,
+        *,
+        client_id: str = DEFAULT_CLIENT_ID,
+        timeout_ms: int = DEFAULT_TIMEOUT_MS,
+        security: Security | None = None,
     ) -> None:
-        self._connection = Connection(bootstrap, client_id=client_id)
+        self._connection = Connection(bootstrap, client_id=client_id, security=security)
         self._timeout_ms = timeout_ms
 
     async def __aenter__(self) -> Admin:

@@ -3,14 +3,16 @@
 Decides: which node gets a call that any node can answer, and when the next node is tried. Does not decide what a call
 means: the caller gives the method (`Method`).
 
-A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`. Every
-failure is raised as an `OdradekError`. An address that cannot be reached gets one warning, until it answers again.
+A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`, and
+the login. Every failure is raised as an `OdradekError`. An address that cannot be reached gets one warning, until it
+answers again.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from random import Random
@@ -19,8 +21,16 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 import grpc
 import grpc.aio
 
-from odradek.client.errors import ClosedError, FailedCall, NodeUnavailableError, OdradekError, from_rpc
+from odradek.client.errors import (
+    AuthenticationError,
+    ClosedError,
+    FailedCall,
+    NodeUnavailableError,
+    OdradekError,
+    from_rpc,
+)
 from odradek.client.event_loop import check_loop, on_channel_closed
+from odradek.client.security import Security
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -35,6 +45,9 @@ CONNECT_TIMEOUT_MS: Final = 5_000
 SILENCE_S: Final = 3.0
 """A new channel that has neither connected nor failed by then is reported. A name lookup can take much longer."""
 
+_CLOSED_AT_ONCE: Final = re.compile(
+    "failed to connect.*(closed|reset|broken pipe|handshake|verification)", re.IGNORECASE
+)
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
 
@@ -102,8 +115,16 @@ class Connection:
     """
 
     def __init__(
-        self, bootstrap: str, *, client_id: str = DEFAULT_CLIENT_ID, random: Random | None = None
+        self,
+        bootstrap: str,
+        *,
+        client_id: str = DEFAULT_CLIENT_ID,
+        security: Security | None = None,
+        random: Random | None = None,
     ) -> None:
+        if not isinstance(security, Security | None):
+            raise TypeError(f"security must be a Security, not {type(security).__name__}")
+        self._security = security or Security(tls=False)
         self._bootstrap = parse_addresses(bootstrap)
         self._learnt: tuple[str, ...] = ()
         self._metadata = (("client-id", client_id),)
@@ -162,9 +183,13 @@ class Connection:
     def on_answer(self, address: str) -> None:
         self._unreachable.pop(address, None)
 
-    def on_failure(self, address: str, failed: FailedCall) -> OdradekError:
+    async def on_failure(self, address: str, failed: FailedCall) -> OdradekError:
         """The error for a call or stream to `address` that ended with a status."""
         error = from_rpc(failed)
+        is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(failed.details() or "")
+        if is_suspect and (why := await self._security.why_refused(address)):
+            self.avoid(address)
+            return AuthenticationError("TLS_FAILED", f"{address}: {why}", status="UNAUTHENTICATED")
         # These reasons are gRPC's own. A node gives one of Kafka's.
         if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
             # A deadline says less than an earlier reason, and may be only the last millisecond of a caller's.
@@ -247,6 +272,7 @@ class Connection:
     ) -> ResponseT:
         """Ask the node at `address`, once. OdradekError."""
         check_loop(self._loop)
+        metadata = self._metadata + self._security.metadata()
         key = (address, method.name)
         callable_ = self._callables.get(key)
         if callable_ is None:
@@ -257,9 +283,9 @@ class Connection:
             )
             self._callables[key] = callable_
         try:
-            response: ResponseT = await callable_(request, timeout=timeout_ms / 1000, metadata=self._metadata)
+            response: ResponseT = await callable_(request, timeout=timeout_ms / 1000, metadata=metadata)
         except grpc.aio.AioRpcError as failed:
-            error = self.on_failure(address, failed)
+            error = await self.on_failure(address, failed)
         except grpc.aio.UsageError as failed:
             raise self._closed_error() from failed
         except asyncio.CancelledError:
@@ -274,13 +300,14 @@ class Connection:
         raise error
 
     def open_stream(self, address: str, method: Method[Any, Any]) -> Stream:
-        """A bidirectional stream to the node at `address`. Failures leave as `grpc.aio.AioRpcError`."""
+        """A bidirectional stream to the node at `address`. Raises OdradekError, and later `AioRpcError`."""
+        metadata = self._metadata + self._security.metadata()
         stream = self._channel(address).stream_stream(
             method.path,
             request_serializer=method.request.SerializeToString,
             response_deserializer=method.response.FromString,
         )
-        call: Stream = stream(metadata=self._metadata)
+        call: Stream = stream(metadata=metadata)
         return call
 
     def _channel(self, address: str) -> grpc.aio.Channel:
@@ -288,7 +315,7 @@ class Connection:
             raise self._closed_error()
         channel = self._channels.get(address)
         if channel is None:
-            channel = grpc.aio.insecure_channel(address, options=CHANNEL_OPTIONS)
+            channel = self._security.open_channel(address, CHANNEL_OPTIONS)
             self._channels[address] = channel
             self._loop = asyncio.get_running_loop()
             self._timers.append(self._loop.call_later(SILENCE_S, self._on_silence, address))

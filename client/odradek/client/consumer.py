@@ -33,6 +33,7 @@ from odradek.client.records import (
     V,
     check_settings,
 )
+from odradek.client.security import Security
 from odradek.client.serializers import converter_of, deserialized
 
 Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
@@ -67,6 +68,7 @@ class ConsumerSettings(TypedDict, Generic[V, K], total=False):
     on_assigned: Callback | None
     on_revoked: Callback | None
     client_id: str
+    security: Security | None
 
 
 class Consumer(Generic[V, K]):
@@ -100,8 +102,8 @@ class Consumer(Generic[V, K]):
     * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_deserializer`.
     * `on_assigned`, `on_revoked`: functions or coroutine functions, called with partitions. No record is handed out
       while they run, so they must not ask for records. A rebalance calls `on_revoked` with all partitions, and waits
-      for it; if they were lost without a warning, with the lost ones. Then `on_assigned` gets all
-      partitions of the new assignment.
+      for it; if they were lost without a warning, with the lost ones. Then `on_assigned` gets the new assignment.
+    * `security`: TLS and the login, as a `Security`.
 
     When its node fails, the consumer continues at another one, behind the last record that it handed out.
     """
@@ -118,17 +120,15 @@ class Consumer(Generic[V, K]):
         }
         self._of_key = converter_of(settings, "key_deserializer")
         self._of_value = converter_of(settings, "value_deserializer")
-        for name in ("on_assigned", "on_revoked", "key_deserializer", "value_deserializer"):
-            chosen.pop(name, None)
+        chosen = {name: value for name, value in chosen.items() if name in Plan.__dataclass_fields__}
         client_id = settings.get("client_id", DEFAULT_CLIENT_ID)
-        chosen.pop("client_id", None)
         topics = settings.get("topics", ())
         if isinstance(topics, str):
             raise ValueError(TOPICS_ARE_A_LIST)
         chosen["topics"] = tuple(topics)
         chosen["instance_id"] = settings.get("instance_id") or f"{client_id}-{uuid.uuid4().hex}"
         self._plan = Plan(**chosen)  # type: ignore[arg-type]
-        self._connection = Connection(bootstrap, client_id=client_id)
+        self._connection = Connection(bootstrap, client_id=client_id, security=settings.get("security"))
         self._state = (ExactlyOnceState if self._plan.exactly_once else ConsumerState)(self._plan)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._turn_ends_ms = 0

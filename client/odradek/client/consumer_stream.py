@@ -16,7 +16,7 @@ import grpc.aio
 
 from odradek.client.connection import Connection, Method, unavailable
 from odradek.client.consumer_state import ConsumerState
-from odradek.client.errors import ClosedError, OdradekError
+from odradek.client.errors import OdradekError
 from odradek.client.event_loop import steady_ms
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_service_pb2 as pb
@@ -134,13 +134,17 @@ class StreamKeeper:
     def _is_final(self, error: OdradekError) -> bool:
         if error.status in _AGAIN:
             return not self._was_answered and steady_ms() - self._begun_ms > FIRST_CONTACT_MS
+        if (
+            error.status == "UNAUTHENTICATED"
+        ):  # a stream ends when its login expires, and the next one logs in again
+            return not self._was_answered or self._failures > 0
         return error.status not in _FEW_TIMES or self._failures >= FEW
 
     async def _serve(self, address: str) -> OdradekError:
         """One stream, from its first request to its end. Returns why it ended."""
         try:
             stream = self._connection.open_stream(address, CONSUME)
-        except ClosedError as error:
+        except OdradekError as error:
             return error
         writer: asyncio.Task[None] | None = None
         try:
@@ -155,11 +159,11 @@ class StreamKeeper:
                 self._on_change()
             return unavailable("the node ended the stream")
         except grpc.aio.AioRpcError as failed:
-            return self._connection.on_failure(address, failed)
+            return await self._connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
             # What gRPC raises for a stream that failed before anything could be written to it.
             ended = _Ended(await stream.code(), await stream.details(), await stream.trailing_metadata())
-            return self._connection.on_failure(address, ended)
+            return await self._connection.on_failure(address, ended)
         finally:
             self._is_answered = False
             if writer is not None:

@@ -133,6 +133,10 @@ class AccessDeniedError(OdradekError):
     """The caller has no permission for this, or is not authenticated."""
 
 
+class AuthenticationError(AccessDeniedError):
+    """The node refused the login, or TLS failed (reason TLS_FAILED). A retry does not help."""
+
+
 class InvalidRequestError(OdradekError):
     """An argument is not allowed. The message says what is allowed."""
 
@@ -200,8 +204,9 @@ _BY_REASON: Final = _table(
     (
         AccessDeniedError,
         "TOPIC_AUTHORIZATION_FAILED GROUP_AUTHORIZATION_FAILED CLUSTER_AUTHORIZATION_FAILED "
-        "SASL_AUTHENTICATION_FAILED PERMISSION_DENIED UNAUTHENTICATED",
+        "TRANSACTIONAL_ID_AUTHORIZATION_FAILED PERMISSION_DENIED",
     ),
+    (AuthenticationError, "SASL_AUTHENTICATION_FAILED UNAUTHENTICATED"),
     (
         InvalidRequestError,
         "INVALID_ARGUMENT INVALID_REQUEST INVALID_CONFIG INVALID_PARTITIONS INVALID_REPLICATION_FACTOR "
@@ -215,7 +220,8 @@ _BY_STATUS: Final = _table(
     (NodeUnavailableError, "UNAVAILABLE"),
     (CallTimeoutError, "DEADLINE_EXCEEDED"),
     (InvalidRequestError, "INVALID_ARGUMENT"),
-    (AccessDeniedError, "PERMISSION_DENIED UNAUTHENTICATED"),
+    (AccessDeniedError, "PERMISSION_DENIED"),
+    (AuthenticationError, "UNAUTHENTICATED"),
 )
 
 

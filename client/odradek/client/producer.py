@@ -29,6 +29,7 @@ from odradek.client.producer_encoding import codec_number
 from odradek.client.producer_sender import Sender
 from odradek.client.producer_transactions import Transactions
 from odradek.client.records import Headers, K, RecordMetadata, V, check_int, check_settings
+from odradek.client.security import Security
 from odradek.proto.kafka.partitioner import Partitioner, partition_for
 from odradek.v1 import record_pb2
 
@@ -44,6 +45,7 @@ class ProducerSettings(TypedDict, Generic[V, K], total=False):
     """The keyword arguments of `Producer`."""
 
     client_id: str
+    security: Security | None
     acks: Literal["all", "leader"]
     linger_ms: int
     batch_bytes: int
@@ -61,6 +63,7 @@ class ProducerSettings(TypedDict, Generic[V, K], total=False):
 @dataclass(frozen=True, slots=True)
 class _Settings:
     client_id: str = DEFAULT_CLIENT_ID
+    security: Security | None = None
     acks: str = "all"
     linger_ms: int = 5
     batch_bytes: int = 512 * 1024
@@ -107,6 +110,7 @@ class Producer(Generic[V, K]):
     * `key_serializer`, `value_serializer`: functions that make bytes of an object, such as `json_serializer`.
     * `transactional_id`: the producer sends only in a `transaction`, and fences the earlier producer with this name.
     * `transaction_timeout_ms` (60000): the cluster aborts a transaction so long after its first batch.
+    * `security`: TLS and the login, as a `Security`.
 
     The producer retries until a record is acknowledged, rejected for good, or older than `delivery_timeout_ms`. Every
     future ends with a result or an error. If a partition has lost the state of this producer, a batch fails with
@@ -126,7 +130,9 @@ class Producer(Generic[V, K]):
         self._max_buffered_bytes = chosen.max_buffered_bytes
         self._acks = record_pb2.ACKS_ALL if chosen.acks == "all" else record_pb2.ACKS_LEADER
         self._codec = codec_number(chosen.compression)
-        self._connection = Connection(bootstrap, client_id=chosen.client_id, random=random)
+        self._connection = Connection(
+            bootstrap, client_id=chosen.client_id, security=chosen.security, random=random
+        )
         self._cluster = ClusterView(random)
         limits = Limits(
             batch_bytes=min(chosen.batch_bytes, chosen.max_buffered_bytes),

@@ -442,6 +442,14 @@ class Accumulator:
         if not waiting:
             del self._waiting[topic]
 
+    def on_denied(self, error: OdradekError) -> None:
+        """The cluster refuses this client. Give up all records that do not wait behind a batch under way."""
+        for topic in list(self._waiting):
+            self._fail_waiting(topic, len(self._waiting[topic]), error)
+        for queue in list(self._active):
+            for batch in list(queue.batches()) if queue.in_flight is None else ():
+                self._give_up(batch, error)
+
     def fail_all(self, error: OdradekError) -> None:
         """Give up everything, also what is under way."""
         for topic in list(self._waiting):

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.errors import OdradekError, from_proto
+from odradek.client.errors import AccessDeniedError, OdradekError, from_proto
 
 if TYPE_CHECKING:
     from odradek.v1.log_service_pb2 import MetadataResponse, TopicMetadata
@@ -134,7 +134,12 @@ class ClusterView:
         """No node answered."""
         assert self._asked is not None, "nothing was asked"
         self.last_error = error
-        self._stale.update(dict.fromkeys(self._asked))
+        if not isinstance(
+            error, AccessDeniedError
+        ):  # or an idle producer would repeat a wrong password forever
+            self._stale.update(dict.fromkeys(self._asked))
+        else:
+            self._refreshed_ms = now_ms
         self._asked = None
         self._pause(now_ms)
 

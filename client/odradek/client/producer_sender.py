@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from odradek.client.connection import Connection, Method
-from odradek.client.errors import OdradekError, from_proto
+from odradek.client.errors import AccessDeniedError, OdradekError, from_proto
 from odradek.client.event_loop import steady_ms
 from odradek.client.producer_accumulator import Accumulator, Call
 from odradek.client.producer_batches import Batch
@@ -196,7 +196,11 @@ class Sender:
         try:
             response = await self._connection.call(METADATA, request, timeout_ms=LOOK_UP_TIMEOUT_MS)
         except OdradekError as error:
-            if self._cluster.last_error is None and error.reason != "UNAVAILABLE":  # the connection logs that
+            if isinstance(error, AccessDeniedError):
+                self._accumulator.on_denied(error)
+            elif (
+                self._cluster.last_error is None and error.reason != "UNAVAILABLE"
+            ):  # the connection logs that
                 names, addresses = ", ".join(topics), ", ".join(self._connection.addresses)
                 log.warning("looking up topic %s at %s failed, retrying: %s", names, addresses, error)
             self._cluster.on_failed(steady_ms(), error)
@@ -218,6 +222,9 @@ class Sender:
                         INIT_PRODUCER_ID, pb.InitProducerIdRequest(), timeout_ms=LOOK_UP_TIMEOUT_MS
                     )
                     self._accumulator.on_identity(Identity(answer.producer_id, answer.producer_epoch))
+                except AccessDeniedError as error:
+                    self._accumulator.on_denied(error)
+                    return
                 except OdradekError:
                     await asyncio.sleep(_IDENTIFY_PAUSE_S)
         finally:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.client.connection import CONNECT_TIMEOUT_MS, Connection, Method
 from odradek.client.errors import (
+    AccessDeniedError,
     CommitUnknownError,
     FencedError,
     OdradekError,
@@ -111,10 +112,11 @@ class Transactions:
             try:
                 answer = await self._connection.call_at(address, COMMIT, request, timeout_ms=timeout_ms)
             except OdradekError as error:
-                if error.reason == "INVALID_TXN_STATE" or (isinstance(error, FencedError) and not attempt):
+                is_refused = isinstance(error, FencedError | AccessDeniedError)
+                if error.reason == "INVALID_TXN_STATE" or (is_refused and not attempt):
                     self.fatal = None
                     raise
-                if error.status in ("", "ABORTED") or steady_ms() >= deadline_ms:
+                if is_refused or error.status in ("", "ABORTED") or steady_ms() >= deadline_ms:
                     raise unknown from error
                 self._connection.avoid(address)
                 await asyncio.sleep(self._connection.backoff_ms(attempt) / 1000)

@@ -9,15 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands import (
-    CALL_TIMEOUT_MS,
     CommandParser,
     Verbs,
     argument,
-    cluster_of,
     completes,
+    open_admin,
     period_ms,
-    reachable,
     show,
+    target_of,
 )
 from odradek.client.cli.latencies import Latencies
 from odradek.client.cli.produce import COMPRESSIONS
@@ -84,8 +83,7 @@ def fill(parser: CommandParser) -> None:
 
 
 async def _produce(options: argparse.Namespace) -> int:
-    cluster = cluster_of(options)
-    servers = reachable(cluster.servers)
+    servers, client_id, security = target_of(options)
     from odradek.client.producer import Producer
 
     if options.num < 1 or options.size < 1 or (options.rate is not None and options.rate < 1):
@@ -93,7 +91,8 @@ async def _produce(options: argparse.Namespace) -> int:
     load = _Load(options)
     async with Producer(
         servers,
-        client_id=cluster.client_id,
+        client_id=client_id,
+        security=security,
         acks=options.acks,
         compression=options.compression,
         linger_ms=options.linger,
@@ -176,15 +175,13 @@ def _values(size: int) -> list[bytes]:
 
 
 async def _consume(options: argparse.Namespace) -> int:
-    cluster = cluster_of(options)
-    servers = reachable(cluster.servers)
-    from odradek.client.admin import Admin
+    servers, client_id, security = target_of(options)
     from odradek.client.cli.resolving import partitions_of
     from odradek.client.cli.topic import edges
     from odradek.client.consumer import Consumer
     from odradek.client.records import Position
 
-    async with Admin(servers, client_id=cluster.client_id, timeout_ms=CALL_TIMEOUT_MS) as admin:
+    async with open_admin(options) as admin:
         start, end = await edges(admin, await partitions_of(admin, options.topic))
     there = sum(end.values()) - sum(start.values())
     total = there if options.num is None else options.num
@@ -193,7 +190,7 @@ async def _consume(options: argparse.Namespace) -> int:
     count = size_bytes = idle = 0
     begun = last = clock()
     async with Consumer(
-        servers, client_id=cluster.client_id, credit=50_000, partitions=partitions
+        servers, client_id=client_id, security=security, credit=50_000, partitions=partitions
     ) as consumer:
         with Progress("reading", total) as progress:
             while count < total and idle < _IDLE_POLLS:

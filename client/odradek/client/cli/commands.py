@@ -14,14 +14,15 @@ import re
 import sys
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from io import StringIO, TextIOWrapper
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
 
-from odradek.client.cli import exits
+from odradek.client.cli import credentials, exits
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
     from odradek.client.cli.profiles import Profile
     from odradek.client.cli.rendering import Table
+    from odradek.client.security import Security
 
 #: Name, one line of help. The module of the same name here has `fill(parser)`.
 COMMANDS: Final = (
@@ -34,7 +35,7 @@ COMMANDS: Final = (
     ("config", "read and change settings of topics, nodes and the cluster"),
     ("bench", "measure throughput and latency"),
     ("doctor", "find problems of the cluster, and say what to do about them"),
-    ("profile", "keep the addresses of clusters under names"),
+    ("profile", "keep the addresses of clusters, and how to log in, under names"),
     ("completion", "print the completion script for bash, zsh or fish"),
 )
 
@@ -143,6 +144,7 @@ def leaf(parser: CommandParser, run: Run, *, examples: str = "", output: bool = 
         cluster.add_argument("--profile", metavar="NAME", help="use this profile instead of the current one"),
         "profile",
     )
+    credentials.add_options(parser)
     if output:
         parser.add_argument(
             "-o",
@@ -304,12 +306,30 @@ def cluster_of(options: argparse.Namespace) -> Profile:
     return cluster
 
 
+class Target(NamedTuple):
+    """The arguments of a client for the cluster that was chosen."""
+
+    servers: str
+    client_id: str
+    security: Security | None
+
+
+def target_of(options: argparse.Namespace) -> Target:
+    """Raises CommandError. Kept in `options`, so that a command asks for a password only once."""
+    if "dialled" not in options:
+        cluster = cluster_of(options)
+        security = credentials.security_of(credentials.settings_of(options, os.environ, cluster.security))
+        options.dialled = Target(reachable(cluster.servers), cluster.client_id, security)
+    target: Target = options.dialled
+    return target
+
+
 def open_admin(options: argparse.Namespace) -> Admin:
     """An Admin of the cluster that was chosen, to be entered with `async with`."""
+    servers, client_id, security = target_of(options)
     from odradek.client.admin import Admin
 
-    cluster = cluster_of(options)
-    return Admin(reachable(cluster.servers), client_id=cluster.client_id, timeout_ms=CALL_TIMEOUT_MS)
+    return Admin(servers, client_id=client_id, timeout_ms=CALL_TIMEOUT_MS, security=security)
 
 
 def reachable(servers: Sequence[str]) -> str:

@@ -10,7 +10,7 @@ import os
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from odradek.client.cli import exits
+from odradek.client.cli import credentials, exits
 from odradek.client.cli.commands import CommandParser, Verbs, say
 
 #: The cluster is asked no longer than that: a shell waits.
@@ -186,7 +186,7 @@ def _subparsers(parser: CommandParser) -> dict[str, Any] | None:
 
 
 def _note(flags: dict[str, str], action: argparse.Action, value: str) -> None:
-    if action.dest in ("server", "profile"):
+    if action.dest in ("server", "profile", *credentials.SETTINGS):
         flags[action.dest] = value
 
 
@@ -215,12 +215,15 @@ def _looked_up(wanted: Wanted) -> list[str]:
 
     from odradek.client.cli.commands import cluster_of, reachable
 
-    namespace = argparse.Namespace(server=wanted.options.get("server"), profile=wanted.options.get("profile"))
+    namespace = argparse.Namespace(**{"server": None, "profile": None, **wanted.options})
 
     async def ask() -> list[str]:
         from odradek.client.admin import Admin
 
-        async with asyncio.timeout(LOOK_UP_S), Admin(reachable(cluster_of(namespace).servers)) as admin:
+        cluster = cluster_of(namespace)
+        settings = credentials.settings_of(namespace, os.environ, cluster.security)
+        security = credentials.security_of(settings, may_ask=False)
+        async with asyncio.timeout(LOOK_UP_S), Admin(reachable(cluster.servers), security=security) as admin:
             return await _names(admin, wanted.kind)
 
     try:

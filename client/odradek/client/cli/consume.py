@@ -8,14 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands import (
-    CALL_TIMEOUT_MS,
     CommandParser,
     argument,
-    cluster_of,
     complain,
     completes,
     leaf,
-    reachable,
+    open_admin,
+    target_of,
     with_unit,
 )
 from odradek.client.cli.partitions import parse_numbers
@@ -126,15 +125,13 @@ def _place(options: argparse.Namespace) -> Place:
 
 async def _consume(options: argparse.Namespace) -> int:
     place = _place(options)
-    cluster = cluster_of(options)
-    servers = reachable(cluster.servers)
-    from odradek.client.admin import Admin
+    servers, client_id, security = target_of(options)
     from odradek.client.cli.piping import TrackedOutput
     from odradek.client.consumer import Consumer
 
     reads: dict[str, Any] = {}
     ends: dict[TopicPartition, int] = {}
-    async with Admin(servers, client_id=cluster.client_id, timeout_ms=CALL_TIMEOUT_MS) as admin:
+    async with open_admin(options) as admin:
         if options.group:
             reads = _membership(options, place)
             if options.exit:
@@ -167,7 +164,7 @@ async def _consume(options: argparse.Namespace) -> int:
     elif options.group:
         reads["on_revoked"] = lambda _: consumer.release()
     async with Consumer(
-        servers, client_id=cluster.client_id, isolation_level=options.isolation_level, **reads
+        servers, client_id=client_id, security=security, isolation_level=options.isolation_level, **reads
     ) as consumer:
         try:
             await _print_records(options, consumer, ends if options.exit else None, output)

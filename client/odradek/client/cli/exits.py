@@ -13,12 +13,13 @@ USAGE: Final = 2
 NOT_FOUND: Final = 3
 UNREACHABLE: Final = 4
 PARTLY: Final = 5
+DENIED: Final = 6
 INTERRUPTED: Final = 130
 
 #: What `--help` says about them.
 EXPLANATION: Final = (
     "exit codes: 0 success, 1 failure, 2 wrong usage, 3 not found, 4 cluster not reachable,\n"
-    "5 partial failure, 130 Ctrl-C"
+    "5 partial failure, 6 login, TLS or permission refused, 130 Ctrl-C"
 )
 
 _NOT_FOUND_REASONS: Final = frozenset(
@@ -57,7 +58,7 @@ def describe(error: Exception) -> tuple[int, str] | None:
 
     if isinstance(error, ProfileError):
         return NOT_FOUND if isinstance(error, UnknownProfileError) else USAGE, str(error)
-    from odradek.client.errors import NodeUnavailableError, OdradekError
+    from odradek.client.errors import AccessDeniedError, NodeUnavailableError, OdradekError
 
     if isinstance(error, NodeUnavailableError):
         # With a reason a node did answer: what it needs is not there now.
@@ -70,6 +71,7 @@ def describe(error: Exception) -> tuple[int, str] | None:
         return UNREACHABLE, said
     if isinstance(error, OdradekError):
         code = NOT_FOUND if error.reason in _NOT_FOUND_REASONS else FAILED
+        code = DENIED if isinstance(error, AccessDeniedError) else code
         return code, f"{error.message} ({error.reason})" if error.message else error.reason
     if isinstance(error, UnicodeEncodeError):
         # Of an argument: nothing else holds text that cannot be encoded.

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.client.cli.commands import cluster_of, reachable
+from odradek.client.cli.commands import target_of
 from odradek.client.cli.rendering import Table
 
 if TYPE_CHECKING:
@@ -75,12 +75,13 @@ async def _times(
 
     if not offsets:
         return {}
-    cluster = cluster_of(options)
+    servers, client_id, security = target_of(options)
     found: dict[TopicPartition, int] = {}
     left = set(offsets)
     async with Consumer(
-        reachable(cluster.servers),
-        client_id=cluster.client_id,
+        servers,
+        client_id=client_id,
+        security=security,
         partitions={tp: Position.at(offset) for tp, offset in offsets.items()},
     ) as consumer:
         with suppress(TimeoutError):

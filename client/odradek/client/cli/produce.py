@@ -12,16 +12,15 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands import (
-    CALL_TIMEOUT_MS,
     CommandParser,
     argument,
-    cluster_of,
     complain,
     completes,
     leaf,
+    open_admin,
     period_ms,
-    reachable,
     report,
+    target_of,
 )
 from odradek.client.cli.input_format import InputFormat, InputRecord, lines_with_keys, parse_header
 from odradek.client.cli.record_format import unescape
@@ -157,10 +156,9 @@ async def _produce(options: argparse.Namespace) -> int:
         raise exits.usage("--tombstone needs -k KEY, and takes no FILE")
     if options.delivery_timeout < 1:
         raise exits.usage("--delivery-timeout must be at least 1 ms")
-    cluster = cluster_of(options)
-    servers = reachable(cluster.servers)
+    servers, client_id, security = target_of(options)
     if options.topic != "-":
-        is_compacted = await _check_topic(servers, options.topic, options.partition)
+        is_compacted = await _check_topic(options, options.topic, options.partition)
         if is_compacted and options.key_delimiter is not None:
             cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
     from odradek.client.producer import Producer
@@ -179,12 +177,13 @@ async def _produce(options: argparse.Namespace) -> int:
         batches = only(InputRecord(None)) if options.tombstone else feed(options.files, cut, on_read)
         async with Producer(
             servers,
-            client_id=cluster.client_id,
+            client_id=client_id,
+            security=security,
             acks=options.acks,
             compression=options.compression,
             delivery_timeout_ms=options.delivery_timeout,
         ) as producer:
-            await _send_all(options, producer, batches, _Places(options, servers), written)
+            await _send_all(options, producer, batches, _Places(options), written)
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
     if written.error is None:
@@ -194,22 +193,23 @@ async def _produce(options: argparse.Namespace) -> int:
     return exits.PARTLY if written.count else code
 
 
-async def _check_topic(servers: str, topic: str, partition: int | None) -> bool:
+async def _check_topic(options: argparse.Namespace, topic: str, partition: int | None) -> bool:
     """Whether the topic is compacted. Raises CommandError if the topic, or this partition of it, does not exist and
     writing does not create it: the producer would wait for it."""
-    from odradek.client.admin import Admin
     from odradek.client.cli.resolving import partitions_of
     from odradek.client.descriptions import ConfigResource
-    from odradek.client.errors import UnknownTopicError
+    from odradek.client.errors import AccessDeniedError, UnknownTopicError
 
     setting = "auto.create.topics.enable"
-    async with Admin(servers, timeout_ms=CALL_TIMEOUT_MS) as admin:
+    async with open_admin(options) as admin:
         try:
             await partitions_of(admin, topic, [] if partition is None else [partition])
             return "compact" in (await admin.get_topic(topic)).configs.get("cleanup.policy", "")
         except UnknownTopicError:
-            resource = ConfigResource.node((await admin.get_cluster()).answered_by)
-            values = [config.value async for config in admin.list_configs(resource, [setting])]
+            values = []
+            with suppress(AccessDeniedError):  # to write needs no permission on the cluster
+                resource = ConfigResource.node((await admin.get_cluster()).answered_by)
+                values = [config.value async for config in admin.list_configs(resource, [setting])]
             if "false" in values:
                 raise exits.CommandError(
                     f"there is no topic {topic!r}, and the cluster does not create topics automatically"
@@ -222,9 +222,8 @@ async def _check_topic(servers: str, topic: str, partition: int | None) -> bool:
 class _Places:
     """Sends records only to topics and partitions that exist: the producer would wait for others to be created."""
 
-    def __init__(self, options: argparse.Namespace, servers: str) -> None:
+    def __init__(self, options: argparse.Namespace) -> None:
         self._options = options
-        self._servers = servers
         self._counts: dict[str, int] = {}
         self._moved: set[str] = set()
 
@@ -244,7 +243,7 @@ class _Places:
         if record.partition is None or topic == "-":
             return record
         if topic not in self._counts:
-            self._counts[topic] = await _partition_count(self._servers, topic)
+            self._counts[topic] = await _partition_count(options, topic)
         if record.partition < self._counts[topic]:
             return record
         missing = f"topic {topic} has no partition {record.partition}"
@@ -256,13 +255,12 @@ class _Places:
         return record._replace(partition=None)
 
 
-async def _partition_count(servers: str, topic: str) -> int:
+async def _partition_count(options: argparse.Namespace, topic: str) -> int:
     """How many partitions a topic has. One that would be created by being written to is created first."""
-    from odradek.client.admin import Admin
     from odradek.client.errors import TopicExistsError, UnknownTopicError
 
-    await _check_topic(servers, topic, None)
-    async with Admin(servers, timeout_ms=CALL_TIMEOUT_MS) as admin:
+    await _check_topic(options, topic, None)
+    async with open_admin(options) as admin:
         with suppress(UnknownTopicError):
             return (await admin.get_topic(topic)).partition_count
         with suppress(TopicExistsError):

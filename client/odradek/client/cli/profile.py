@@ -6,7 +6,7 @@ import argparse
 import os
 from typing import Any
 
-from odradek.client.cli import exits
+from odradek.client.cli import credentials, exits
 from odradek.client.cli.commands import (
     CommandParser,
     Verbs,
@@ -40,7 +40,7 @@ def fill(parser: CommandParser) -> None:
     create = verbs.add(
         "create",
         _create,
-        "save the addresses of a cluster under a name, and make it the current profile",
+        "save the addresses of a cluster and the security settings under a name, and use them",
         examples="  odradek profile create staging --servers staging-1:50051,staging-2:50051",
     )
     create.add_argument("name", metavar="NAME")
@@ -77,7 +77,8 @@ def _create(options: argparse.Namespace) -> int:
     profiles = read_profiles(os.environ)
     if options.name in profiles.by_name and not options.force:
         raise exits.CommandError(f"profile {options.name!r} exists: --force replaces it")
-    profiles = profiles.put(options.name, Profile(servers, options.client_id))
+    security = credentials.with_absolute_paths(credentials.settings_of(options, os.environ, {}))
+    profiles = profiles.put(options.name, Profile(servers, options.client_id, security))
     if not options.no_use:
         profiles = profiles.using(options.name)
     write_profiles(os.environ, profiles)
@@ -97,6 +98,7 @@ def _row(name: str, profile: Profile, profiles: Profiles) -> dict[str, Any]:
         "in_use": name == profiles.current,
         "servers": list(profile.servers),
         "client_id": profile.client_id,
+        **credentials.masked(profile.security),
     }
 
 
@@ -118,6 +120,7 @@ def _show(options: argparse.Namespace) -> int:
         data = {
             "servers": list(chosen.servers),
             "client_id": chosen.client_id,
+            **credentials.masked(credentials.settings_of(options, os.environ, chosen.security)),
             "file": profiles_path(os.environ),
         }
     show(options, data, [properties(data)])

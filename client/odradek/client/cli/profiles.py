@@ -8,23 +8,27 @@ The file is TOML, at $ODRADEK_CONFIG or ~/.config/odradek/profiles.toml:
     [profiles.staging]
     servers = ["staging-1:50051", "staging-2:50051"]
     client_id = "odradek-cli"
+    tls_ca = "/etc/staging/ca.pem"      # and the other settings of `credentials`
 """
 
 from __future__ import annotations
 
 import os
 import re
+import sys
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
+
+from odradek.client.cli.credentials import SECRETS, SETTINGS, Settings, masked
 
 DEFAULT_SERVER: Final = "localhost:50051"
 DEFAULT_CLIENT_ID: Final = "odradek-cli"
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _SERVER: Final = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\s:,\[\]]+):(\d{1,5})")
-_FIELDS: Final = {"servers", "client_id"}
+_FIELDS: Final = ("servers", "client_id", *SETTINGS)
 
 
 class ProfileError(ValueError):
@@ -40,6 +44,10 @@ class Profile(NamedTuple):
 
     servers: tuple[str, ...]
     client_id: str = DEFAULT_CLIENT_ID
+    security: Settings = MappingProxyType({})
+
+    def __repr__(self) -> str:
+        return f"Profile({self.servers}, {self.client_id!r}, {masked(self.security)})"
 
 
 class Profiles(NamedTuple):
@@ -48,6 +56,10 @@ class Profiles(NamedTuple):
     current: str | None = None
     #: Never changed in place: `put` and `without` make another.
     by_name: Mapping[str, Profile] = MappingProxyType({})
+
+    @property
+    def has_secrets(self) -> bool:
+        return any(SECRETS & profile.security.keys() for profile in self.by_name.values())
 
     def get(self, name: str) -> Profile:
         """Raises UnknownProfileError."""
@@ -118,14 +130,19 @@ def parse_profiles(text: str) -> Profiles:
 
 
 def _parse_profile(name: str, table: Any) -> Profile:
-    if not isinstance(table, dict) or table.keys() - _FIELDS:
-        raise ProfileError(f'profile {name}: allowed are servers = ["host:port"] and client_id = "..."')
+    if not isinstance(table, dict) or table.keys() - set(_FIELDS):
+        raise ProfileError(f'profile {name}: allowed are servers = ["host:port"], {", ".join(_FIELDS[1:])}')
     servers, client_id = table.get("servers"), table.get("client_id", DEFAULT_CLIENT_ID)
     if not isinstance(servers, list) or not servers or not all(isinstance(one, str) for one in servers):
         raise ProfileError(f'profile {name}: servers must be a list, such as ["localhost:50051"]')
     if not isinstance(client_id, str) or not client_id:
         raise ProfileError(f"profile {name}: client_id must be a string that is not empty")
-    return Profile(parse_servers(",".join(servers)), client_id)
+    security = {setting: table[setting] for setting in SETTINGS if setting in table}
+    for setting, value in security.items():
+        kind, wanted = (bool, "true or false") if setting == "tls" else (str, "a string in quotes")
+        if not isinstance(value, kind):
+            raise ProfileError(f"profile {name}: {setting} must be {wanted}")
+    return Profile(parse_servers(",".join(servers)), client_id, security)
 
 
 def format_profiles(profiles: Profiles) -> str:
@@ -140,12 +157,13 @@ def format_profiles(profiles: Profiles) -> str:
             f"[profiles.{name}]",
             f"servers = [{servers}]",
             f"client_id = {_quoted(profile.client_id)}",
+            *(f"{setting} = {_quoted(value)}" for setting, value in profile.security.items()),
         ]
     return "\n".join(lines) + "\n"
 
 
-def _quoted(text: str) -> str:
-    """A basic string of TOML: JSON's escapes are among its own."""
+def _quoted(text: str | bool) -> str:
+    """A value of TOML: JSON's escapes are among its own."""
     import json
 
     return json.dumps(text, ensure_ascii=False)
@@ -156,11 +174,15 @@ def read_profiles(environ: Mapping[str, str]) -> Profiles:
     path = profiles_path(environ)
     try:
         with open(path, "rb") as file:
-            return parse_profiles(decoded(file.read()))
+            profiles = parse_profiles(decoded(file.read()))
+            is_shared = os.name == "posix" and os.fstat(file.fileno()).st_mode & 0o044
     except FileNotFoundError:
         return Profiles()
     except ProfileError as error:
         raise ProfileError(f"{path}: {error}") from None
+    if is_shared and profiles.has_secrets:
+        sys.stderr.write(f"odradek: other users can read the secrets in {path}: run chmod 600 on it\n")
+    return profiles
 
 
 def decoded(data: bytes) -> str:
@@ -178,7 +200,8 @@ def write_profiles(environ: Mapping[str, str], profiles: Profiles) -> None:
     path = profiles_path(environ)
     os.makedirs(os.path.dirname(os.path.abspath(path)), exist_ok=True)
     beside = f"{path}.{os.getpid()}.new"
-    with open(beside, "w", encoding="utf-8") as file:
+    mode = 0o600 if profiles.has_secrets else 0o666
+    with open(os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w", encoding="utf-8") as file:
         file.write(format_profiles(profiles))
     os.replace(beside, path)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from odradek.client.cli import exits
-from odradek.client.cli.commands import CommandParser, cluster_of, completes, leaf, reachable, say
+from odradek.client.cli.commands import CommandParser, completes, leaf, say, target_of
 from odradek.client.cli.progress import Progress
 
 
@@ -25,17 +25,19 @@ def fill(parser: CommandParser) -> None:
 
 
 async def _redrive(options: argparse.Namespace) -> int:
+    from odradek.client.patterns.log_access import Cluster
     from odradek.client.patterns.redriving import redrive
 
     if options.limit is not None and options.limit < 0:
         raise exits.usage("--limit must be 0 or more")
     if options.to == "":
         raise exits.usage("the topic of --to is empty")
-    servers = reachable(cluster_of(options).servers)
+    servers, _, security = target_of(options)
+    cluster = Cluster(servers, security=security)
     with Progress("sending back", options.limit) as progress:
         try:
             count = await redrive(
-                servers, options.topic, to=options.to, limit=options.limit, on_progress=progress.update
+                cluster, options.topic, to=options.to, limit=options.limit, on_progress=progress.update
             )
         except ValueError as error:
             raise exits.CommandError(f"{error} (--to TOPIC)", exits.FAILED) from None

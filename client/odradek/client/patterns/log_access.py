@@ -20,6 +20,7 @@ from odradek.client.records import ConsumerRecord, Headers, Position, RecordMeta
 if TYPE_CHECKING:
     from odradek.client.consumer import ConsumerSettings
     from odradek.client.producer import ProducerSettings
+    from odradek.client.security import Security
 
 _POLL_MS: Final = 200
 _QUIET_POLLS: Final = 150
@@ -87,7 +88,7 @@ class Log(Protocol):
 
 
 class Cluster:
-    """The `Log` behind an address. `producer` and `consumer`: settings for all that a pattern opens here."""
+    """The `Log` behind an address. `security`, `producer` and `consumer` apply to all that a pattern opens here."""
 
     def __init__(
         self,
@@ -95,10 +96,12 @@ class Cluster:
         *,
         producer: ProducerSettings | None = None,
         consumer: ConsumerSettings | None = None,
+        security: Security | None = None,
     ) -> None:
         self._servers = servers
-        self._producer: ProducerSettings = producer or {}
-        self._consumer: ConsumerSettings = consumer or {}
+        self._security = security
+        self._producer: ProducerSettings = {"security": security, **(producer or {})}
+        self._consumer: ConsumerSettings = {"security": security, **(consumer or {})}
         for name in (*self._producer, *self._consumer):
             if name.endswith("serializer"):
                 raise TypeError(
@@ -136,7 +139,7 @@ class Cluster:
     ) -> None:
         from odradek.client.admin import Admin
 
-        async with Admin(self._servers) as admin:
+        async with Admin(self._servers, security=self._security) as admin:
             # To ask may be repeated until a node answers; to create may not.
             try:
                 await admin.get_topic(topic)
@@ -147,7 +150,7 @@ class Cluster:
     async def bounds(self, topic: str) -> dict[TopicPartition, Bounds]:
         from odradek.client.admin import Admin
 
-        async with Admin(self._servers) as admin:
+        async with Admin(self._servers, security=self._security) as admin:
             count = (await admin.get_topic(topic)).partition_count
             partitions = [TopicPartition(topic, partition) for partition in range(count)]
             starts = await admin.list_offsets(dict.fromkeys(partitions, Position.earliest()))

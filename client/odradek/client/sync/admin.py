@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from odradek.client import admin
 from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS
+from odradek.client.security import Security
 from odradek.client.sync.background import Blocking, blocking
 
 
@@ -11,9 +12,16 @@ class Admin(Blocking[admin.Admin]):
     """`odradek.client.Admin` without `await`. Methods that are async iterators there return lists."""
 
     def __init__(
-        self, bootstrap: str, *, client_id: str = DEFAULT_CLIENT_ID, timeout_ms: int = DEFAULT_TIMEOUT_MS
+        self,
+        bootstrap: str,
+        *,
+        client_id: str = DEFAULT_CLIENT_ID,
+        timeout_ms: int = DEFAULT_TIMEOUT_MS,
+        security: Security | None = None,
     ) -> None:
-        super().__init__(lambda: admin.Admin(bootstrap, client_id=client_id, timeout_ms=timeout_ms))
+        super().__init__(
+            lambda: admin.Admin(bootstrap, client_id=client_id, timeout_ms=timeout_ms, security=security)
+        )
 
     list_topics = blocking(admin.Admin.list_topics)
     get_topic = blocking(admin.Admin.get_topic)

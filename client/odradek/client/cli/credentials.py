@@ -1,0 +1,124 @@
+"""How a command secures its connections. A flag counts before its variable, and that before the profile.
+
+The setting `tls_ca` is the flag `--tls-ca` and the variable ODRADEK_TLS_CA. Secrets have no flag, because other users
+of a machine can read command lines.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Mapping
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from odradek.client.cli import exits
+
+if TYPE_CHECKING:
+    from odradek.client.security import Security
+
+Settings: TypeAlias = Mapping[str, Any]
+
+_FLAGS: Final = {
+    "tls_ca": ("FILE", "PEM file of the authorities to trust; default: those of the system"),
+    "tls_cert": ("FILE", "PEM file of the client certificate"),
+    "tls_key": ("FILE", "PEM file of its key; an encrypted key needs ODRADEK_TLS_KEY_PASSWORD"),
+    "tls_server_name": ("NAME", "name that the certificates of the nodes must have; default: their host"),
+    "username": ("NAME", "log in as this user, with ODRADEK_PASSWORD, --password-file or a prompt"),
+    "password_file": ("FILE", "file that holds the password"),
+    "token_file": ("FILE", "log in with the OAuth token in this file, or with ODRADEK_TOKEN"),
+}
+SECRETS: Final = frozenset({"password", "token", "tls_key_password"})
+SETTINGS: Final = ("tls", *_FLAGS, *sorted(SECRETS))
+_FILES: Final = frozenset(name for name, (kind, _) in _FLAGS.items() if kind == "FILE")
+_REPLACES: Final = {
+    "tls_cert": ("tls_key",),
+    "username": ("token", "token_file"),
+    "password": ("password_file",),
+    "password_file": ("password",),
+    "token": ("username", "password", "password_file", "token_file"),
+    "token_file": ("username", "password", "password_file", "token"),
+}
+"""The settings of a weaker source that a setting makes void."""
+_SWITCH: Final = {"true": True, "1": True, "false": False, "0": False}
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group(
+        "security (also as variables, such as ODRADEK_TLS_CA, and in a profile)"
+    )
+    group.add_argument(
+        "--tls",
+        action=argparse.BooleanOptionalAction,
+        help="use TLS; default: yes with any other security setting",
+    )
+    for name, (kind, text) in _FLAGS.items():
+        group.add_argument(f"--{name.replace('_', '-')}", metavar=kind, help=text)
+
+
+def settings_of(options: argparse.Namespace, environ: Mapping[str, str], of_profile: Settings) -> Settings:
+    """Raises CommandError."""
+    variables: dict[str, Any] = {name: environ.get(f"ODRADEK_{name.upper()}") for name in SETTINGS}
+    if variables["tls"]:
+        variables["tls"] = _SWITCH.get(variables["tls"].lower())
+        if variables["tls"] is None:
+            raise exits.usage("ODRADEK_TLS must be true or false")
+    flags = {name: getattr(options, name, None) for name in ("tls", *_FLAGS)}
+    settings = dict(of_profile)
+    for source in (variables, flags):
+        given = {name: value for name, value in source.items() if value not in (None, "")}
+        void = {other for name in given for other in _REPLACES.get(name, ())}
+        settings = {name: value for name, value in settings.items() if name not in void} | given
+    return settings
+
+
+def masked(settings: Settings) -> Settings:
+    return {name: "********" if name in SECRETS else value for name, value in settings.items()}
+
+
+def with_absolute_paths(settings: Settings) -> Settings:
+    return {
+        name: os.path.abspath(os.path.expanduser(value)) if name in _FILES else value
+        for name, value in settings.items()
+    }
+
+
+def security_of(settings: Settings, *, may_ask: bool = True) -> Security | None:
+    """`may_ask`: for a missing password, at a terminal. Raises CommandError or OSError."""
+    if not settings:
+        return None
+    from odradek.client.security import Security
+
+    chosen = dict(with_absolute_paths(settings))
+    if path := chosen.pop("password_file", None):
+        chosen["password"] = _read_secret(path)
+    if path := chosen.pop("token_file", None):
+        _read_secret(path)
+        chosen["token"] = partial(_read_secret, path)  # its issuer may replace it while the command runs
+    if chosen.get("username") and "password" not in chosen:
+        missing = f"user {chosen['username']} needs a password: set ODRADEK_PASSWORD or --password-file"
+        if not may_ask:
+            raise exits.usage(missing)
+        chosen["password"] = ask_password(f"Password of {chosen['username']}: ", missing)
+    try:
+        return Security(**chosen)
+    except ValueError as error:
+        raise exits.usage(str(error)) from None
+
+
+def ask_password(prompt: str, without_terminal: str) -> str:
+    from getpass import getpass
+
+    if not sys.stderr.isatty():
+        raise exits.usage(without_terminal)
+    return getpass(prompt)
+
+
+def _read_secret(path: str) -> str:
+    from odradek.client.cli.profiles import decoded
+
+    with open(path, "rb") as file:
+        if secret := decoded(file.read()).rstrip("\r\n"):
+            return secret
+    raise exits.usage(f"{path} is empty")

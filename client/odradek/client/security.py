@@ -1,0 +1,185 @@
+"""How a client secures its connections: TLS, a client certificate, and a login."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import ssl
+from base64 import b64encode
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from odradek.client.errors import AuthenticationError
+
+if TYPE_CHECKING:
+    import grpc
+
+PROBE_TIMEOUT_S: Final = 2.0
+_TOKEN: Final = re.compile(r"[!-~]+")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Security:
+    """The argument `security` of a client: `Security(tls_ca="ca.pem", username="alice", password=password)`.
+
+    * `tls` (True): with False, everything crosses the network as plain text, also the password.
+    * `tls_ca`: a PEM file of the authorities that sign the certificates of the nodes. Default: those of the system.
+    * `tls_cert`, `tls_key`, `tls_key_password`: the client certificate, as PEM files. One file may hold both.
+    * `tls_server_name`: the name that the certificates of the nodes must have. Default: the host of each address.
+    * `username` and `password`, or `token`: the login. `token` may be a function. It runs on the event loop before
+      each call, so it should return a token that it has kept.
+
+    The files are read here, once. Raises ValueError, or OSError for a file that cannot be read.
+    """
+
+    tls: bool = True
+    tls_ca: str | os.PathLike[str] | None = None
+    tls_cert: str | os.PathLike[str] | None = None
+    tls_key: str | os.PathLike[str] | None = None
+    tls_key_password: str | None = field(default=None, repr=False)
+    tls_server_name: str | None = None
+    username: str | None = None
+    password: str | None = field(default=None, repr=False)
+    token: str | Callable[[], str] | None = field(default=None, repr=False)
+
+    def __post_init__(self) -> None:
+        if not self.tls and (self.tls_ca or self.tls_cert or self.tls_server_name):
+            raise ValueError("tls_ca, tls_cert and tls_server_name need TLS, but it is switched off")
+        if self.tls_key and not self.tls_cert:
+            raise ValueError("tls_key needs its certificate: give tls_cert")
+        if bool(self.username) != bool(self.password):
+            raise ValueError("give both username and password, or neither")
+        if self.username and self.token is not None:
+            raise ValueError("give either username and password, or a token")
+        if ":" in (self.username or ""):
+            raise ValueError("a username with ':' cannot log in over gRPC")
+        if isinstance(self.token, str):
+            _bearer(self.token)
+        if self.tls:
+            _ = self._context, self._pems
+
+    def metadata(self) -> tuple[tuple[str, str], ...]:
+        """The login, for one call. Raises AuthenticationError."""
+        if self.username:
+            pair = f"{self.username}:{self.password}".encode(errors="surrogateescape")
+            return (("authorization", f"Basic {b64encode(pair).decode()}"),)
+        if self.token is None:
+            return ()
+        try:
+            return (("authorization", _bearer(self.token() if callable(self.token) else self.token)),)
+        except Exception as error:  # the boundary of the program's function
+            message = f"the token function failed with {type(error).__name__}"
+            raise AuthenticationError("UNAUTHENTICATED", message, status="UNAUTHENTICATED") from error
+
+    def open_channel(self, address: str, options: tuple[tuple[str, Any], ...]) -> grpc.aio.Channel:
+        import grpc.aio
+
+        if not self.tls:
+            return grpc.aio.insecure_channel(address, options=options)
+        if self.tls_server_name:
+            options += (("grpc.ssl_target_name_override", self.tls_server_name),)
+        return grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(*self._pems), options=options)
+
+    async def why_refused(self, address: str) -> str | None:
+        """What is wrong with TLS between this client and a node. None: nothing, or the node does not answer.
+
+        gRPC reports most of these faults as a closed socket, like a node that has stopped. So this makes a handshake
+        of its own, and sends nothing else.
+        """
+        host, _, port = address.rpartition(":")
+        host, context = host.strip("[]"), self._context if self.tls else _new_context(verifies=False)
+        try:
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                reader, writer = await asyncio.open_connection(
+                    host, int(port), ssl=context, server_hostname=self.tls_server_name or host
+                )
+                with closing(writer):
+                    if not self.tls:
+                        return "the node expects TLS, but this client sent plain text"
+                    return None if await _is_greeted(reader) else self._certificate_refused()
+        except ssl.SSLCertVerificationError as error:
+            setting = "tls_server_name" if "mismatch" in error.verify_message else "tls_ca"
+            return f"the certificate of the node is not trusted: {error.verify_message} (see {setting})"
+        except ssl.SSLError as error:
+            if not self.tls or isinstance(error, ssl.SSLEOFError):
+                return None
+            if error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+                return "the node expects plain text, but this client uses TLS"
+            return f"the TLS handshake failed: {error.reason}"
+        except (OSError, ValueError):
+            return None
+
+    def _certificate_refused(self) -> str:
+        if self.tls_cert:
+            return f"the node does not accept the client certificate {self.tls_cert}"
+        return "the node requires a client certificate (see tls_cert)"
+
+    @cached_property
+    def _context(self) -> ssl.SSLContext:
+        """Python checks the files. gRPC would take any, and fail at each connection."""
+        context = _new_context(verifies=True)
+        try:
+            if self.tls_ca:
+                context.load_verify_locations(cadata=_read_pem(self.tls_ca).decode("ascii", "ignore"))
+            else:
+                context.load_default_certs()
+        except (ssl.SSLError, ValueError):
+            raise ValueError(f"tls_ca: {self.tls_ca} holds no certificate in PEM format") from None
+        if self.tls_cert:
+            files = [self.tls_cert, *([self.tls_key] if self.tls_key else [])]
+            for file in files:
+                os.stat(file)  # ssl would not name a missing file
+            try:
+                context.load_cert_chain(self.tls_cert, self.tls_key or None, self.tls_key_password or "")
+            except ssl.SSLError:
+                raise ValueError(
+                    f"tls_cert: found no certificate with its key in {' and '.join(map(str, files))}."
+                    " Both must be in PEM format, and an encrypted key needs the right tls_key_password"
+                ) from None
+        return context
+
+    @cached_property
+    def _pems(self) -> tuple[bytes | None, bytes | None, bytes | None]:
+        """The authorities, the key and the certificate chain."""
+        authorities = self.tls_ca or ssl.get_default_verify_paths().cafile
+        trusted = _read_pem(authorities) if authorities else None
+        if not self.tls_cert:
+            return trusted, None, None
+        key = _read_pem(self.tls_key or self.tls_cert)
+        if b"ENCRYPTED" in key:  # gRPC takes no password
+            from cryptography.hazmat.primitives import serialization as pem
+
+            opened = pem.load_pem_private_key(key, (self.tls_key_password or "").encode())
+            key = opened.private_bytes(pem.Encoding.PEM, pem.PrivateFormat.PKCS8, pem.NoEncryption())
+        return trusted, key, _read_pem(self.tls_cert)
+
+
+def _bearer(token: str) -> str:
+    if not _TOKEN.fullmatch(token.strip()):
+        raise ValueError("the token must be one word of ASCII characters")
+    return f"Bearer {token.strip()}"
+
+
+def _read_pem(path: str | os.PathLike[str]) -> bytes:
+    return Path(path).read_bytes().removeprefix(b"\xef\xbb\xbf")
+
+
+def _new_context(*, verifies: bool) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.set_alpn_protocols(["h2"])
+    if not verifies:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+async def _is_greeted(reader: asyncio.StreamReader) -> bool:
+    """A gRPC server speaks first. In TLS 1.3 it checks a client certificate after the client's handshake has ended."""
+    try:
+        return bool(await reader.read(1))
+    except OSError:
+        return False
