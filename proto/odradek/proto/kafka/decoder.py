@@ -60,6 +60,7 @@ class _DecoderWriter:
                 "unpack_array": primitives.unpack_array,
                 "fail_null": primitives.fail_null,
                 "fail_length": primitives.fail_length,
+                "fail_string": primitives.fail_string,
                 "fail_count": primitives.fail_count,
                 "fail_memory": primitives.fail_memory,
                 "fail_tags": primitives.fail_tags,
@@ -117,7 +118,7 @@ class _DecoderWriter:
     def _unpacker(self, codes: str) -> str:
         return self.source.constant("u", unpacker(codes))
 
-    def _length(self, compact: bool, classic_code: str) -> None:
+    def _length(self, compact: bool, classic_code: str, label: str) -> None:
         """Reads a length or count into `k`: its number plus one if compact, plain and negative for null if
         not."""
         self._fixed("B" if compact else classic_code, "k")
@@ -125,6 +126,9 @@ class _DecoderWriter:
         if compact:
             with self.source.block("if k > 127:"):
                 self.source.emit("k, p = long_uvarint(b, p, k)")
+                if classic_code == "h" and self.is_request:
+                    with self.source.block(f"if k - 1 > {primitives.MAX_STRING_BYTES}:"):
+                        self.source.emit(f'fail_string("{label}", k - 1)')
 
     # Structures and fields.
 
@@ -155,7 +159,7 @@ class _DecoderWriter:
 
     def _text(self, kind: str, compact: bool, nullable: bool, target: str, label: str) -> None:
         """A string, bytes or records: a length and that many bytes."""
-        self._length(compact, "h" if kind == "string" else "i")
+        self._length(compact, "h" if kind == "string" else "i", label)
         slice_ = "v[p:e]" if kind == "records" else "b[p:e]"
         if kind == "string":
             slice_ = 'str(b[p:e], "utf-8")' if self.zero_copy else "b[p:e].decode()"
@@ -190,7 +194,7 @@ class _DecoderWriter:
     # Arrays.
 
     def _array(self, item: Item, target: str, label: str, depth: int) -> None:
-        self._length(item.compact, "i")
+        self._length(item.compact, "i", label)
         with self.source.block("if k < 1:" if item.compact else "if k < 0:"):
             self.source.emit(f"{target} = None" if item.nullable else f'fail_null("{label}")')
         with self.source.block("else:"):

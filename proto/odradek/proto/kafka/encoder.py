@@ -132,6 +132,10 @@ class _EncoderWriter:
             self._array(item, value, depth)
         elif item.kind == "struct":
             self._nested(item, value, depth)
+        elif item.name.endswith("error_message"):
+            # It may quote a string of the request, and then be too long. A character takes up to 4 bytes.
+            cut = f"({value} and {value}[:{primitives.MAX_STRING_BYTES // 4}])"
+            self._text(item.kind, item.compact, item.nullable, cut)
         else:
             self._text(item.kind, item.compact, item.nullable, value)
 

@@ -113,7 +113,9 @@ class FrameReader:
         (size,) = _LENGTH.unpack_from(window, start)
         if not 0 <= size <= self.frame_bytes_max:
             if size >> 16 == _TLS_HANDSHAKE:
-                raise FrameError("TLS is not supported: set security.protocol=PLAINTEXT in the client")
+                raise FrameError(
+                    "this listener does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT in the client"
+                )
             if bytes(window[start : start + 4]) in _HTTP:
                 raise FrameError("this is the Kafka listener, and the client uses HTTP or gRPC")
             raise FrameError(f"frame of {size} bytes; allowed are 0 to {self.frame_bytes_max}")

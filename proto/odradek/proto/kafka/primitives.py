@@ -27,6 +27,9 @@ MAX_TAGS: Final = 10_000
 MAX_ELEMENTS: Final = 1_000_000
 """Most elements of an array in a request. Kafka's MAX_ARRAY_LENGTH. Responses and stored records may have more."""
 
+MAX_STRING_BYTES: Final = 32_767
+"""Of a string in a request. The compact form could say more, but Java clients could not read it back."""
+
 MAX_EMPTY_ELEMENTS: Final = 1024
 """Most elements of an array whose elements take no bytes at all."""
 
@@ -160,6 +163,10 @@ def fail_null(field: str) -> NoReturn:
 
 def fail_length(field: str, length: int, remaining: int) -> NoReturn:
     raise DecodeError(f"{field} of {length} bytes where {remaining} remain")
+
+
+def fail_string(field: str, length: int) -> NoReturn:
+    raise DecodeError(f"{field} of {length} bytes, more than {MAX_STRING_BYTES}")
 
 
 def fail_count(field: str, count: int, remaining: int) -> NoReturn:

@@ -79,6 +79,15 @@ def test_an_array_of_a_request_has_at_most_a_million_elements(version):
         decode(OffsetFetchRequest, version, body(1_000_001))
 
 
+def test_a_compact_string_of_a_request_is_no_longer_than_a_classic_one():
+    def body(length):
+        return encode_to_bytes(OffsetFetchRequest(group_id="g" * length), 6)
+
+    assert len(decode(OffsetFetchRequest, 6, body(32_767)).group_id) == 32_767
+    with pytest.raises(DecodeError, match="group_id of 32768 bytes, more than 32767"):
+        decode(OffsetFetchRequest, 6, body(32_768))
+
+
 def test_responses_and_stored_records_may_have_longer_arrays():
     class Stored(Message, versions="0"):
         numbers: list[int] = array(int32, "0+")
