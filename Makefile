@@ -4,11 +4,14 @@ VENV := .venv
 PY := $(VENV)/bin/python
 DATA ?=
 ARGS ?=
+DIST ?= dist
+RUNTIME ?= build/runtime
 SOURCES := proto storage raft node client jepsen-lite
 
 .DEFAULT_GOAL := help
-.PHONY: help start cluster test test-clients test-languages sim mutants generate fix clean
-.PHONY: bench bench-cluster bench-eos bench-grpc bench-growth bench-compaction bench-instructions bench-compare bench-quotas
+.PHONY: help start cluster test test-clients test-languages sim mutants fuzz generate fix clean dist audit release
+.PHONY: bench bench-cluster bench-eos bench-grpc bench-growth bench-compaction bench-instructions bench-compare
+.PHONY: bench-quotas bench-tls
 .PHONY: jepsen jepsen-mutants jepsen-canary jepsen-tools
 .PHONY: check check-format check-lint check-types check-imports check-house
 
@@ -36,6 +39,9 @@ sim: $(VENV)/.installed-test ## simulate whole clusters in virtual time: SEEDS=1
 
 mutants: $(VENV)/.installed-test ## simulate nodes with planted faults: the simulation must find each (ARGS="--only NAME")
 	$(PY) -m tests.sim.mutants $(ARGS)
+
+fuzz: $(VENV)/.installed-test ## send millions of malformed frames to the codecs and to whole nodes (ARGS="node --runs 5000 --seed 2")
+	$(PY) -m tests.fuzz $(ARGS)
 
 # The shortest run that holds what is promised of it: 30 faults, 8 power cuts, 2 of them on all nodes, 200,000 records.
 JEPSEN := --workload all --nemesis default --seconds 360 --at-least all=30,power=8,power-all=2
@@ -78,6 +84,9 @@ bench-instructions: $(VENV)/.installed-test ## count the instructions of a Produ
 bench-quotas: $(VENV)/.installed-test ## measure how much a client at ten times its quota delays others
 	$(PY) -m tests.bench.quotas $(ARGS)
 
+bench-tls: $(VENV)/.installed-test ## measure the CPU time of Produce and Fetch over TLS and in plain text
+	$(PY) -m tests.bench.tls $(ARGS)
+
 bench-compare: $(VENV)/.installed-test ## measure this checkout beside another (ARGS=path)
 	$(PY) -m tests.bench.compare $(ARGS)
 
@@ -97,6 +106,21 @@ check-imports: $(VENV)/.installed-test
 
 check-house: $(VENV)/.installed-test
 	$(PY) -m pytest -q tests/arch
+
+# The SBOM and the audit describe RUNTIME: an environment with the wheel, its dependencies, and nothing else.
+dist: $(VENV)/.installed-test ## build the wheel, the sdist and a CycloneDX SBOM into ./dist
+	rm -f $(DIST)/odradek*
+	$(PY) -m build --quiet --outdir $(DIST)
+	$(PY) -m venv --clear --without-pip $(RUNTIME)
+	$(PY) -m pip --python $(RUNTIME)/bin/python install --quiet --no-compile $(DIST)/odradek-*.whl
+	$(PY) -m cyclonedx_py environment $(RUNTIME) --pyproject pyproject.toml --output-reproducible -o $(DIST)/odradek.cdx.json
+
+audit: dist ## fail if a run-time dependency has a known vulnerability; warn if there are no advisories in reach
+	$(PY) -m pip --python $(RUNTIME)/bin/python freeze --exclude odradek > $(RUNTIME)/requirements.txt
+	$(PY) scripts/audit.py $(RUNTIME)/requirements.txt $(ARGS)
+
+release: ARGS = --strict
+release: audit ## make dist, and an audit that fails unless it covers every dependency
 
 generate: $(VENV)/.installed-test ## generate the Python modules from the .proto files
 	$(PY) proto/tools/compile_protos.py

@@ -1,0 +1,37 @@
+"""`make dist`. It needs a package index."""
+
+import json
+import subprocess
+from importlib.metadata import requires
+from pathlib import Path
+
+import pytest
+from cyclonedx.schema import SchemaVersion
+from cyclonedx.validation.json import JsonStrictValidator
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_the_sbom_is_valid_and_has_each_run_time_dependency_with_version_and_licence(tmp_path):
+    command = [
+        "make",
+        "--old-file=.venv/.installed-test",
+        "dist",
+        f"DIST={tmp_path}",
+        f"RUNTIME={tmp_path}/env",
+    ]
+    subprocess.run(command, cwd=Path(__file__).parents[2], check=True)
+    assert sorted(path.suffix for path in tmp_path.glob("odradek*")) == [".gz", ".json", ".whl"]
+    text = (tmp_path / "odradek.cdx.json").read_text()
+    sbom = json.loads(text)
+    assert JsonStrictValidator(SchemaVersion.from_version(sbom["specVersion"])).validate_str(text) is None
+    assert sbom["metadata"]["component"]["name"] == "odradek"
+    assert all(part["version"] and part["licenses"] for part in sbom["components"])
+    names = {canonicalize_name(part["name"]) for part in sbom["components"]}
+    direct = {
+        canonicalize_name(Requirement(line).name) for line in requires("odradek") if "extra ==" not in line
+    }
+    assert names > direct
+    assert not names & {"pip", "pytest", "confluent-kafka"}
