@@ -129,6 +129,8 @@ class Facts:
     #: What each fsync of the probe took, and where; none without --data.
     fsync_path: str = ""
     fsync_ms: tuple[float, ...] = ()
+    #: What the nodes say about themselves, and failures of TLS.
+    security: tuple[Finding, ...] = ()
     unknown: tuple[str, ...] = ()
 
 
@@ -143,14 +145,29 @@ def diagnose(facts: Facts) -> list[Finding]:
         *_log_dirs(facts),
         *_fsync(facts),
         *_clocks(facts),
+        *facts.security,
         *(
             Finding(
-                "note", "unknown", "-", sentence, "Run `odradek doctor` again when the node can be reached."
+                "note",
+                "unknown",
+                "-",
+                sentence,
+                "Run `odradek doctor` again when the node can be reached, as a user who may see this.",
             )
             for sentence in facts.unknown
         ),
     ]
     return sorted(found, key=lambda finding: SEVERITIES.index(finding.severity))
+
+
+def tls_failure(subject: str, message: str) -> Finding:
+    """For a node that doctor cannot ask, because the handshake fails."""
+    advice = (
+        "Replace the file of ssl.keystore.location on that node. The node needs no restart."
+        if "expired" in message
+        else "Check --tls-ca, --tls-cert and --tls-key, the dates of these certificates, and the log of the node."
+    )
+    return Finding("critical", "certificate", subject, f"TLS fails with {message}.", advice)
 
 
 def _nodes(facts: Facts) -> Iterator[Finding]:

@@ -6,23 +6,24 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import json
 import os
 import time
 from collections.abc import Awaitable
 from dataclasses import replace
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands import (
-    CALL_TIMEOUT_MS,
     CommandParser,
-    cluster_of,
     completes,
     leaf,
+    open_admin,
     period_ms,
-    reachable,
     say,
     show,
+    target_of,
 )
 from odradek.client.cli.diagnosis import (
     ClockFact,
@@ -35,6 +36,7 @@ from odradek.client.cli.diagnosis import (
     PartitionFact,
     VoterFact,
     diagnose,
+    tls_failure,
 )
 
 if TYPE_CHECKING:
@@ -45,6 +47,7 @@ T = TypeVar("T")
 
 DIAL_TIMEOUT_S: Final = 3.0
 SAMPLE_PERIOD_S: Final = 0.5
+_SECURITY_FINDINGS: Final = "odradek.security.findings"
 _MAX_GROUPS: Final = 200
 _FSYNCS: Final = 50
 _FSYNC_BYTES: Final = 4096
@@ -79,12 +82,16 @@ def fill(parser: CommandParser) -> None:
 
 
 async def _doctor(options: argparse.Namespace) -> int:
-    cluster = cluster_of(options)
-    servers = reachable(cluster.servers)
-    from odradek.client.admin import Admin
+    servers = target_of(options).servers
+    from odradek.client.errors import AuthenticationError
 
-    async with Admin(servers, client_id=cluster.client_id, timeout_ms=CALL_TIMEOUT_MS) as admin:
-        facts = await collect(admin, servers, options.watch, options.group)
+    try:
+        async with open_admin(options) as admin:
+            facts = await collect(admin, servers, options.watch, options.group)
+    except AuthenticationError as error:
+        if error.reason != "TLS_FAILED":
+            raise
+        facts = Facts(security=(tls_failure("cluster", error.message),))
     if options.data:
         facts = replace(facts, fsync_path=options.data, fsync_ms=tuple(probe_fsync(options.data)))
     findings = diagnose(facts)
@@ -154,13 +161,19 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
             unknown.append(f"Could not look at {what}: {error.message or error.reason}.")
             return otherwise
 
+    refusals: list[Finding] = []
     listeners, clocks, partitions, voters, log_dirs, samples = await asyncio.gather(
         _dial_all(cluster),
-        _clocks(admin, cluster),
+        _clocks(admin, cluster, refusals),
         asked("the partitions", _partitions(admin), ()),
         asked("the quorum", _voters(admin), None),
         asked("the log directories", _log_dirs(admin, cluster, unknown), ()),
         asked("the groups", _watch_groups(admin, watch_ms, groups), ()),
+    )
+    running = {node.node_id for node in cluster.nodes if node.alive}
+    running |= {voter.node_id for voter in voters or () if voter.current}
+    security = await asyncio.gather(
+        *(asked(f"the security of node {one}", _security(admin, one), []) for one in sorted(running))
     )
     return Facts(
         server=servers.partition(",")[0],
@@ -173,6 +186,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
         watched_ms=watch_ms,
         log_dirs=log_dirs,
         clocks=clocks,
+        security=tuple(chain(refusals, *security)),
         unknown=tuple(unknown),
     )
 
@@ -206,8 +220,8 @@ async def dial(host: str, port: int) -> str | None:
     return None
 
 
-async def _clocks(admin: Admin, cluster: Cluster) -> tuple[ClockFact, ...]:
-    """The clocks of the nodes that say what theirs is."""
+async def _clocks(admin: Admin, cluster: Cluster, refusals: list[Finding]) -> tuple[ClockFact, ...]:
+    """The clocks of the nodes that say what theirs is. `refusals` is told of nodes with which TLS fails."""
     from odradek.client.errors import OdradekError
 
     found = []
@@ -222,12 +236,27 @@ async def _clocks(admin: Admin, cluster: Cluster) -> tuple[ClockFact, ...]:
                 before = time.time() * 1000
                 answer = await admin.get_cluster(address)
                 after = time.time() * 1000
-        except (OdradekError, TimeoutError):
+        except (OdradekError, TimeoutError) as error:
+            if isinstance(error, OdradekError) and error.reason == "TLS_FAILED":
+                refusals.append(tls_failure(f"node {node.node_id} GRPC", error.message))
             # That it cannot be dialed is found by dialing it.
             continue
         if answer.time_ms:
             found.append(ClockFact(node.node_id, answer.time_ms - (before + after) / 2, (after - before) / 2))
     return tuple(found)
+
+
+async def _security(admin: Admin, node_id: int) -> list[Finding]:
+    """What a node finds unsafe about itself. Only it knows all its listeners and certificates."""
+    from odradek.client.descriptions import ConfigResource
+
+    return [
+        Finding(
+            one["severity"], one["check"], f"node {node_id} {one['subject']}", one["problem"], one["advice"]
+        )
+        async for config in admin.list_configs(ConfigResource.node(node_id), [_SECURITY_FINDINGS])
+        for one in json.loads(config.value or "[]")
+    ]
 
 
 async def _partitions(admin: Admin) -> tuple[PartitionFact, ...]:

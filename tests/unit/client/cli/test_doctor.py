@@ -3,6 +3,7 @@ import json
 import re
 
 import pytest
+from tests.pki import Authority
 from tests.unit.client.cli.conftest import running_node
 
 from odradek.client.cli import exits
@@ -61,3 +62,27 @@ def test_an_address_that_refuses_clients(alone, deaf, tmp_path):
 @pytest.mark.usefixtures("no_names")
 def test_dialing_an_unknown_name():
     assert asyncio.run(dial("unknown", 1)) == "unresolved"
+
+
+def secured(ca, identity):
+    settings = ca.node_properties(identity) | {"listener.security.protocol.map": "PLAINTEXT:SSL"}
+    return [f"{name}={value}" for name, value in settings.items()]
+
+
+def test_what_a_node_finds_unsafe_is_a_warning(alone, tmp_path):
+    ca = Authority(tmp_path)
+    with running_node(tmp_path / "node", *secured(ca, ca.issue("CN=node", days=3))) as address:
+        outcome = alone("doctor", "--watch", "0", "-s", address, "--tls-ca", ca.file)
+    assert outcome.code == exits.PARTLY
+    assert re.search(r"WARNING  node 1 .*GRPC.*\n  The certificate CN=node expires on", outcome.out)
+
+
+def test_a_certificate_that_has_expired_keeps_doctor_out_and_is_its_finding(alone, tmp_path):
+    ca = Authority(tmp_path)
+    with running_node(tmp_path / "node", *secured(ca, ca.issue(days=-1))) as address:
+        outcome = alone("doctor", "--watch", "0", "-s", address, "--tls-ca", ca.file)
+    assert outcome.code == exits.FAILED
+    assert (
+        "certificate has expired" in outcome.out
+        and "Replace the file of ssl.keystore.location" in outcome.out
+    )

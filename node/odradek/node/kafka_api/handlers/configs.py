@@ -6,6 +6,7 @@ configs of a broker through that broker. Loggers cannot be changed.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from functools import lru_cache, partial
 from typing import Any, Final
@@ -17,9 +18,10 @@ from odradek.node.controller.configs import ConfigAlteration, ConfigChange, Conf
 from odradek.node.controller.image import Configs, ResourceType
 from odradek.node.controller.resource_definitions import client_metrics_definitions, group_configs
 from odradek.node.controller.topics import name_error
+from odradek.node.security import findings
 from odradek.node.services import Services
 from odradek.proto import slices
-from odradek.proto.kafka.config_types import ConfigDefinition, format_value
+from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.configs import (
     AlterConfigsRequest,
@@ -56,7 +58,7 @@ def describe_configs(
             set(resource.configuration_keys or ()),
         )
         result = response.DescribeConfigsResult(resource_type=kind, resource_name=name, error_message=None)
-        entries = _describe(node, kind, name)
+        entries = _describe(node, kind, name, wanted)
         if isinstance(entries, tuple):
             result.error_code, result.error_message = entries
         else:
@@ -92,7 +94,7 @@ def _topic_entries(overrides: tuple[tuple[str, str], ...], config: NodeConfig) -
     return topic_entries(dict(overrides), config)
 
 
-def _describe(node: Services, kind: int, name: str) -> list[ConfigEntry] | Refusal:
+def _describe(node: Services, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | Refusal:
     config, own = node.node_config, node.image.config(kind, name)
     if kind == ResourceType.TOPIC:
         if wrong := name_error(name):
@@ -102,6 +104,8 @@ def _describe(node: Services, kind: int, name: str) -> list[ConfigEntry] | Refus
         if node.image.topic(name) is None:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'"
         return described_topic(own, config)
+    if kind == ResourceType.BROKER and name and wanted == {findings.SETTING}:
+        return _other_broker(node.node_id, name) or [_security_findings(node)]
     if kind == ResourceType.BROKER:
         return (
             (_other_broker(node.node_id, name) or broker_entries(config)) if name else cluster_entries(config)
@@ -120,6 +124,14 @@ def _describe(node: Services, kind: int, name: str) -> list[ConfigEntry] | Refus
         ]
     source = ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG
     return [_entry(one, own, source, config) for one in client_metrics_definitions().values()]
+
+
+def _security_findings(node: Services) -> ConfigEntry:
+    found = findings.findings(node.node_config, node.certificates.loaded, node.wall_ms())
+    text = json.dumps([one._asdict() for one in found])
+    return ConfigEntry(
+        findings.SETTING, text, ConfigSource.DEFAULT_CONFIG, True, False, (), ConfigType.STRING, ""
+    )
 
 
 def _entry(

@@ -1,0 +1,167 @@
+"""What is unsafe about a node: its listeners, certificates, passwords and authorizer.
+
+`odradek doctor` reads the findings with DescribeConfigs, as JSON under the name `SETTING`. So any node can ask any
+other, and only a principal that may see the settings sees them.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from odradek.node.config import NodeConfig
+from odradek.node.config.definitions import is_password, plain_name
+from odradek.node.config.security import GRPC_LISTENER, HTTP_LISTENER, OWN_LISTENERS, ListenerSecurity
+
+if TYPE_CHECKING:
+    from odradek.node.security.contexts import Tls
+
+SETTING: Final = "odradek.security.findings"
+EXPIRES_SOON: Final = timedelta(days=30)
+_PUBLIC: Final = ("ssl.keystore.certificate.chain", "ssl.truststore.certificates")
+_SECRET_IN_JAAS: Final = r"(?i)\b(password|user_\S+|\w*secret)\s*="
+
+
+class Finding(NamedTuple):
+    """`subject` has the names of listeners, or of a setting."""
+
+    check: str
+    subject: str
+    problem: str
+    advice: str
+    severity: str = "warning"
+
+
+def findings(config: NodeConfig, certificates: Mapping[str, Tls], now_ms: int) -> Iterator[Finding]:
+    """`certificates`: by listener name."""
+    addresses = {one.name: (one.host, one.port) for one in config.listeners}
+    own = {
+        GRPC_LISTENER: config.grpc_listener if config.is_broker else None,
+        HTTP_LISTENER: config.http_listener,
+    }
+    addresses |= {name: address for name, address in own.items() if address is not None}
+    listeners = [config.security_of(name) for name in addresses]
+    yield from _open([one for one in listeners if not _is_loopback(addresses[one.name][0])])
+    for security in listeners:
+        if security.uses_sasl:
+            yield from _logins(config, security)
+    yield from _certificates(certificates, datetime.fromtimestamp(now_ms / 1000, UTC))
+    yield from _written_passwords(config)
+    yield from _permissions(
+        config, any(one.knows_clients for one in listeners if one.name not in OWN_LISTENERS)
+    )
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _open(listeners: list[ListenerSecurity]) -> Iterator[Finding]:
+    for what, names in (
+        ("without TLS", [one.name for one in listeners if not one.uses_tls]),
+        ("without a login or a certificate", [one.name for one in listeners if not one.knows_clients]),
+    ):
+        if names:
+            yield Finding(
+                "open-listener", ",".join(names),
+                f"These listeners are open to the network {what}: {', '.join(names)}.",
+                "Give each SASL_SSL in listener.security.protocol.map, or SSL with ssl.client.auth=required, or the"
+                " address 127.0.0.1.",
+            )  # fmt: skip
+
+
+def _logins(config: NodeConfig, security: ListenerSecurity) -> Iterator[Finding]:
+    name = security.name
+    mechanisms = [one.upper() for one in config.elements(security.name_of("sasl.enabled.mechanisms"))]
+    # gRPC and HTTP take the password itself, also from a user of SCRAM.
+    if not security.uses_tls and (name in OWN_LISTENERS or {"PLAIN", "OAUTHBEARER"}.intersection(mechanisms)):
+        yield Finding(
+            "plain-text-password", name,
+            f"Passwords or tokens reach the listener {name} in plain text: it has logins without TLS.",
+            f"Put {name}:SASL_SSL into listener.security.protocol.map.",
+        )  # fmt: skip
+    if "OAUTHBEARER" in mechanisms and not security.text("sasl.oauthbearer.jwks.endpoint.url", "OAUTHBEARER"):
+        yield Finding(
+            "unsigned-token", name,
+            f"The listener {name} takes OAUTHBEARER tokens without a signature: a client can be any user.",
+            "Set sasl.oauthbearer.jwks.endpoint.url, or take OAUTHBEARER out of sasl.enabled.mechanisms.",
+        )  # fmt: skip
+
+
+def _certificates(certificates: Mapping[str, Tls], now: datetime) -> Iterator[Finding]:
+    listeners: dict[tuple[datetime, str], list[str]] = {}
+    for name, tls in certificates.items():
+        for expiry in _expiries(tls):
+            listeners.setdefault(expiry, []).append(name)
+    for (end, subject), names in listeners.items():
+        if end < now + EXPIRES_SOON:
+            yield Finding(
+                "certificate", ",".join(names),
+                f"The certificate {subject} {'expired' if end < now else 'expires'} on {end:%Y-%m-%d %H:%M} UTC."
+                " From then on clients and other nodes refuse to connect.",
+                "Replace the file of ssl.keystore.location, or of ssl.truststore.location for an authority."
+                " The node needs no restart.",
+                "critical" if end < now else "warning",
+            )  # fmt: skip
+
+
+def _expiries(tls: Tls) -> Iterator[tuple[datetime, str]]:
+    """Of a listener's own certificate, of the rest of its chain, and of the trusted authority above that."""
+    from cryptography.x509 import load_pem_x509_certificates
+
+    if not tls.chain_pem:
+        return
+    chain = load_pem_x509_certificates(tls.chain_pem)
+    if tls.trusted_pem and chain[-1].issuer != chain[-1].subject:
+        issuers = [
+            one for one in load_pem_x509_certificates(tls.trusted_pem) if one.subject == chain[-1].issuer
+        ]
+        chain += sorted(issuers, key=lambda one: one.not_valid_after_utc)[-1:]
+    for one in chain:
+        yield one.not_valid_after_utc, one.subject.rfc4514_string()
+
+
+def _written_passwords(config: NodeConfig) -> Iterator[Finding]:
+    names = [
+        name
+        for name, text in sorted(config.written().items())
+        if is_password(name) and text.strip() and plain_name(name) not in _PUBLIC
+        if not name.endswith("sasl.jaas.config") or re.search(_SECRET_IN_JAAS, text)
+    ]
+    if names:
+        yield Finding(
+            "plain-text-password", "settings",
+            f"The settings hold passwords in plain text: {', '.join(names)}.",
+            "Keep them in a file that only the node may read, and refer to it with config.providers and"
+            " ${file:PATH:KEY}.",
+        )  # fmt: skip
+
+
+def _permissions(config: NodeConfig, knows_clients: bool) -> Iterator[Finding]:
+    if not config.value("authorizer.class.name"):
+        if knows_clients:
+            yield Finding(
+                "permissions", "authorizer.class.name",
+                "Clients say who they are, but there is no authorizer: each of them may do everything.",
+                "Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users,"
+                " and give the other users ACLs.",
+            )  # fmt: skip
+        return
+    if str(config.value("allow.everyone.if.no.acl.found")).lower() == "true":
+        yield Finding(
+            "permissions", "allow.everyone.if.no.acl.found",
+            "Every client may do everything with a resource that has no ACL.",
+            "Give each user ACLs, then remove allow.everyone.if.no.acl.found.",
+        )  # fmt: skip
+    if "User:ANONYMOUS" in map(str.strip, str(config.value("super.users")).split(";")):
+        yield Finding(
+            "permissions", "super.users",
+            "User:ANONYMOUS is a super user: a client that does not say who it is may do everything.",
+            "Let the nodes log in to each other, and name their principal in super.users instead.",
+        )  # fmt: skip
