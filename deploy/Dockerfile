@@ -20,9 +20,9 @@ RUN groupadd --gid 1000 odradek \
  && useradd --uid 1000 --gid 1000 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin odradek \
  && install -d -o odradek -g odradek -m 0750 /var/lib/odradek
 COPY --from=build /opt/odradek /opt/odradek
-COPY deploy/entrypoint.sh deploy/healthcheck.py /opt/odradek/
+COPY deploy/entrypoint.sh deploy/healthcheck.py deploy/make_secrets.py /opt/odradek/
 # Compose files for other images mount volumes and call start scripts at these paths.
-RUN install -d -o odradek -g odradek /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data \
+RUN install -d -o odradek -g odradek /var/lib/kafka/data /etc/kafka/secrets /bitnami /bitnami/kafka /bitnami/kafka/data \
  && install -d /etc/kafka/docker /etc/confluent/docker /opt/bitnami/scripts/kafka \
  && chmod +x /opt/odradek/entrypoint.sh \
  && ln -s /opt/odradek/entrypoint.sh /etc/kafka/docker/run \

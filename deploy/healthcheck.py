@@ -2,6 +2,7 @@
 
 import http.client
 import os
+import ssl
 import sys
 
 TIMEOUT_S = 4
@@ -16,15 +17,24 @@ def main() -> int:
         )
         return 1
     here = {"0.0.0.0": "127.0.0.1", "[::]": "::1"}.get(host, host.strip("[]"))
-    connection = http.client.HTTPConnection(here, int(port), timeout=TIMEOUT_S)
+    # Only the node knows whether its listener uses TLS. Nothing secret is sent, so any certificate will do.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
-        connection.request("GET", "/healthz/ready")
-        answer = connection.getresponse()
-        sys.stdout.write(answer.read().decode())
-        return 0 if answer.status == 200 else 1
-    except OSError as error:
+        try:
+            return ask(http.client.HTTPSConnection(here, int(port), timeout=TIMEOUT_S, context=context))
+        except (ssl.SSLError, ConnectionResetError):
+            return ask(http.client.HTTPConnection(here, int(port), timeout=TIMEOUT_S))
+    except (OSError, http.client.HTTPException) as error:
         sys.stdout.write(f"no answer from {address}: {error}\n")
         return 1
+
+
+def ask(connection: http.client.HTTPConnection) -> int:
+    connection.request("GET", "/healthz/ready")
+    answer = connection.getresponse()
+    sys.stdout.write(answer.read().decode())
+    return 0 if answer.status == 200 else 1
 
 
 if __name__ == "__main__":

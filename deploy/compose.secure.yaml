@@ -1,0 +1,119 @@
+# Three nodes with TLS on every listener, SCRAM and the authorizer. Certificates and the password of the user admin are
+# made at the first start.
+#
+#   docker compose -f deploy/compose.secure.yaml up -d --build
+#   docker compose -f deploy/compose.secure.yaml cp odradek-1:/etc/kafka/secrets/ca.pem .
+#   docker compose -f deploy/compose.secure.yaml cp odradek-1:/etc/kafka/secrets/admin.password .
+#   odradek doctor --tls-ca ca.pem --username admin --password-file admin.password
+#
+# From the host:            localhost:29092,localhost:39092,localhost:49092 (SASL_SSL, SCRAM-SHA-512)
+# From another container:   odradek-1:19092,odradek-2:19092,odradek-3:19092 (in the network odradek-secure_default)
+# gRPC, from the host:      localhost:50051,localhost:50052,localhost:50053
+# Metrics and health:       https://localhost:19644, :29644, :39644
+
+name: odradek-secure
+
+x-node: &node
+  image: ${ODRADEK_IMAGE:-odradek}
+  restart: unless-stopped
+  stop_grace_period: 30s
+  depends_on:
+    secrets:
+      condition: service_completed_successfully
+
+x-environment: &environment
+  CLUSTER_ID: ${CLUSTER_ID:-b2RyYWRlay1jb21wb3NlMw}
+  KAFKA_PROCESS_ROLES: broker,controller
+  # Clients log in at INTERNAL and EXTERNAL, and so at gRPC and HTTP. Nodes show each other their certificates.
+  KAFKA_LISTENERS: INTERNAL://:19092,EXTERNAL://:9092,REPLICATION://:9094,CONTROLLER://:9093
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:SASL_SSL,EXTERNAL:SASL_SSL,REPLICATION:SSL,CONTROLLER:SSL
+  KAFKA_INTER_BROKER_LISTENER_NAME: REPLICATION
+  KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+  KAFKA_CONTROLLER_QUORUM_VOTERS: 1@odradek-1:9093,2@odradek-2:9093,3@odradek-3:9093
+  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
+  KAFKA_MIN_INSYNC_REPLICAS: 2
+  KAFKA_SSL_KEYSTORE_TYPE: PEM
+  KAFKA_SSL_TRUSTSTORE_TYPE: PEM
+  KAFKA_SSL_TRUSTSTORE_LOCATION: /etc/kafka/secrets/ca.pem
+  KAFKA_SSL_CLIENT_AUTH: required
+  KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
+  KAFKA_CONFIG_PROVIDERS: dir
+  KAFKA_CONFIG_PROVIDERS_DIR_CLASS: org.apache.kafka.common.config.provider.DirectoryConfigProvider
+  KAFKA_FIRSTUSER: SCRAM-SHA-512=[name=admin,password=$${dir:/etc/kafka/secrets:admin.password}]
+  KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
+  KAFKA_SUPER_USERS: User:CN=node;User:admin
+
+services:
+  secrets:
+    image: ${ODRADEK_IMAGE:-odradek}
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
+      args:
+        BASE: ${BASE:-python:3.13-slim}
+    command: >-
+      /opt/odradek/bin/python /opt/odradek/make_secrets.py --ca-key /var/lib/odradek/ca.key
+      /etc/kafka/secrets odradek-1 odradek-2 odradek-3
+    healthcheck:
+      disable: true
+    volumes:
+      - authority:/var/lib/odradek
+      - secrets:/etc/kafka/secrets
+
+  odradek-1:
+    <<: *node
+    hostname: odradek-1
+    ports:
+      - "127.0.0.1:29092:9092"
+      - "127.0.0.1:50051:50051"
+      - "127.0.0.1:19644:9644"
+    environment:
+      <<: *environment
+      KAFKA_NODE_ID: 1
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://odradek-1:19092,EXTERNAL://localhost:29092,REPLICATION://odradek-1:9094
+      KAFKA_ODRADEK_GRPC_ADVERTISED_LISTENER: localhost:50051
+      KAFKA_SSL_KEYSTORE_LOCATION: /etc/kafka/secrets/odradek-1.pem
+    volumes:
+      - data-1:/var/lib/odradek
+      - secrets:/etc/kafka/secrets:ro
+
+  odradek-2:
+    <<: *node
+    hostname: odradek-2
+    ports:
+      - "127.0.0.1:39092:9092"
+      - "127.0.0.1:50052:50051"
+      - "127.0.0.1:29644:9644"
+    environment:
+      <<: *environment
+      KAFKA_NODE_ID: 2
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://odradek-2:19092,EXTERNAL://localhost:39092,REPLICATION://odradek-2:9094
+      KAFKA_ODRADEK_GRPC_ADVERTISED_LISTENER: localhost:50052
+      KAFKA_SSL_KEYSTORE_LOCATION: /etc/kafka/secrets/odradek-2.pem
+    volumes:
+      - data-2:/var/lib/odradek
+      - secrets:/etc/kafka/secrets:ro
+
+  odradek-3:
+    <<: *node
+    hostname: odradek-3
+    ports:
+      - "127.0.0.1:49092:9092"
+      - "127.0.0.1:50053:50051"
+      - "127.0.0.1:39644:9644"
+    environment:
+      <<: *environment
+      KAFKA_NODE_ID: 3
+      KAFKA_ADVERTISED_LISTENERS: INTERNAL://odradek-3:19092,EXTERNAL://localhost:49092,REPLICATION://odradek-3:9094
+      KAFKA_ODRADEK_GRPC_ADVERTISED_LISTENER: localhost:50053
+      KAFKA_SSL_KEYSTORE_LOCATION: /etc/kafka/secrets/odradek-3.pem
+    volumes:
+      - data-3:/var/lib/odradek
+      - secrets:/etc/kafka/secrets:ro
+
+volumes:
+  authority:
+  secrets:
+  data-1:
+  data-2:
+  data-3:
