@@ -18,6 +18,8 @@ from time import perf_counter
 from typing import Any, Final, TypeVar
 from weakref import WeakValueDictionary
 
+from odradek.proto.work_time import running
+
 T = TypeVar("T")
 
 Steps = Generator[None, None, T]
@@ -38,9 +40,11 @@ _SORTED_PER_STEP: Final = 2000
 
 def run(steps: Steps[T]) -> asyncio.Future[T]:
     """Begin the work. The future of short work is done already. To cancel the future ends the work at its pause."""
+    if running.account is not None:
+        steps = running.account.steps(steps)
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
-    clock, queue = _clock(loop), _queues.get(loop)
+    clock, queue = clock_of(loop), _queues.get(loop)
     is_crowded = queue is not None and queue.first_slices_s >= _FIRST_SLICES_S
     began = clock()
     if not _advance(steps, future, clock, began + (_BRIEF_S if is_crowded else FIRST_SLICE_S)):
@@ -66,6 +70,8 @@ def begin(steps: Steps[None], unpaused: int) -> asyncio.Future[None] | None:
 
 def later(steps: Steps[None]) -> asyncio.Future[None]:
     """`spawn` without a step before it returns."""
+    if running.account is not None:
+        steps = running.account.steps(steps)
     loop = asyncio.get_running_loop()
     future: asyncio.Future[None] = loop.create_future()
     future.add_done_callback(_raise_its_error)
@@ -134,7 +140,7 @@ class _Queue:
         self.old: deque[_Work] = deque()
 
     def take_turn(self, loop: asyncio.AbstractEventLoop, free_turns: int = 0, free_until: float = 0) -> None:
-        clock = _clock(loop)
+        clock = clock_of(loop)
         began = clock()
         if free_turns and began < free_until and not self.new:
             loop.call_soon(self.take_turn, loop, free_turns - 1, free_until)
@@ -181,7 +187,7 @@ def _queue(loop: asyncio.AbstractEventLoop) -> _Queue:
     return queue
 
 
-def _clock(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
+def clock_of(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
     """A loop with virtual time brings its own, so that a simulation pauses at the same steps in each run."""
     return getattr(loop, "slice_clock", perf_counter)
 

@@ -19,7 +19,13 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Final
 
-from odradek.node.app.fetch_reader import FIRST_WITH_TOPIC_IDS, FetchReader, PartitionRead, next_offset
+from odradek.node.app.fetch_reader import (
+    FIRST_WITH_REPLICA_STATE,
+    FIRST_WITH_TOPIC_IDS,
+    FetchReader,
+    PartitionRead,
+    next_offset,
+)
 from odradek.node.app.internal_topics import InternalTopics
 from odradek.node.partition.fetch_session import FetchPartition, FetchPlan, FetchSession, FetchSessions, Key
 from odradek.node.partition.replicas import Partition
@@ -41,7 +47,6 @@ DISK_GRACE_MS: Final = 2_000
 """Then a request is answered without its cold records, so that a disk that hangs does not stop other partitions."""
 STEPS_AT_ONCE = 24
 """So many steps are done without `slices`, whose future would make a small request dearer."""
-_FIRST_WITH_REPLICA_STATE: Final = 15
 _UNKNOWN: Final = frozenset((ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID))
 
 
@@ -111,7 +116,7 @@ class Fetch:
         self.request = request
         self.version = version
         self.replica_id = (
-            request.replica_state.replica_id if version >= _FIRST_WITH_REPLICA_STATE else request.replica_id
+            request.replica_state.replica_id if version >= FIRST_WITH_REPLICA_STATE else request.replica_id
         )
         self.reads: list[PartitionRead] = []
         self._started_ms = fetches.alarm.monotonic_ms()

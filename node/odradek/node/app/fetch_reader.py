@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 READ_COMMITTED: Final = 1
 FIRST_WITH_RACK: Final = 11
 FIRST_WITH_TOPIC_IDS: Final = 13
+FIRST_WITH_REPLICA_STATE: Final = 15
+NO_RECORDS: Final = -(2**31)
+"""As `max_bytes` of a request, it withholds even the first batch: see `kafka_api/meter`."""
 _NONE: Final = ErrorCode.NONE
 
 
@@ -167,6 +170,7 @@ class FetchReader:
             return read
         limit = asked.max_bytes if 0 <= asked.max_bytes <= room else max(0, min(asked.max_bytes, room))
         throttle = self._replication.throttle
+        is_first = is_first and room != NO_RECORDS
         if not (limit or is_first) or (is_follower and not throttle.may_send(partition, fetch.replica_id)):
             return read
         on_ready = fetch.on_read_ready if fetch.disk_waits_left else None

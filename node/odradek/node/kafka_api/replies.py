@@ -17,7 +17,6 @@ from odradek.node.app.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.app.context import RequestContext
 from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.net.connection import Connection, PeerError
-from odradek.node.net.peer import CLIENT_ID
 from odradek.node.runtime.memory_limit import Claim
 from odradek.proto import slices
 from odradek.proto.durations import Durations
@@ -45,7 +44,11 @@ class SessionRoute:
     fail: Callable[[Reply, Exception], None]
     """Has the session close the connection."""
     connection: Connection
+    is_from_node: bool = False
+    """Its responses do not wait for memory behind those of clients."""
     lane: Lane | None = None
+    stamp: Callable[[Outcome], Outcome] | None = None
+    """Gives the response its throttle time: see `meter`."""
 
 
 class Reply:
@@ -68,6 +71,8 @@ class Reply:
 
     def encode(self) -> Sequence[Buffer] | None:
         """None for a long response, which completes when it is encoded. Raises PeerError to close the connection."""
+        if self.route.stamp is not None:
+            self.outcome = self.route.stamp(self.outcome)
         outcome = self.outcome
         if outcome is None:
             return ()
@@ -101,8 +106,7 @@ class Reply:
 
         route = self.route
         claim = Claim(route.connection.memory)
-        # Followers do not wait for slow consumers.
-        receiver = "node" if route.context.client_id == CLIENT_ID else "client"
+        receiver = "node" if route.is_from_node else "client"
         if claim.reserve(LONG_RESPONSE_BYTES, f"{route.api.key.name} response to a {receiver}", go_on):
             go_on()
 

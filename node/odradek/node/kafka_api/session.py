@@ -15,13 +15,15 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from functools import cached_property, partial
 from struct import Struct
 from time import perf_counter_ns
 from typing import Any
 
 from odradek.node.app.api import CloseConnection, Outcome, Route, answer_of, settled
 from odradek.node.app.context import RequestContext
-from odradek.node.app.quotas import Quotas
+from odradek.node.app.quotas import Quota, Quotas
+from odradek.node.kafka_api.meter import Meter
 from odradek.node.kafka_api.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.peer import CLIENT_ID
@@ -35,6 +37,7 @@ from odradek.proto.kafka.frames import keep
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.schema import Message
 from odradek.proto.slices import Steps
+from odradek.proto.work_time import accounted
 
 _PREFIX = Struct(">hhi")  # api key, api version, correlation id
 _HEADER_BYTES_MIN = 10
@@ -43,6 +46,7 @@ _API_VERSIONS_REFUSAL = Struct(">iihihhh")
 _PRODUCE = int(ApiKey.PRODUCE)
 _PRODUCE_IN_FLIGHT_MAX = 128
 _FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
+_GREETING = CLIENT_ID + " "
 _MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
 _DECODED_BYTES_PER_BYTE = 24
 """A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""
@@ -72,6 +76,9 @@ class Session:
         self._connection: Connection | None = connection
         self._served = served
         self._make_context = make_context
+        self._quotas = quotas
+        self._meter: Meter | None = None  # from the first request with a quota on
+        self._greeting: str | None = None  # see `Quotas.is_exempt`
         self._routes: dict[int, SessionRoute] = {}  # of the last request of each API that has a lane
         self._replies: deque[Reply] = deque()
         self._may_overlap = False  # the replies that wait are those of Produce requests
@@ -99,28 +106,24 @@ class Session:
             route = self._new_route(frame)
             if route is None:
                 return True
-        self._may_overlap = key == _PRODUCE
-        reply = None if route.lane is None else route.lane(frame, correlation_id)
-        if reply is None:
-            reply = self._call_handler(route, frame, correlation_id)
-        reply.started_ns = started_ns
-        replies.append(reply)
-        if reply.buffers is not None:
-            self._complete(reply)
+        if self._quotas is not None and self._quotas.is_used:
+            return self._serve_metered(self._quotas, route, frame, correlation_id, started_ns)
+        self._serve(route, frame, correlation_id, started_ns)
         return True
 
     def unanswered(self) -> int:
         return len(self._replies) + (self._held is not None)
 
-    @staticmethod
-    def cost(head: memoryview, size: int) -> tuple[int, str]:
+    def cost(self, head: memoryview, size: int) -> tuple[int, str]:
         """Requests of other nodes are kinds of their own, so that replication does not wait behind consumers."""
         key = _PREFIX.unpack_from(head)[0]
-        sender = "node" if head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE else "client"
+        sender = "node" if head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE and self._may_be_node else "client"
         return (size, f"{sender} {key}") if key in _MOSTLY_BYTES else (size * _DECODED_BYTES_PER_BYTE, sender)
 
     def closed(self) -> None:
-        self._connection = self._held = None
+        if self._meter is not None:
+            self._meter.close()
+        self._connection = self._held = self._meter = None
         for route in self._routes.values():
             route.lane = None  # they refer to each other, and would wait for the garbage collector
         self._routes.clear()
@@ -131,6 +134,51 @@ class Session:
         # Why tasks are not cancelled: what they began (a commit, a topic) has to end in one piece.
 
     # -- inside
+
+    @cached_property
+    def _may_be_node(self) -> bool:
+        """Nodes of earlier releases have only their client id to show."""
+        connection = self._connection
+        return bool(
+            self._quotas and connection and self._quotas.is_node(self._make_context(connection, CLIENT_ID))
+        )
+
+    def _serve(self, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int) -> None:
+        self._may_overlap = route.api.key == _PRODUCE
+        reply = None if route.lane is None else route.lane(frame, correlation_id)
+        if reply is None:
+            reply = self._call_handler(route, frame, correlation_id)
+        reply.started_ns = started_ns
+        self._replies.append(reply)
+        if reply.buffers is not None:
+            self._complete(reply)
+
+    def _serve_metered(
+        self, quotas: Quotas, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int
+    ) -> bool:
+        buckets = quotas.buckets_of(route.context)
+        if not buckets or quotas.is_exempt(route.api, route.context, self._greeting):
+            self._serve(route, frame, correlation_id, started_ns)
+            return True
+        meter = self._meter = self._meter or Meter(quotas, route.connection, self._on_unmuted)
+        admitted = meter.admit(route, frame, buckets)
+        if admitted is None:
+            self._held = keep(frame)
+            return False
+        if Quota.REQUEST in buckets:
+            account = meter.account(buckets[Quota.REQUEST])
+            admitted.complete = partial(account.call, self._complete)
+            account.call(self._serve, admitted, frame, correlation_id, started_ns)
+        else:
+            self._serve(admitted, frame, correlation_id, started_ns)
+        return True
+
+    def _on_unmuted(self) -> None:
+        if self._connection is not None and self._held is not None:
+            try:
+                self._take_held(self._connection, self._held)
+            except Exception as error:
+                self._give_up("a throttled request", error)
 
     def _new_route(self, frame: memoryview) -> SessionRoute | None:
         """None if the request is answered already."""
@@ -152,6 +200,8 @@ class Session:
             return None
         header, body_at = decode_request_header(frame)
         context = self._make_context(self._connection, header.client_id)
+        if key == ApiKey.API_VERSIONS and (header.client_id or "").startswith(_GREETING):
+            self._greeting = header.client_id
         route = SessionRoute(
             api,
             version,
@@ -162,6 +212,7 @@ class Session:
             self._complete,
             self._fail,
             self._connection,
+            header.client_id == CLIENT_ID and self._may_be_node,
         )
         if api.lane is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
             self._routes[key] = route
@@ -192,7 +243,7 @@ class Session:
             reply.buffers = reply.encode()
         else:
             self._may_overlap = False
-            task = asyncio.get_running_loop().create_task(self._run(answer, reply))
+            task = asyncio.get_running_loop().create_task(self._run(accounted(answer), reply))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
         return reply
@@ -225,6 +276,8 @@ class Session:
                 reply.buffers = reply.encode()
                 if reply.buffers is None:
                     return
+            if self._meter is not None:
+                self._meter.on_response(reply)
             elapsed_ns, durations = perf_counter_ns() - reply.started_ns, reply.route.durations
             durations[elapsed_ns.bit_length()] += 1
             durations[SUM] += elapsed_ns
@@ -248,16 +301,17 @@ class Session:
     def _take_held(self, connection: Connection, held: memoryview) -> None:
         if not self._replies or (self._may_overlap and _PREFIX.unpack_from(held)[0] == _PRODUCE):
             self._held = None
-            self.receive(held)
-            connection.resume()
+            if self.receive(held):
+                connection.resume()
 
     def _fail(self, reply: Reply, error: Exception) -> None:
+        self._give_up(f"{reply.route.api.key.name} request of version {reply.route.version}", error)
+
+    def _give_up(self, request: str, error: Exception) -> None:
         """A bug in a handler costs its connection, not the node."""
-        connection, route = self._connection, reply.route
+        connection = self._connection
         if not isinstance(error, (DecodeError, PeerError)):
-            log.error(
-                "bug: %s request of version %d failed", route.api.key.name, route.version, exc_info=error
-            )
+            log.error("bug: %s failed", request, exc_info=error)
         elif connection is not None:
             log.warning("closing connection of %s:%d: %s", connection.peer_host, connection.peer_port, error)
         if connection is not None:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
 from odradek.node.net.tcp_progress import is_sending
-from odradek.node.runtime.memory_limit import SMALL_BYTES, STALL_S, Claim
+from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
 from odradek.proto import slices
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.frames import FrameError, FrameReader
@@ -70,6 +70,7 @@ class Connection(asyncio.BufferedProtocol):
         "_idle_timer",
         "_inbox",
         "_listener",
+        "_muted",
         "_outbox",
         "_reader",
         "_reading",
@@ -103,6 +104,7 @@ class Connection(asyncio.BufferedProtocol):
         self._sending = False  # long work empties the outbox, or waits for the disk
         self._resting = False  # it has read its share of a turn
         self._busy = False  # the session wants no more frames now
+        self._muted = False  # it is throttled
         self._choked = False  # the peer does not read what we wrote
         self._reading = True
         self._active = True
@@ -133,10 +135,7 @@ class Connection(asyncio.BufferedProtocol):
         local = transport.get_extra_info("sockname")
         self.local_address = (local[0], local[1]) if local else ("", 0)
         self.connected_ms = int(asyncio.get_running_loop().time() * 1000)
-        refused = self._listener.admit(self)
-        if refused is not None:
-            self._listener.refusals.warn(refused, "connection from %s rejected: %s", self.peer_host, refused)
-            self.transport.abort()
+        if not self._listener.admit(self):
             return
         self.transport.set_write_buffer_limits(high=SMALL_BYTES)
         self._handler = self._listener.open_session(self)
@@ -170,6 +169,8 @@ class Connection(asyncio.BufferedProtocol):
             frame = self._reader.sole_frame(nbytes)
         if frame is None:
             self._reader.buffer_updated(nbytes)
+            if self._muted and self.transport is not None:
+                self.transport.pause_reading()  # uvloop ignores it in `connection_made`
             if self._inbox is not None:
                 self._inbox.on_read(nbytes)
             if nbytes >= _REST_FROM_BYTES:
@@ -245,6 +246,15 @@ class Connection(asyncio.BufferedProtocol):
         self._busy = False
         self._drain()
 
+    def mute(self) -> None:
+        """Take no frames until `unmute`."""
+        self._muted = True
+        self._set_reading()
+
+    def unmute(self) -> None:
+        self._muted = False
+        self._drain()
+
     def close(self) -> None:
         """Flush what was written, then close; a peer that does not read is not waited for long."""
         transport = self.transport
@@ -283,6 +293,11 @@ class Connection(asyncio.BufferedProtocol):
         self._resting = False
         self._set_reading()
 
+    @property
+    def is_active(self) -> bool:
+        """Whether it has moved bytes since the last check for `connections.max.idle.ms`."""
+        return self._active
+
     def abort(self) -> None:
         if self.transport is not None:
             self.transport.abort()
@@ -290,7 +305,9 @@ class Connection(asyncio.BufferedProtocol):
     # -- receiving
 
     def _wants_frames(self) -> bool:
-        return not (self._busy or self._stopping or self._outbox or (self._inbox and self._inbox.is_waiting))
+        if self._busy or self._muted or self._stopping or self._outbox:
+            return False
+        return not (self._inbox and self._inbox.is_waiting)
 
     def _drain(self, must_queue: bool = False) -> None:
         """Give the session the frames that have arrived."""
@@ -430,11 +447,14 @@ class Connection(asyncio.BufferedProtocol):
             handler.closed()
 
     def _on_stall(self) -> None:
-        if self.transport is None or is_sending(self.transport.get_extra_info("socket"), STALL_S):
+        stall_s = self.memory.stall_s
+        if self.transport is None or is_sending(self.transport.get_extra_info("socket"), stall_s):
             return
         self.memory.stalls += 1
-        reason = f"its transfer has stalled for {STALL_S} s, and queued.max.request.bytes is reached"
-        self._reject(PeerError(reason))
+        limit = f"odradek.connections.max.stall.ms={stall_s * 1000:.0f}"
+        self._reject(
+            PeerError(f"its transfer has stalled for {limit}, and queued.max.request.bytes is reached")
+        )
         self.abort()
 
     def _reject(self, error: Exception) -> None:
@@ -454,7 +474,7 @@ class Connection(asyncio.BufferedProtocol):
         idle_ms_max = self._listener.limits.idle_ms_max
         if idle_ms_max < 0 or self.transport is None:
             return
-        is_waiting = self._busy or (self._handler and self._handler.unanswered())
+        is_waiting = self._busy or self._muted or (self._handler and self._handler.unanswered())
         if not self._active and not is_waiting and not (self._inbox and self._inbox.is_waiting):
             log.debug(
                 "closing connection of %s:%d: idle for %d ms", self.peer_host, self.peer_port, idle_ms_max

@@ -6,19 +6,21 @@ Decides: which addresses `max.connections.per.ip.overrides` is about; a host nam
 from __future__ import annotations
 
 import socket
+from typing import cast
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.machine_memory import allowed_bytes
-from odradek.node.net.listener import ConnectionLimits
+from odradek.node.net.listener import UNLIMITED, ConnectionLimits
 from odradek.node.runtime.memory_limit import MemoryLimit
 
 
 def memory_limit(config: NodeConfig) -> MemoryLimit:
     configured = config.queued_max_request_bytes
-    return MemoryLimit(configured if configured > 0 else allowed_bytes() // 4)
+    stall_ms = cast(int, config.value("odradek.connections.max.stall.ms"))
+    return MemoryLimit(configured if configured > 0 else allowed_bytes() // 4, stall_ms / 1000)
 
 
-def connection_limits(config: NodeConfig) -> ConnectionLimits:
+def connection_limits(config: NodeConfig, listener: str = "") -> ConnectionLimits:
     """Raises `ConfigError` for a host name without an address. Waits for the name server, as Kafka does."""
     by_address: dict[str, int] = {}
     for host, most in config.max_connections_per_ip_overrides.items():
@@ -33,4 +35,14 @@ def connection_limits(config: NodeConfig) -> ConnectionLimits:
         config.connections_max_idle_ms,
         config.socket_request_max_bytes,
         by_address,
+        _of_listener(config, listener, "max.connections"),
+        config.max_connection_creation_rate,
+        _of_listener(config, listener, "max.connection.creation.rate"),
+        cast(int, config.value("quota.window.num")) * cast(int, config.value("quota.window.size.seconds")),
+        is_protected=listener == config.inter_broker_listener_name and len(config.client_listeners) > 1,
     )
+
+
+def _of_listener(config: NodeConfig, listener: str, setting: str) -> int:
+    name = f"listener.name.{listener.lower()}.{setting}"
+    return cast(int, config.value(name)) if config.is_set(name) else UNLIMITED

@@ -8,13 +8,19 @@ import socket
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from itertools import islice
 from time import perf_counter
 
 from odradek.node.net.connection import Connection, FrameHandler
 from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.runtime.token_bucket import TokenBucket
 from odradek.storage.descriptors import refusal
 from odradek.storage.repeats import Repeats
 
+UNLIMITED = 2**31 - 1
+_RATE_WAIT_MS_MAX = 10_000
+"""Clients give a connection up after so long."""
+_CANDIDATES = 100
 _RECEIVE_BUFFER_BYTES = 1024 * 1024
 _LARGE_READS_PER_TURN = 2
 _CLOSES_PER_TURN = 64
@@ -29,7 +35,8 @@ log = logging.getLogger(__name__)
 class ConnectionLimits:
     """`max.connections`, `max.connections.per.ip`, `connections.max.idle.ms`, `socket.request.max.bytes`.
 
-    `by_address`: where the limit of one address differs.
+    `by_address`: where the limit of one address differs. `connections_max` and `rate_max` are for all listeners of
+    the node together. They never refuse or delay a connection of the listener that `is_protected`.
     """
 
     connections_max: int
@@ -37,6 +44,41 @@ class ConnectionLimits:
     idle_ms_max: int
     frame_bytes_max: int
     by_address: Mapping[str, int] = field(default_factory=dict)
+    listener_connections_max: int = UNLIMITED
+    rate_max: int = UNLIMITED
+    """`max.connection.creation.rate`, which allows the connections of `saved_s` at once."""
+    listener_rate_max: int = UNLIMITED
+    saved_s: int = 1
+    is_protected: bool = False
+
+
+class _Rate:
+    """Of new connections. Its limit may change."""
+
+    _bucket: TokenBucket | None = None
+
+    def wait_ms(self, most: int, saved_s: int, now_ms: int) -> int:
+        most = max(most, 1)  # Kafka too lets one through in each window
+        if self._bucket is None or self._bucket.rate != most:
+            self._bucket = TokenBucket(most, now_ms, saved_s, saved_s)
+        return self._bucket.wait_ms(now_ms, 1)
+
+    def count(self, now_ms: int) -> None:
+        assert self._bucket is not None
+        self._bucket.take(1, now_ms)
+
+
+class NodeConnections:
+    """What the listeners of a node count together."""
+
+    def __init__(self) -> None:
+        self.of_clients: dict[Connection, None] = {}  # in the order of their coming
+        self.protected: dict[Connection, None] = {}
+        self.rate = _Rate()
+
+    @property
+    def count(self) -> int:
+        return len(self.of_clients) + len(self.protected)
 
 
 class _FewPerTurn:
@@ -71,10 +113,14 @@ class Listener:
         open_session: Callable[[Connection], FrameHandler],
         memory: MemoryLimit,
         throttle_ms: Callable[[str], int] = lambda host: 0,
+        node: NodeConnections | None = None,
     ) -> None:
         """`throttle_ms` counts a new connection against the quota of its address."""
         self.wrap: Callable[[Connection], asyncio.BaseProtocol] = lambda connection: connection
         """Gives the protocol of an accepted socket, such as TLS around the connection."""
+        self._throttle_ms = throttle_ms
+        self._node = node or NodeConnections()
+        self._rate = _Rate()
         self.memory = memory
         self.name = name
         self.limits = limits
@@ -165,27 +211,73 @@ class Listener:
     def _end_turn(self) -> None:
         self._turn_reads = 0
 
-    def admit(self, connection: Connection) -> str | None:
-        """Count the connection in, or say why not."""
-        # Why while some are left: without any, libuv closes what it accepts and says nothing.
-        if (scarce := refusal(connection.descriptor)) is not None:
-            self.refused += 1
-            return scarce
-        if len(self._connections) >= self.limits.connections_max:
-            self.refused += 1
-            return f"max.connections={self.limits.connections_max} reached"
-        most = self.limits.by_address.get(connection.peer_host, self.limits.connections_per_ip_max)
-        if self._per_ip[connection.peer_host] >= most:
-            self.refused += 1
-            return f"max.connections.per.ip={most} reached"
+    def admit(self, connection: Connection) -> bool:
+        """Count the connection in, or close it. It may have to wait for its first request."""
+        loop, limits = asyncio.get_running_loop(), self.limits
+        if (reason := self._refusal(connection)) is not None:
+            self._refuse(connection, reason)
+            connection.abort()
+            return False
+        if throttle_ms := self._throttle_ms(connection.peer_host):
+            self._refuse(connection, "connection_creation_rate of its address reached")
+            connection.mute()  # as in Kafka, the delay slows a client that retries at once
+            loop.call_later(throttle_ms / 1000, connection.abort)
+            return False
+        rates = [(self._rate, limits.listener_rate_max)]
+        rates += [] if limits.is_protected else [(self._node.rate, limits.rate_max)]
+        wait_ms = max(rate.wait_ms(most, limits.saved_s, connection.connected_ms) for rate, most in rates)
+        if wait_ms > _RATE_WAIT_MS_MAX:
+            self._refuse(connection, "max.connection.creation.rate reached")
+            connection.abort()
+            return False
+        for rate, _ in rates:
+            rate.count(connection.connected_ms)
+        if wait_ms:
+            connection.mute()
+            loop.call_later(wait_ms / 1000, connection.unmute)
+        if self._node.count >= limits.connections_max:
+            self._make_room()
         self.accepted += 1
         self._connections[connection] = None
         self._per_ip[connection.peer_host] += 1
-        return None
+        (self._node.protected if limits.is_protected else self._node.of_clients)[connection] = None
+        return True
+
+    def _refusal(self, connection: Connection) -> str | None:
+        # Why while some are left: without any, libuv closes what it accepts and says nothing.
+        if (scarce := refusal(connection.descriptor)) is not None:
+            return scarce
+        limits = self.limits
+        if len(self._connections) >= limits.listener_connections_max:
+            return (
+                f"listener.name.{self.name.lower()}.max.connections={limits.listener_connections_max} reached"
+            )
+        if self._node.count >= limits.connections_max and not limits.is_protected:
+            return f"max.connections={limits.connections_max} reached"
+        most = limits.by_address.get(connection.peer_host, limits.connections_per_ip_max)
+        return (
+            f"max.connections.per.ip={most} reached" if self._per_ip[connection.peer_host] >= most else None
+        )
+
+    def _refuse(self, connection: Connection, reason: str) -> None:
+        self.refused += 1
+        self.refusals.warn(reason, "connection from %s rejected: %s", connection.peer_host, reason)
+
+    def _make_room(self) -> None:
+        """For a connection of another node, close one of a client: an idle one, or else the oldest."""
+        oldest = list(islice(self._node.of_clients, _CANDIDATES))
+        if oldest:
+            closed = min(oldest, key=lambda one: one.is_active)
+            text = "closing connection of %s:%d: max.connections is reached, and the inter-broker listener needs one"
+            self.refusals.warn(text, text, closed.peer_host, closed.peer_port)
+            del self._node.of_clients[closed]
+            closed.close()
 
     def forget(self, connection: Connection) -> None:
         if connection in self._connections:
             del self._connections[connection]
+            self._node.of_clients.pop(connection, None)
+            self._node.protected.pop(connection, None)
             self._per_ip[connection.peer_host] -= 1
             if not self._per_ip[connection.peer_host]:
                 del self._per_ip[connection.peer_host]

@@ -14,38 +14,9 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.node.partition.partition import Partition
+from odradek.node.runtime.token_bucket import TokenBucket
 
 UNLIMITED: Final = 2**63 - 1
-_BURST_MS: Final = 1_000
-
-
-class TokenBucket:
-    """Bytes per second, with the bytes of one second in reserve. Pure; monotonic ms."""
-
-    __slots__ = ("_at_ms", "_available", "rate")
-
-    def __init__(self, rate: int, now_ms: int) -> None:
-        self.rate = rate
-        self._available = float(rate * _BURST_MS // 1000)
-        self._at_ms = now_ms
-
-    def _fill(self, now_ms: int) -> None:
-        added = self.rate * (now_ms - self._at_ms) / 1000
-        self._available = min(self._available + added, float(self.rate * _BURST_MS // 1000))
-        self._at_ms = now_ms
-
-    def take(self, size: int, now_ms: int) -> None:
-        self._fill(now_ms)
-        self._available -= size
-
-    def free_at_ms(self, now_ms: int) -> int:
-        """When there is something again: `now_ms` if there is; a rate of 0 never gives anything."""
-        self._fill(now_ms)
-        if self._available > 0:
-            return now_ms
-        if self.rate == 0:
-            return UNLIMITED
-        return now_ms + int(-self._available * 1000 / self.rate) + 1
 
 
 class ReplicationThrottle:

@@ -19,16 +19,18 @@ from typing import Final
 
 SMALL_BYTES: Final = 32 * 1024
 STALL_S: Final = 2
+"""The default of `odradek.connections.max.stall.ms`."""
 PROGRESS_BYTES_MIN: Final = 128 * 1024
-"""Less in STALL_S is no progress."""
+"""Less in `stall_s` is no progress."""
 
 _Queue = tuple[int, str]
 """Size as a power of four, and kind."""
 
 
 class MemoryLimit:
-    def __init__(self, limit_bytes: int) -> None:
+    def __init__(self, limit_bytes: int, stall_s: float | None = None) -> None:
         self.limit_bytes = limit_bytes
+        self.stall_s = STALL_S if stall_s is None else stall_s
         self.used_bytes = 0
         self.is_tight = False
         """More than half is used. A holder that grows bit by bit must then reserve all that it will need."""
@@ -53,7 +55,7 @@ class MemoryLimit:
             loop.call_soon(self._grant_next)
         if not self._is_checking:
             self._is_checking = True
-            loop.call_later(STALL_S, self._find_stalled, {one: one.moved_bytes for one in self._watched})
+            loop.call_later(self.stall_s, self._find_stalled, {one: one.moved_bytes for one in self._watched})
 
     def _grant_next(self) -> None:
         """One in a turn, because its holder goes to work at once."""
@@ -125,7 +127,7 @@ class Claim:
             await has_room.wait()
 
     def watch(self, on_stall: Callable[[], object]) -> None:
-        """Only the peer can free this memory. In a shortage, `on_stall` follows each STALL_S without progress."""
+        """Only the peer can free this memory. In a shortage, `on_stall` follows each `stall_s` without progress."""
         self._memory._watched[self] = on_stall
 
     def unwatch(self) -> None:

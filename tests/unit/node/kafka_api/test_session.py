@@ -69,7 +69,8 @@ async def peer():
     limits = ConnectionLimits(10, 10, 600_000, 100_000)
 
     def open_session(connection):
-        return Session(connection, peer.routes, lambda _, name: SimpleNamespace(client_id=name))
+        quotas = SimpleNamespace(is_used=False, is_node=lambda context: peer.may_be_node)
+        return Session(connection, peer.routes, lambda _, name: SimpleNamespace(client_id=name), quotas)
 
     listener = Listener("PLAINTEXT", limits, open_session, MemoryLimit(1 << 30))
     peer.memory = listener.memory
@@ -193,9 +194,9 @@ async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
     assert await peer.answered() == [0] and not peer.memory.used_bytes
 
 
-@pytest.mark.parametrize("client_id", ["me", "odradek"])
-async def test_above_the_limit_a_long_response_waits_until_the_last_one_is_read(peer, client_id):
-    peer.memory.limit_bytes = 1
+@pytest.mark.parametrize(("client_id", "may_be_node"), [("me", True), ("odradek", True), ("odradek", False)])
+async def test_above_the_limit_a_long_response_waits_until_the_last_one_is_read(peer, client_id, may_be_node):
+    peer.memory.limit_bytes, peer.may_be_node = 1, may_be_node
     peer.send(FETCH, client_id=client_id)
     await peer.started(1)
     peer.waiting[0].resolve(
@@ -203,7 +204,8 @@ async def test_above_the_limit_a_long_response_waits_until_the_last_one_is_read(
     )
     size = int.from_bytes(await peer.reader.readexactly(4))
     following = Claim(peer.memory)
-    assert following.reserve(16 << 20, "FETCH response to a client", lambda: None) == (client_id == "odradek")
+    is_node = client_id == "odradek" and may_be_node
+    assert following.reserve(16 << 20, "FETCH response to a client", lambda: None) == is_node
     assert peer.memory.used_bytes > size
     await peer.reader.readexactly(size)
     await until(lambda: following.is_reserved and peer.memory.used_bytes == following.size)

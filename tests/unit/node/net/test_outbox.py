@@ -13,6 +13,7 @@ from odradek.node.app.api import Route
 from odradek.node.kafka_api.session import Session
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.listener import ConnectionLimits, Listener
+from odradek.node.net.tcp_progress import is_sending
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.durations import new_durations
 from odradek.proto.kafka.codec import decode
@@ -74,15 +75,15 @@ async def test_it_is_closed_if_the_rest_is_deleted(world, caplog):
 async def test_it_is_closed_if_others_need_its_memory_and_its_socket_sends_nothing(
     world, monkeypatch, caplog
 ):
-    monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", 0.01)
+    world.memory.stall_s = 0.01
     others = Claim(world.memory)
     others.hold(world.memory.limit_bytes)
     if sys.platform == "linux":
-        monkeypatch.setattr("odradek.node.net.connection.STALL_S", 100)
-        for _ in range(5):
-            await asyncio.sleep(0.01)
+        with monkeypatch.context() as patient:
+            patient.setattr("odradek.node.net.connection.is_sending", lambda sock, _: is_sending(sock, 100))
+            for _ in range(5):
+                await asyncio.sleep(0.01)
         assert not world.memory.stalls
-    monkeypatch.setattr("odradek.node.net.connection.STALL_S", 0.01)
     await until(lambda: world.memory.used_bytes == others.size)
     others.release()
-    assert "queued.max.request.bytes" in caplog.text
+    assert "odradek.connections.max.stall.ms=10, and queued.max.request.bytes" in caplog.text

@@ -1,14 +1,20 @@
 """CreateTopics, DeleteTopics, CreatePartitions. Each topic succeeds or fails alone (`controller/topics`).
 
 CreateTopics takes -1 for the broker's defaults also before version 4, as Kafka 4 does.
+
+Each partition that is created or deleted counts against `controller_mutation_rate` (KIP-599). While the client is in
+debt, new versions get THROTTLING_QUOTA_EXCEEDED for further topics. Old versions get only the throttle time.
 """
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import lru_cache
 
 from odradek.node.app.context import RequestContext
+from odradek.node.app.quotas import Quota
 from odradek.node.config.describe import ConfigEntry
+from odradek.node.controller import topics as rules
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import MorePartitions, NewTopic, TopicOutcome
 from odradek.node.kafka_api.handlers.configs import SHARED_ENTRIES_MAX, described_topic
@@ -27,6 +33,54 @@ from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.proto.slices import Steps, collect, release
 
 
+class _Mutations:
+    """What the quota of a client allows of one request."""
+
+    def __init__(self, node: Services, context: RequestContext, is_strict: bool) -> None:
+        self._node = node
+        self._bucket = node.quotas.buckets_of(context).get(Quota.MUTATION)
+        self._is_strict = is_strict
+        self.refused: list[TopicOutcome] = []
+        self.throttle_ms = 0
+
+    async def charge(
+        self, trial: Callable[[], Awaitable[list[TopicOutcome]]], cost: Callable[[TopicOutcome], int]
+    ) -> set[str | bytes | None]:
+        """The names and ids of the topics to leave out. Those that fail in the trial cost nothing."""
+        return set() if self._bucket is None else await slices.run(self._charge(await trial(), cost))
+
+    def _charge(
+        self, outcomes: list[TopicOutcome], cost: Callable[[TopicOutcome], int]
+    ) -> Steps[set[str | bytes | None]]:
+        quotas, bucket = self._node.quotas, self._bucket
+        assert bucket is not None
+        left_out: set[str | bytes | None] = set()
+        for one in outcomes:
+            yield
+            if one.error:
+                continue
+            if self._is_strict and (self.refused or bucket.wait_ms(quotas.now_ms())):
+                message = (
+                    "the client is above its controller_mutation_rate: try again after the throttle time"
+                )
+                topic_id = one.topic_id if one.topic_id in self._node.image.topics_by_id else ZERO_UUID
+                self.refused.append(
+                    TopicOutcome(one.name, ErrorCode.THROTTLING_QUOTA_EXCEEDED, message, topic_id)
+                )
+                left_out |= {one.name, one.topic_id}
+            else:
+                bucket.take(cost(one), quotas.now_ms())
+        if self.refused or not self._is_strict:
+            self.throttle_ms = bucket.throttle_ms(quotas.now_ms())
+            quotas.throttled_ms[Quota.MUTATION] += self.throttle_ms
+        return left_out
+
+
+def _partitions(node: Services, name: str | None) -> int:
+    topic = node.image.topic(name or "")
+    return 0 if topic is None else len(topic.partitions)
+
+
 async def create_topics(
     node: Services, context: RequestContext, request: CreateTopicsRequest, version: int
 ) -> CreateTopicsResponse:
@@ -42,11 +96,20 @@ async def create_topics(
             for topic in request.topics
         )
     )
+    mutations = _Mutations(node, context, is_strict=version >= 6)
+    if not request.validate_only and (
+        left_out := await mutations.charge(
+            lambda: node.controller.create_topics(topics, validate_only=True), lambda one: one.num_partitions
+        )
+    ):
+        topics = [topic for topic in topics if topic.name not in left_out]
     outcomes = await node.controller.create_topics(
         topics, validate_only=request.validate_only, timeout_ms=request.timeout_ms
     )
     await slices.run(release(topics))
-    return await slices.run(_created(node, outcomes, version))
+    response = await slices.run(_created(node, outcomes + mutations.refused, version))
+    response.throttle_time_ms = mutations.throttle_ms
+    return response
 
 
 def _created(node: Services, outcomes: list[TopicOutcome], version: int) -> Steps[CreateTopicsResponse]:
@@ -87,13 +150,21 @@ async def delete_topics(
     if not node.config.delete_topic_enable:
         raise ControllerError(ErrorCode.TOPIC_DELETION_DISABLED, "delete.topic.enable is false")
     names, topic_ids, outcomes = await slices.run(_to_delete(request))
+
+    async def trial() -> list[TopicOutcome]:
+        return (await slices.run(rules.delete_topics(node.image, names, topic_ids))).response
+
+    mutations = _Mutations(node, context, is_strict=version >= 5)
+    if left_out := await mutations.charge(trial, lambda one: _partitions(node, one.name)):
+        names = [name for name in names if name not in left_out]
+        topic_ids = [topic_id for topic_id in topic_ids if topic_id not in left_out]
     outcomes += await node.controller.delete_topics(names, topic_ids, timeout_ms=request.timeout_ms)
     result = DeleteTopicsResponse.DeletableTopicResult
     results = collect(
         result(name=one.name, topic_id=one.topic_id, error_code=one.error, error_message=one.message)
-        for one in outcomes
+        for one in outcomes + mutations.refused
     )
-    return DeleteTopicsResponse(responses=await slices.run(results))
+    return DeleteTopicsResponse(throttle_time_ms=mutations.throttle_ms, responses=await slices.run(results))
 
 
 def _to_delete(request: DeleteTopicsRequest) -> Steps[tuple[list[str], list[bytes], list[TopicOutcome]]]:
@@ -118,14 +189,23 @@ async def create_partitions(
     node: Services, context: RequestContext, request: CreatePartitionsRequest, version: int
 ) -> CreatePartitionsResponse:
     topics = await slices.run(collect(map(_more_partitions, request.topics)))
+    mutations = _Mutations(node, context, is_strict=version >= 3)
+    if not request.validate_only and (
+        left_out := await mutations.charge(
+            lambda: node.controller.create_partitions(topics, validate_only=True),
+            lambda one: one.num_partitions - _partitions(node, one.name),
+        )
+    ):
+        topics = [topic for topic in topics if topic.name not in left_out]
     outcomes = await node.controller.create_partitions(
         topics, validate_only=request.validate_only, timeout_ms=request.timeout_ms
     )
     result = CreatePartitionsResponse.CreatePartitionsTopicResult
     results = collect(
-        result(name=one.name or "", error_code=one.error, error_message=one.message) for one in outcomes
+        result(name=one.name or "", error_code=one.error, error_message=one.message)
+        for one in outcomes + mutations.refused
     )
-    return CreatePartitionsResponse(results=await slices.run(results))
+    return CreatePartitionsResponse(throttle_time_ms=mutations.throttle_ms, results=await slices.run(results))
 
 
 def _more_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> MorePartitions:
