@@ -39,7 +39,7 @@ x-environment: &environment
   KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
   KAFKA_CONFIG_PROVIDERS: dir
   KAFKA_CONFIG_PROVIDERS_DIR_CLASS: org.apache.kafka.common.config.provider.DirectoryConfigProvider
-  KAFKA_FIRSTUSER: SCRAM-SHA-512=[name=admin,password=$${dir:/etc/kafka/secrets:admin.password}]
+  KAFKA_ODRADEK_SCRAM_USERS: SCRAM-SHA-512=[name=admin,password=$${dir:/etc/kafka/secrets:admin.password}]
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_SUPER_USERS: User:CN=node;User:admin
 

@@ -26,13 +26,14 @@ class ListenerSecurity:
     def __init__(self, config: NodeConfig, name: str) -> None:
         self._config = config
         self.name = name
-        self._names = [name]
+        self.names = [name]
+        """Its own, and that of the listener whose settings it takes."""
         if name not in config.security_map:
             others = (config.security_of(one.name) for one in config.client_listeners or config.listeners)
-            self._names.append(
+            self.names.append(
                 max(others, key=lambda one: (one.knows_clients, one.uses_tls, one.uses_sasl)).name
             )
-        self.protocol = config.security_map[self._names[-1]]
+        self.protocol = config.security_map[self.names[-1]]
         self.uses_tls = self.protocol in ("SSL", "SASL_SSL")
         self.uses_sasl = self.protocol in ("SASL_PLAINTEXT", "SASL_SSL")
 
@@ -44,7 +45,7 @@ class ListenerSecurity:
     def name_of(self, setting: str, mechanism: str = "") -> str:
         """The name under which the operator has set it for this listener, for messages."""
         own = [f"{mechanism.lower()}.{setting}", setting] if mechanism else [setting]
-        names = (f"{LISTENER_PREFIX}{listener.lower()}.{rest}" for listener in self._names for rest in own)
+        names = (f"{LISTENER_PREFIX}{listener.lower()}.{rest}" for listener in self.names for rest in own)
         return next((name for name in names if self._config.is_set(name)), setting)
 
     def value(self, setting: str, mechanism: str = "") -> ConfigValue:
