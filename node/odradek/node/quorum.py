@@ -1,19 +1,17 @@
 """Consensus on this node: the host of all Raft groups, its ways to the other voters, and where groups are led.
 
-Decides which groups there are (0 is the metadata, then one per coordinator shard), when this node's metadata is as new
-as the cluster's, and that the shards' leaders are spread over the voters: shard i belongs at voter i modulo their
-number, and moves there when that voter is caught up and has been back for a while, because clients notice a move.
-The voters may change while the cluster runs; the shards follow the metadata group (`interbroker.voters`). A changed
-`controller.quorum.voters` is carried out that way (`interbroker.voter_setting`); where the stored voters cannot agree
-to it, the node does not start. Does not decide what the machines of the groups do.
+Decides which groups there are (0 is the metadata, then one per coordinator shard), and when this node's metadata is as
+new as the cluster's. The voters may change while the cluster runs; the shards follow the metadata group
+(`interbroker.voters`). A changed `controller.quorum.voters` is carried out that way (`interbroker.voter_setting`).
+Where the stored voters cannot agree to it, the node does not start. `dynamic_quorum` supplies the controllers that this
+setting does not name.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -21,13 +19,13 @@ from typing import Final
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.identity import METADATA_FOLDER
 from odradek.node.config.known_voters import KnownVoters, read_known_voters, write_known_voters
-from odradek.node.config.listeners import Voter, format_address
+from odradek.node.config.listeners import format_address
 from odradek.node.config.shard_count import check_shard_count, note_shard_count
 from odradek.node.coordinator.loading import ShardLoading
-from odradek.node.interbroker.leader_watch import LeaderWatch
+from odradek.node.interbroker import shard_leaders
+from odradek.node.interbroker.raft_peers import RaftPeers
 from odradek.node.interbroker.voter_setting import VoterSetting
-from odradek.node.interbroker.voters import VoterChanges, follow
-from odradek.node.net.raft_relay import LOOPBACK, RaftRelay
+from odradek.node.interbroker.voters import VoterChanges, follow, listed
 from odradek.node.ports import Address, Batch, NodePorts, OnAsk, RaftTransport
 from odradek.proto.durations import Durations
 from odradek.raft.greeting import History
@@ -35,7 +33,7 @@ from odradek.raft.group import RaftGroup
 from odradek.raft.host import HostSettings, RaftHost
 from odradek.raft.ports import LaterReleaseError, NotAskedError, RaftError, RaftStoppedError, StateMachine
 from odradek.raft.wal_format import WalFormatError
-from odradek.storage.disk import Disk, DiskFullError, DiskLockedError
+from odradek.storage.disk import Disk, DiskError, DiskFullError, DiskLockedError
 
 log = logging.getLogger(__name__)
 
@@ -49,10 +47,6 @@ _INFLIGHT_BYTES: Final = 128 * 1024
 """For each group and follower. A voter that returns gets so much of every shard in one turn, in small entries."""
 _SETTLED_S: Final = 20.0
 """How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
-
-
-_WATCH_S: Final = 3.0
-"""How long a forced node listens for a leader: two election timeouts at least, and the time to connect."""
 _PATIENCE_S: Final = 30.0
 """How long a node waits at its start for voters that its setting leaves out."""
 _WAY_OUT: Final = (
@@ -80,30 +74,26 @@ class Quorum:
         `on_removed` is called when the voters that the setting leaves out are removed."""
         self._config = config
         self._disk = disk
-        self._known = known or read_known_voters(disk, config)
+        connect: Callable[..., RaftTransport] = partial(ports.raft_transport, config.node_id, cluster_id)
+        if on_ask is not None:
+            connect = partial(connect, on_ask=on_ask)
+        known = known or read_known_voters(disk, config)
+        self.peers = RaftPeers(config, known, connect, self._receive, self._lost, self._found)
+        self.relay = self.peers.relay
         self._loop = asyncio.get_running_loop()
         self._on_peer_lost = on_peer_lost
-        self.relay = RaftRelay()
-        self._transport: RaftTransport | None = None
-        has_peers = any(voter.node_id != config.node_id for voter in config.quorum_voters)
-        # Nodes that were given up may come back, and must learn that.
-        if has_peers or (self._known.had_others and config.controller_listeners):
-            connect: Callable[..., RaftTransport] = ports.raft_transport
-            if on_ask is not None:
-                connect = partial(connect, on_ask=on_ask)
-            self._transport = connect(
-                config.node_id,
-                cluster_id,
-                _addresses((*config.quorum_voters, *self._known.given_up)),
-                self._receive,
-                self._lost,
-                self._found,
-            )
+        self._on_failure = on_failure
+        self.first_voters = frozenset() if self._known.asks_others else self._known.named
+        """Who votes as long as the log does not say it. Empty while that is not known."""
+        self.directory_id = b""
+        """Of the metadata directory, once it is known."""
+        self._registered: frozenset[int] = frozenset()
+        """Controllers with a record in the metadata. Each is a member."""
         self._host = RaftHost(
             config.node_id,
             disk,
             f"{config.metadata_log_dir}/{METADATA_FOLDER}",
-            transport=self._transport,
+            transport=self.peers.transport,
             flusher=ports.flusher,
             settings=_host_settings(config, ports),
             random=ports.random,
@@ -113,7 +103,7 @@ class Quorum:
         self._metadata: RaftGroup | None = None
         self._shards: list[RaftGroup] = []
         self.voter_changes: VoterChanges | None = None
-        """Changes the voters, once the groups are open; None where there is only one voter."""
+        """Changes the voters, once the groups are open; None without a controller listener."""
         self._balancing: asyncio.TimerHandle | None = None
         self._loading: ShardLoading | None = None
         self._announced_id: int | None = None
@@ -121,20 +111,36 @@ class Quorum:
         self.balance_interval_s = _BALANCE_INTERVAL_S
         self.settled_after_s = _SETTLED_S
         self.patience_s = _PATIENCE_S
-        self._returned_s: dict[int, float] = {}
-        """When a voter that was lost was found again; infinity while it is lost."""
-        self._reachable = {config.node_id}
         self._setting: VoterSetting | None = None
         """While a changed controller.quorum.voters is carried out."""
         self._on_removed = on_removed
         self._was_current = False
-        self._watch: LeaderWatch | None = None
-        """While a forced node listens for the voters that it would give up."""
+
+    @property
+    def _known(self) -> KnownVoters:
+        return self.peers.known
 
     @property
     def is_alone(self) -> bool:
         """No other node belongs to the cluster."""
         return self._known.is_alone
+
+    @property
+    def is_seeking(self) -> bool:
+        """Once started: only other controllers can say who votes."""
+        return self._known.asks_others and self.history.is_blank() and not self._known.is_forced
+
+    @property
+    def history(self) -> History:
+        return self._host.history
+
+    @property
+    def voters(self) -> frozenset[int]:
+        return self.first_voters if self._metadata is None else self._metadata.membership.voters
+
+    @property
+    def hears_leader(self) -> bool:
+        return self.metadata.leader_id in self.peers.reachable
 
     @property
     def metadata(self) -> RaftGroup:
@@ -170,42 +176,17 @@ class Quorum:
             raise ConfigError(f"the metadata in {self._host.path} cannot be used: {error}") from None
         if self._host.given_up and not self._known.is_forced:
             raise ConfigError(self._host.given_up)
-        if self._transport is None:
+        # Nodes that were given up may come back, and must learn that.
+        is_expected = self._known.had_others and self._config.controller_listeners
+        if self.is_seeking or not (is_expected or self.peers.addresses.keys() - {self._config.node_id}):
             return
         if not self._config.controller_listeners:
             raise ConfigError(
-                f"controller.quorum.voters does not name node {_listed(self._known.former)}, but the metadata in"
+                f"controller.quorum.voters does not name node {listed(self._known.former)}, but the metadata in"
                 f" {self._host.path} belongs to a cluster with it: start with the cluster's settings. To leave the"
                 " cluster, name only this node there, and keep its controller listener until the change is complete"
             )
-        history = self._host.history
-        # A forced node starts even if the others have given it up, and takes no history over.
-        self._transport.history = History(history.ids, history.is_blank) if self._known.given_up else history
-        self._transport.former_peers = _addresses(self._known.moved_from)
-        self._transport.relay = self.relay
-        try:
-            unrelayed = None if self.relay.dialer else self._config.controller_listeners[0]
-            if unrelayed:
-                self._transport.relay = None
-            await self._transport.start(*(unrelayed[1:3] if unrelayed else (LOOPBACK, 0)))
-        except OSError as error:
-            raise ConfigError(f"Raft needs a port on {LOOPBACK}: {error}") from None
-        self.relay.port = self._transport.port
-        if self._known.given_up:
-            await self._refuse_to_give_up_a_quorum()
-            self._transport.set_peers(_addresses(self._config.quorum_voters))
-            self._transport.history = history
-
-    async def _refuse_to_give_up_a_quorum(self) -> None:
-        """Raises ConfigError where the voters that `--force-voters` gives up are not lost: they would have to stop."""
-        self._watch = LeaderWatch()
-        leader_id = await self._watch.leader(_WATCH_S)
-        self._watch = None
-        if leader_id is not None:
-            raise ConfigError(
-                f"--force-voters is only for lost voters, but node {leader_id} runs and leads the others: start without"
-                " this option"
-            )
+        await self.peers.listen(self.history)
 
     def open(self, metadata: StateMachine, shards: Sequence[StateMachine], *, may_found: bool = True) -> None:
         """Bring all groups back. Without `may_found` this node only joins a cluster that exists, and waits for it.
@@ -218,7 +199,7 @@ class Quorum:
             groups = [
                 self._host.open_group(
                     METADATA_GROUP + number,
-                    sorted(self._known.named),
+                    sorted(self.first_voters or self._known.named),
                     machine,
                     may_found=may_found,
                     only_here=self._known.is_forced,
@@ -239,7 +220,7 @@ class Quorum:
                 )
         self._metadata, self._shards = groups[0], groups[1:]
         self._compare_voters(self._metadata)
-        if not self.is_alone:
+        if self._config.controller_listeners:
             reached = frozenset(voter.node_id for voter in self._config.quorum_voters)
             self.voter_changes = VoterChanges(self._metadata, reached | self._known.named, self._shards)
             if self._known.added or self._known.former:
@@ -249,9 +230,10 @@ class Quorum:
                     self._known.former,
                     groups,
                     self.voter_changes,
-                    self._reachable,
+                    self.peers.reachable,
                     self._loop.time,
                 )
+        if not self.is_alone:
             self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
 
     def on_joined(self) -> None:
@@ -265,15 +247,17 @@ class Quorum:
         stored = metadata.membership
         has_log = metadata.status().last_index > 0
         known = self._known.since(stored.members if has_log else self._known.named)
-        addresses = {voter.node_id for voter in self._config.quorum_voters} | {self._config.node_id}
-        if has_log and 2 * len(stored.incoming & addresses) <= len(stored.incoming):
+        addresses = self.peers.addresses.keys() | {self._config.node_id}
+        if has_log and not known.asks_others and 2 * len(stored.incoming & addresses) <= len(stored.incoming):
             raise ConfigError(
-                f"controller.quorum.voters names node {_listed(known.named)}, but the metadata in {self._host.path} has"
-                f" the voters {_listed(stored.incoming)}, and this node does not know the addresses of the"
+                f"controller.quorum.voters names node {listed(known.named)}, but the metadata in {self._host.path} has"
+                f" the voters {listed(stored.incoming)}, and this node does not know the addresses of the"
                 f" others: start it once with the old setting, and change it then. {_WAY_OUT}"
             )
-        if not self._known.is_alone:
-            self._known = known
+        if self.is_alone:
+            self.peers.known = replace(self._known, settled=known.settled)
+        else:
+            self.peers.known = known
             write_known_voters(self._disk, self._host.path, known)
 
     async def current(self) -> None:
@@ -307,23 +291,23 @@ class Quorum:
     def _give_up(self) -> None:
         """Raises ConfigError where the node waits for voters that its setting leaves out: they may be switched off."""
         stored = self.metadata.membership.voters
-        away = stored - self._reachable
+        away = stored - self.peers.reachable
         if not self._was_current and away & self._known.former:
             raise ConfigError(
-                f"controller.quorum.voters names node {_listed(self._known.named)} only, but the metadata in"
-                f" {self._host.path} has the voters {_listed(stored)}, most of which have to agree, and node"
-                f" {_listed(away)} does not answer: start the other voters until this node serves. {_WAY_OUT}"
+                f"controller.quorum.voters names node {listed(self._known.named)} only, but the metadata in"
+                f" {self._host.path} has the voters {listed(stored)}, most of which have to agree, and node"
+                f" {listed(away)} does not answer: start the other voters until this node serves. {_WAY_OUT}"
             )
 
     def _what_is_missing(self) -> str:
         """Why there is no leader, for the operator."""
         voters = self.metadata.membership.voters
-        away = voters - self._reachable
-        who = f"; no answer from node {_listed(away)}" if away else ""
+        away = voters - self.peers.reachable
+        who = f"; no answer from node {listed(away)}" if away else ""
         if self.metadata.damaged:
             return (
                 f"the Raft log in {self._host.path} has lost entries. A leader restores them, which needs a majority"
-                f" of the voters {_listed(voters)} with complete logs{who}. If most of them have lost entries, restore"
+                f" of the voters {listed(voters)} with complete logs{who}. If most of them have lost entries, restore"
                 " their logs from copies, or continue with one node: `odradek start --force-voters`"
             )
         if self.metadata.status().last_index == 0 and self.metadata.raft.config.may_found:
@@ -331,18 +315,11 @@ class Quorum:
         own = self.address_of(self._config.node_id)
         if not away and own is not None:
             who = f"; all answer, and must reach this node at {format_address(*own)} (controller.quorum.voters there)"
-        return f"the cluster has no leader, which needs a majority of the voters {_listed(voters)}{who}"
+        return f"the cluster has no leader, which needs a majority of the voters {listed(voters)}{who}"
 
     async def hand_over(self) -> None:
         """Have other voters lead the groups that are led here, as far as they are there: for a node that will stop."""
-        transfers = [
-            group.transfer_leadership(to)
-            for group in (self.metadata, *self._shards)
-            if group.leader_id == self._config.node_id and (to := self._successor(group)) is not None
-        ]
-        for outcome in await asyncio.gather(*transfers, return_exceptions=True):
-            if isinstance(outcome, BaseException):
-                log.info("no other node takes over the leadership of a Raft group: %s", outcome)
+        await shard_leaders.hand_over(self._config.node_id, self.groups)
 
     async def stop(self) -> None:
         """Make everything durable, end. Raises DiskError."""
@@ -355,45 +332,52 @@ class Quorum:
         try:
             await self._host.stop()
         finally:
-            self.relay.port = 0
-            if self._transport is not None:
-                await self._transport.stop()
+            await self.peers.stop()
 
     # -- the other nodes
 
     async def ask(self, node_id: int, frame: bytes, timeout_ms: int) -> bytes:
         """See `RaftTransport.ask`."""
-        if self._transport is None:
+        if self.peers.transport is None:
             raise NotAskedError("this node is the only controller")
-        return await self._transport.ask(node_id, frame, timeout_ms)
+        return await self.peers.transport.ask(node_id, frame, timeout_ms)
 
     def address_of(self, node_id: int) -> Address | None:
         """Where a node listens for the other controllers; None where that is not known."""
-        if self._transport is not None and node_id != self._config.node_id:
-            return self._transport.address_of(node_id)
-        voters = self._config.quorum_voters
-        return next(((voter.host, voter.port) for voter in voters if voter.node_id == node_id), None)
+        if self.peers.transport is not None and node_id != self._config.node_id:
+            return self.peers.transport.address_of(node_id)
+        return self.peers.addresses.get(node_id)
 
-    @property
-    def voters(self) -> frozenset[int]:
-        return self._known.named if self._metadata is None else self._metadata.membership.voters
+    def learn(self, addresses: Mapping[int, Address], registered: frozenset[int] | None = None) -> None:
+        """Replaces the addresses that the node has learned, and perhaps the controllers that the metadata has."""
+        self._registered = self._registered if registered is None else registered
+        if not self.peers.learn(addresses):
+            return
+        if self.peers.listening is None:
+            self.peers.listen(self.history).add_done_callback(self._on_listening)
+        if self._metadata is None:
+            return
+        try:
+            write_known_voters(self._disk, self._host.path, self._known)
+        except DiskError as error:
+            log.error("the addresses of the controllers cannot be stored for the next start: %s", error)
+        if self._balancing is not None:
+            self._balancing.cancel()
+        self._balancing = self._loop.call_later(0, self._balance)
+
+    def _on_listening(self, start: asyncio.Task[None]) -> None:
+        if not start.cancelled() and (error := start.exception()) is not None:
+            self._on_failure(error)
 
     def _receive(self, batch: Batch) -> None:
-        if self._watch is not None:
-            self._watch.on_batch(batch)
         if self._loading is not None:
             self._loading.on_batch(batch)
         self._host.receive(batch)
 
     def _found(self, node_id: int) -> None:
-        self._reachable.add(node_id)
-        if node_id in self._returned_s:
-            self._returned_s[node_id] = self._loop.time()
         self._host.on_peer_found(node_id)
 
     def _lost(self, node_id: int) -> None:
-        self._reachable.discard(node_id)
-        self._returned_s[node_id] = math.inf
         self._host.on_peer_lost(node_id)
         self._on_peer_lost(node_id)
 
@@ -406,22 +390,11 @@ class Quorum:
         if self._setting is not None and self._setting.look():
             self._on_carried_out()
         elif self.voter_changes is not None:
-            self.voter_changes.forget_former_members()
+            self.voter_changes.forget_former_members(self._registered | self.peers.learned.keys())
+        if self.voter_changes is not None and self.metadata.is_leader:
+            self.voter_changes.teach(self._registered)
         self._announce_controller()
-        moves: list[str] = []
-        for number, group in enumerate(self._shards):
-            voters = sorted(group.membership.incoming)
-            preferred = voters[number % len(voters)]
-            if (
-                group.is_leader
-                and preferred != self._config.node_id
-                and self._is_settled(preferred)
-                and self._is_ready(group, preferred)
-            ):
-                moves.append(f"{number} to node {preferred}")
-                group.transfer_leadership(preferred).add_done_callback(_look_at_outcome)
-        if moves:
-            log.info("moving coordinators of consumer groups: shard %s", ", ".join(moves))
+        shard_leaders.balance(self._config.node_id, self._shards, self._is_settled)
 
     def _announce_controller(self) -> None:
         leader_id = self.metadata.status().leader_id
@@ -436,10 +409,10 @@ class Quorum:
             write_known_voters(self._disk, self._host.path, known)
         except DiskFullError:
             return  # the next look tries again
-        self._known, self._setting = known, None
+        self.peers.known, self._setting = known, None
         log.info(
             "the change of controller.quorum.voters is complete: the voters are %s",
-            _listed(self._known.named),
+            listed(self._known.named),
         )
         if former:
             self._on_removed(former)
@@ -453,19 +426,7 @@ class Quorum:
             follow(self.metadata, group)
 
     def _is_settled(self, node_id: int) -> bool:
-        return self._loop.time() - self._returned_s.get(node_id, -math.inf) >= self.settled_after_s
-
-    def _successor(self, group: RaftGroup) -> int | None:
-        others = [voter for voter in sorted(group.membership.incoming) if voter != self._config.node_id]
-        return next((voter for voter in others if self._is_ready(group, voter)), None)
-
-    def _is_ready(self, group: RaftGroup, node_id: int) -> bool:
-        """A follower has all that this leader has, and answered lately."""
-        status = group.status()
-        return any(
-            member.node_id == node_id and member.answers and member.match_index >= status.last_index
-            for member in status.members
-        )
+        return self.peers.back_for_s(node_id) >= self.settled_after_s
 
 
 def _host_settings(config: NodeConfig, ports: NodePorts) -> HostSettings:
@@ -478,17 +439,3 @@ def _host_settings(config: NodeConfig, ports: NodePorts) -> HostSettings:
         inflight_bytes_max=min(ports.raft_limits.raft.inflight_bytes_max, _INFLIGHT_BYTES),
     )
     return replace(ports.raft_limits, raft=raft, threaded=ports.is_threaded)
-
-
-def _addresses(voters: Iterable[Voter]) -> dict[int, Address]:
-    return {voter.node_id: (voter.host, voter.port) for voter in voters}
-
-
-def _listed(nodes: Iterable[int]) -> str:
-    return ", ".join(map(str, sorted(nodes)))
-
-
-def _look_at_outcome(transfer: asyncio.Future[None]) -> None:
-    """A transfer that failed is tried again at the next look."""
-    if not transfer.cancelled() and (error := transfer.exception()) is not None:
-        log.debug("a coordinator was not moved: %s", error)

@@ -41,7 +41,7 @@ class PeerAddresses:
         """The peer says that it listens there. True if it is to be dialled there at once: that is tried once after each
         connection, because what the peer says may be wrong."""
         host, port = address
-        if address != self._told and port and not _is_useless(host, self.configured[0]):
+        if address != self._told and port and not is_useless(host, self.configured[0]):
             self._told, self._is_tried = address, False
         if is_connected:
             self._is_tried = False
@@ -52,7 +52,7 @@ class PeerAddresses:
         return before != self.current
 
 
-def _is_useless(host: str, configured: str) -> bool:
+def is_useless(host: str, configured: str) -> bool:
     """It means another machine here than at the peer, or none."""
     return not host or _is_unspecified(host) or (_is_loopback(host) and not _is_loopback(configured))
 

@@ -69,6 +69,7 @@ class Identity(NamedTuple):
     has_metadata: bool
     lost_metadata: str = ""
     """What shows that this node had metadata, where no directory has any. The other voters have it, or nothing does."""
+    metadata_directory_id: bytes = b""
 
 
 class _Meta(NamedTuple):
@@ -257,10 +258,12 @@ def identify(
         if meta.directory_id is None:
             meta = meta._replace(directory_id=format_uuid(new_uuid()))
             _initialise(disk, directory, meta)
-        if directory in directories:
-            ids[directory] = parse_uuid(str(meta.directory_id))
+        ids[directory] = parse_uuid(str(meta.directory_id))
     known = next((meta.cluster_id for meta in metas.values() if meta.cluster_id), cluster_id or "")
-    return Identity(known, ids, failed, holder or planned, holder is not None, lost)
+    for_logs = {directory: ids[directory] for directory in ids if directory in directories}
+    return Identity(
+        known, for_logs, failed, holder or planned, holder is not None, lost, ids[holder or planned]
+    )
 
 
 def _holder_of_metadata(found: Mapping[str, _Content]) -> str | None:

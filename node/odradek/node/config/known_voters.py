@@ -3,6 +3,9 @@
 Decides what a change of the setting asks for. The node compares the setting with the one that was carried out last. So
 an unchanged setting undoes nothing that AddRaftVoter, RemoveRaftVoter or the setting of another node has changed since;
 and a voter that the setting leaves out can be reached until it is removed.
+
+The file also has the addresses that the node has learned from other controllers. With
+`controller.quorum.bootstrap.servers` alone, all addresses are of that kind, and the settings ask for no change.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from typing import Final
 
+from odradek.node.config.bootstrap import other_controllers
 from odradek.node.config.identity import METADATA_FOLDER
 from odradek.node.config.listeners import Voter, format_address, parse_voters
 from odradek.node.config.node_config import NodeConfig
@@ -41,11 +45,17 @@ class KnownVoters:
     """This node goes on without the others."""
     given_up: tuple[Voter, ...] = ()
     """By that, as far as it is known where they listen."""
+    learned: tuple[Voter, ...] = ()
+    """Other controllers, whose addresses come from the metadata or from other nodes."""
+    is_dynamic: bool = False
+    """The settings name controllers to ask, and say nothing about who votes."""
+    asks_others: bool = False
+    """Some of those are other nodes."""
 
     @property
     def is_alone(self) -> bool:
         """No other node belongs to the cluster, or ever did."""
-        return self.named == {self.node_id} and not self.former and not self.had_others
+        return self.named == {self.node_id} and not (self.former or self.had_others or self.asks_others)
 
     @property
     def added(self) -> frozenset[int]:
@@ -60,7 +70,7 @@ class KnownVoters:
         return replace(
             self,
             settled=self.named.intersection(members),
-            former=frozenset(members) - self.named,
+            former=frozenset() if self.is_dynamic else frozenset(members) - self.named,
             had_others=had_others,
         )
 
@@ -80,9 +90,11 @@ class KnownVoters:
                 " node alone there, or leave the option out"
             )
         own = tuple(voter for voter in self.addresses if voter.node_id == self.node_id)
-        given_up = tuple(voter for voter in self.addresses if voter not in own)
+        given_up = tuple(voter for voter in self.learned + self.addresses if voter not in own)
         had_others = not self.is_alone or self.settled is None
-        return replace(self, addresses=own, had_others=had_others, is_forced=True, given_up=given_up)
+        return replace(
+            self, addresses=own, learned=(), had_others=had_others, is_forced=True, given_up=given_up
+        )
 
     def apply_to(self, config: NodeConfig) -> NodeConfig:
         """The settings with all voters that this node has to reach."""
@@ -96,6 +108,10 @@ def read_known_voters(disk: Disk, config: NodeConfig) -> KnownVoters:
     """What the setting and the file say together. Raises ConfigError for a file that cannot be read."""
     node_id = config.node_id
     named = frozenset(voter.node_id for voter in config.quorum_voters) or frozenset({node_id})
+    is_dynamic = bool(config.quorum_bootstrap_servers) and not config.quorum_voters
+    unstored = KnownVoters(node_id, named, None, frozenset(), config.quorum_voters, False)
+    if is_dynamic:
+        unstored = replace(unstored, is_dynamic=True, asks_others=bool(other_controllers(config)))
     for directory in dict.fromkeys([config.metadata_log_dir, *config.log_dirs]):
         path = f"{directory}/{METADATA_FOLDER}/{FILE_NAME}"
         try:
@@ -105,31 +121,38 @@ def read_known_voters(disk: Disk, config: NodeConfig) -> KnownVoters:
         try:
             stored = parse_properties(text)
             voters = parse_voters(split_list(stored["voters"]))
+            learned = parse_voters(split_list(stored.get("learned", "")))
             settled, former = (frozenset(map(int, split_list(stored[key]))) for key in ("settled", "former"))
             had_others = stored["had.others"] == "true"
         except (ConfigError, KeyError, ValueError) as error:
             raise ConfigError(f"{path} is damaged ({error}): restore it, or remove it") from None
-        if config.quorum_bootstrap_servers and not config.quorum_voters:
-            # The setting names controllers to ask, and says nothing about who votes.
-            config = copy.copy(config)
-            config.quorum_voters = tuple(voter for voter in voters if voter.node_id not in former)
-            named = frozenset(voter.node_id for voter in config.quorum_voters) | {node_id}
+        if is_dynamic:
+            others = {voter.node_id: voter for voter in learned + voters if voter.node_id != node_id}
+            return replace(
+                unstored, settled=named, had_others=had_others or bool(others), learned=(*others.values(),)
+            )
         left_out = tuple(voter for voter in voters if voter.node_id not in named)
         former = (former | {voter.node_id for voter in left_out}) - named
         addresses = config.quorum_voters + left_out
         moved_from = tuple(voter for voter in voters if voter not in addresses)
-        return KnownVoters(node_id, named, settled & named, former, addresses, had_others, moved_from)
-    return KnownVoters(node_id, named, None, frozenset(), config.quorum_voters, False)
+        return KnownVoters(
+            node_id, named, settled & named, former, addresses, had_others, moved_from, learned=learned
+        )
+    return unstored
 
 
 def write_known_voters(disk: Disk, folder: str, known: KnownVoters) -> None:
     """Durably, in the folder of the Raft log. Raises DiskError."""
     assert known.settled is not None, "the log is looked at first"
-    voters = (f"{voter.node_id}@{format_address(voter.host, voter.port)}" for voter in known.addresses)
     properties = {
-        "voters": ",".join(voters),
+        "voters": _formatted(known.addresses),
+        "learned": _formatted(known.learned),
         "settled": ",".join(map(str, sorted(known.settled))),
         "former": ",".join(map(str, sorted(known.former))),
         "had.others": str(known.had_others).lower(),
     }
     replace_file(disk, f"{folder}/{FILE_NAME}", format_properties(properties).encode("utf-8"))
+
+
+def _formatted(voters: Collection[Voter]) -> str:
+    return ",".join(f"{voter.node_id}@{format_address(voter.host, voter.port)}" for voter in voters)

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from odradek.node.app.calls import after
@@ -80,11 +80,20 @@ class VoterChanges:
             learners = membership.learners | (nodes - membership.incoming)
             self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
 
-    def forget_former_members(self) -> None:
+    def forget_former_members(self, kept: frozenset[int]) -> None:
         """Send nothing more to nodes that only learn and that a node which is left alone cannot reach."""
         membership = self._metadata.membership
-        if membership.learners and membership.incoming == self._known and len(self._known) == 1:
-            self._metadata.change_membership(membership.incoming, frozenset()).add_done_callback(_forget)
+        if membership.learners - kept and membership.incoming == self._known and len(self._known) == 1:
+            learners = membership.learners & kept
+            self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+
+    async def forget(self, node_id: int) -> None:
+        """Send nothing more to a node that only learns. Raises ControllerError."""
+        membership = self._metadata.membership
+        try:
+            await self._metadata.change_membership(membership.incoming, membership.learners - {node_id})
+        except RaftError as error:
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, str(error)) from None
 
     def _log_failure(self, work: asyncio.Future[None]) -> None:
         if not work.cancelled() and (error := work.exception()) is not None:
@@ -186,7 +195,7 @@ async def _until(is_so: Callable[[], bool], timeout_ms: int) -> bool:
     return True
 
 
-def listed(nodes: frozenset[int]) -> str:
+def listed(nodes: Iterable[int]) -> str:
     return ", ".join(map(str, sorted(nodes)))
 
 

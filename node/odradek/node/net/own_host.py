@@ -10,15 +10,26 @@ import socket
 from functools import cache
 from typing import Final
 
-from odradek.node.config import NodeConfig
+from odradek.node.config import NodeConfig, bootstrap
 
-EVERYWHERE: Final = ("", "0.0.0.0", "::")
+EVERYWHERE: Final = bootstrap.EVERYWHERE
 
 
 def own_host(config: NodeConfig) -> str:
     """A host for other nodes and their clients. Clients of this node are told the address that they used."""
-    has_peers = max(len(config.quorum_voters), len(config.quorum_bootstrap_servers)) > 1
+    has_peers = len(config.quorum_voters) > 1 or (config.quorum_bootstrap_servers and not config.is_alone)
     return _name_of_this_machine() if has_peers else "localhost"
+
+
+def controller_address(config: NodeConfig) -> tuple[str, int]:
+    """Where other controllers reach this one, for a node that `controller.quorum.voters` does not name."""
+    name = config.controller_listener_names[0]
+    listener = next(one for one in config.controller_listeners if one.name == name)
+    advertised = config.advertised_listeners.get(name, listener)
+    others = bootstrap.other_controllers(config)
+    listed = [host for host, port in config.quorum_bootstrap_servers if (host, port) not in others]
+    hosts = [host for host in (advertised.host, listener.host, *listed) if host not in EVERYWHERE]
+    return hosts[0] if hosts else own_host(config), advertised.port or listener.port
 
 
 @cache

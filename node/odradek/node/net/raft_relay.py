@@ -12,10 +12,15 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from odradek.node.net.peer import Address, Dialer, PeerConnection
-from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest, OpenRaftStreamResponse
+from odradek.proto.kafka.messages.between_nodes import (
+    FindQuorumRequest,
+    FindQuorumResponse,
+    OpenRaftStreamRequest,
+    OpenRaftStreamResponse,
+)
 from odradek.proto.kafka.schema import Message
 
 LOOPBACK: Final = "127.0.0.1"
@@ -129,11 +134,19 @@ class RaftRelay:
 
     # -- to other nodes
 
-    async def request(self, address: Address, message: Message, version: int, timeout_ms: int) -> Message:
+    async def request(self, address: Address, message: Message, version: int, timeout_ms: int) -> Any:
         """Raises OSError."""
         with closing(PeerConnection(self._buffer)) as connection:
             await self._dial(connection, address)
             return await connection.request(message, version, timeout_ms)
+
+    async def find_quorum(self, address: Address) -> FindQuorumResponse:
+        """Raises OSError."""
+        answer = await self.request(address, FindQuorumRequest(), 0, _CONNECT_TIMEOUT_MS)
+        assert isinstance(answer, FindQuorumResponse), answer
+        if answer.error_code:
+            raise PermissionError("it does not take this node for one of the cluster (super.users)")
+        return answer
 
     @asynccontextmanager
     async def proxy_to(self, address: Address) -> AsyncIterator[tuple[str, str] | None]:

@@ -4,8 +4,9 @@ import socket
 
 import pytest
 
-from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.bootstrap import look_for_other_controllers
+from odradek.node.config import NodeConfig
+from odradek.node.config.bootstrap import other_controllers
+from odradek.node.net.own_host import controller_address
 
 
 def config(servers, **more):
@@ -24,36 +25,19 @@ def config(servers, **more):
     ["localhost:9093", "127.0.0.1:9093", "127.0.0.1:9093,localhost:9093", f"{socket.gethostname()}:9093"],
 )
 def test_the_nodes_own_address_is_a_cluster_of_one(servers):
-    look_for_other_controllers(config(servers), has_metadata=False)
+    assert other_controllers(config(servers)) == []
 
 
 def test_an_advertised_address_is_the_nodes_own():
     advertised = "PLAINTEXT://192.0.2.2:19092,CONTROLLER://192.0.2.2:19093"
-    look_for_other_controllers(config("192.0.2.2:19093", advertised_listeners=advertised), has_metadata=False)
-    with pytest.raises(ConfigError, match=r"192\.0\.2\.3:19093"):
-        look_for_other_controllers(
-            config("192.0.2.3:19093", advertised_listeners=advertised), has_metadata=False
-        )
+    both = config("192.0.2.2:19093,192.0.2.3:19093", advertised_listeners=advertised)
+    assert other_controllers(both) == [("192.0.2.3", 19093)]
+    assert controller_address(both) == ("192.0.2.2", 19093)
 
 
-@pytest.mark.parametrize(
-    ("servers", "others", "voters"),
-    [
-        ("192.0.2.1:9093", "192.0.2.1:9093", "<node.id>@192.0.2.1:9093"),
-        (
-            "127.0.0.1:9094,127.0.0.1:9093,[::1]:9095",
-            "127.0.0.1:9094, [::1]:9095",
-            "<node.id>@127.0.0.1:9094,2@127.0.0.1:9093,<node.id>@[::1]:9095",
-        ),
-    ],
-)
-def test_other_controllers_need_voters(servers, others, voters):
-    with pytest.raises(ConfigError) as refusal:
-        look_for_other_controllers(config(servers), has_metadata=False)
-    assert f"controller.quorum.bootstrap.servers names other controllers ({others})" in str(refusal.value)
-    assert f" controller.quorum.voters={voters} " in str(refusal.value)
-
-
-def test_voters_count_where_both_are_set():
-    voters = "1@192.0.2.1:9093,2@127.0.0.1:9093"
-    look_for_other_controllers(config("192.0.2.1:9093", controller_quorum_voters=voters), has_metadata=False)
+def test_another_port_or_another_address_of_this_machine_is_another_controller():
+    everywhere = config("127.0.0.1:9094,127.0.0.1:9093,192.0.2.1:9093")
+    assert other_controllers(everywhere) == [("127.0.0.1", 9094), ("192.0.2.1", 9093)]
+    assert controller_address(everywhere) == ("127.0.0.1", 9093)
+    bound = config("127.0.0.1:9093,127.0.0.2:9093", listeners="PLAINTEXT://:9092,CONTROLLER://127.0.0.2:9093")
+    assert other_controllers(bound) == [("127.0.0.1", 9093)]

@@ -89,10 +89,11 @@ def test_a_node_that_never_had_others_is_alone():
 
 
 def test_bootstrap_servers_say_nothing_about_who_votes():
-    asked = config(controller_quorum_bootstrap_servers="h1:9001,h2:9002")
+    asked = config(controller_quorum_bootstrap_servers="192.0.2.1:9001,192.0.2.2:9002")
     known = read_known_voters(remembered(1, 2, 3), asked)
-    assert known.named == {1, 2, 3} and wishes(known) == (set(), set())
-    assert len(known.apply_to(asked).quorum_voters) == 3
+    assert [voter.node_id for voter in known.learned] == [2, 3] and wishes(known) == (set(), set())
+    fresh = read_known_voters(MemoryDisk(), asked)
+    assert not fresh.is_alone and wishes(fresh.since({1, 2, 3})) == (set(), set())
 
 
 def test_a_damaged_file_is_named():

@@ -157,7 +157,7 @@ def _controllers(node: Services, context: RequestContext) -> tuple[int, list[Bro
 async def update_features(
     node: Services, context: RequestContext, request: UpdateFeaturesRequest, version: int
 ) -> UpdateFeaturesResponse:
-    """The features change together or not at all, and only to levels that every registered broker supports."""
+    """The features change together or not at all, and only to levels that every broker and controller supports."""
     updates = []
     for one in request.feature_updates:
         kind = UpgradeType.SAFE_DOWNGRADE if one.allow_downgrade else one.upgrade_type
@@ -169,7 +169,8 @@ async def update_features(
         for name, level, _ in updates
         if 0 < level != node.image.features.get(name, 0) and is_supported(SUPPORTED.get(name), level)
     }
-    others = sorted(node.image.brokers.keys() - {node.node_id}) if changed else []
+    nodes = {*node.image.brokers, *node.image.controllers, *node.quorum.voters}
+    others = sorted(nodes - {node.node_id}) if changed else []
     for reason in await asyncio.gather(*(_unsupported(node, other, changed) for other in others)):
         if reason is not None:
             raise ControllerError(ErrorCode.INVALID_UPDATE_VERSION, reason)
@@ -184,20 +185,20 @@ async def update_features(
     return response
 
 
-async def _unsupported(node: Services, broker_id: int, wanted: Mapping[str, int]) -> str | None:
-    """Why a broker does not support these levels, or None."""
+async def _unsupported(node: Services, node_id: int, wanted: Mapping[str, int]) -> str | None:
+    """Why a node does not support these levels, or None."""
+    who = f"{'Broker' if node_id in node.image.brokers else 'Controller'} {node_id}"
     request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
     try:
-        response = await node.calls.attempt(node.calls.own, request, after(_ASK_TIMEOUT_S), to=broker_id)
+        response = await node.calls.attempt(node.calls.own, request, after(_ASK_TIMEOUT_S), to=node_id)
     except NoAnswerError as error:
         advice = "start it, or unregister it"
-        return f"Broker {broker_id} does not answer, and may run an earlier release: {advice} ({error})."
+        return f"{who} does not answer, and may run an earlier release: {advice} ({error})."
     supported = {one.name: (one.min_version, one.max_version) for one in response.supported_features}
     for name, level in wanted.items():
         if not is_supported(levels := supported.get(name), level):
             only = "does not support it" if levels is None else f"supports only {levels[0]}-{levels[1]}"
             return (
-                f"Invalid update version {level} for feature {name}. Broker {broker_id} {only}:"
-                " upgrade all nodes first."
+                f"Invalid update version {level} for feature {name}. {who} {only}: upgrade all nodes first."
             )
     return None

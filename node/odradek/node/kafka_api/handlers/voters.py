@@ -1,7 +1,7 @@
-"""DescribeQuorum, AddRaftVoter, RemoveRaftVoter. `interbroker/voters` carries a change out.
+"""The APIs of the controller quorum. `interbroker/voters` carries a change out, and `dynamic_quorum` is the other side.
 
-Offsets are Raft indexes: the entry at index i has offset i, and an end offset is one more.
-Voters come from the nodes of `controller.quorum.voters`, and can change once the feature kraft.version is 1.
+Offsets are Raft indexes: the entry at index i has offset i, and an end offset is one more. A new voter has registered
+or is in `controller.quorum.voters`. Voters can change once the feature kraft.version is 1.
 
 Source: KIP-595, KIP-836, KIP-853; Kafka 4.3 KafkaRaftClient, AddVoterHandler, RemoveVoterHandler, compared.
 """
@@ -11,11 +11,18 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.node.app.context import RequestContext
+from odradek.node.config.listeners import format_address, parse_address
 from odradek.node.controller.features import KRAFT_VERSION
+from odradek.node.controller.image import MetadataImage
+from odradek.node.controller.metadata_records import FeatureLevelRecord, Record, Result
 from odradek.node.controller.operations import ControllerError
+from odradek.node.controller.tables import ControllerRecord
 from odradek.node.interbroker.voters import VoterChanges
 from odradek.node.services import Services
+from odradek.proto.kafka.config_types import ConfigError
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
+from odradek.proto.kafka.messages.cluster import UnregisterControllerRequest, UnregisterControllerResponse
 from odradek.proto.kafka.messages.raft import (
     AddRaftVoterRequest,
     AddRaftVoterResponse,
@@ -23,6 +30,8 @@ from odradek.proto.kafka.messages.raft import (
     DescribeQuorumResponse,
     RemoveRaftVoterRequest,
     RemoveRaftVoterResponse,
+    UpdateRaftVoterRequest,
+    UpdateRaftVoterResponse,
 )
 from odradek.proto.kafka.schema import ZERO_UUID
 
@@ -81,9 +90,11 @@ async def add_raft_voter(
     if new in voters:
         message = f"node {new} is already a voter (voters: {', '.join(map(str, sorted(voters)))})"
         raise ControllerError(ErrorCode.DUPLICATE_VOTER, message)
-    if not any((one.name, one.host, one.port) in _listeners(node, new) for one in request.listeners):
+    asked = [(one.name, one.host, one.port) for one in request.listeners]
+    if new not in node.image.controllers and not any(one in asked for one in _listeners(node, new)):
         message = (
-            f"controller.quorum.voters does not have node {new} with this address: add it there on every node"
+            f"node {new} has not registered: start it with controller.quorum.bootstrap.servers, or add it with this"
+            " address to controller.quorum.voters on every node"
         )
         raise ControllerError(ErrorCode.INVALID_REQUEST, message)
     if _directory_id(node, new) not in (request.voter_directory_id, ZERO_UUID):
@@ -97,7 +108,7 @@ async def remove_raft_voter(
 ) -> RemoveRaftVoterResponse:
     changes, voters = _changeable(node, request)
     old = request.voter_id
-    if old not in voters or request.voter_directory_id != _directory_id(node, old):
+    if old not in voters or _directory_id(node, old) not in (request.voter_directory_id, ZERO_UUID):
         message = f"node {old} with this directory id is not a voter (voters: {', '.join(map(str, sorted(voters)))})"
         raise ControllerError(ErrorCode.VOTER_NOT_FOUND, message)
     if len(voters) == 1:
@@ -106,28 +117,120 @@ async def remove_raft_voter(
     return RemoveRaftVoterResponse(error_message=None)
 
 
+def find_quorum(
+    node: Services, context: RequestContext, request: FindQuorumRequest, version: int
+) -> FindQuorumResponse:
+    if not node.config.controller_listeners:
+        return FindQuorumResponse(error_code=ErrorCode.INVALID_REQUEST)
+    quorum = node.quorum
+    has_log = bool(quorum.groups) and not quorum.history.is_blank()
+    leader_id = quorum.metadata.leader_id if has_log else None
+    return FindQuorumResponse(
+        node_id=node.node_id,
+        directory_id=quorum.directory_id,
+        cluster_id=node.image.cluster_id,
+        has_log=has_log,
+        history=quorum.history.ids,
+        leader_id=-1 if leader_id is None else leader_id,
+        voters=sorted(quorum.voters),
+        controllers=[
+            FindQuorumResponse.Controller(node_id=node_id, host=host, port=port)
+            for node_id, (host, port) in quorum.peers.addresses.items()
+        ],
+    )
+
+
+async def update_raft_voter(
+    node: Services, context: RequestContext, request: UpdateRaftVoterRequest, version: int
+) -> UpdateRaftVoterResponse:
+    """Registers the address of a controller, whether it votes or not."""
+    if not node.image.cluster_id:
+        raise ControllerError(ErrorCode.NOT_CONTROLLER, "the cluster is not founded yet")
+    _check_voter_key(node, request)
+    try:
+        first = request.listeners[0]
+        host, port = parse_address("listeners", format_address(first.host, first.port))
+    except (IndexError, ConfigError):
+        raise ControllerError(ErrorCode.INVALID_REQUEST, "the request has no valid address") from None
+    row = ControllerRecord(
+        node_id=request.voter_id, directory_id=request.voter_directory_id, host=host, port=port
+    )
+    if await _is_taken(node, row):
+        raise ControllerError(ErrorCode.DUPLICATE_VOTER, f"another running node has the id {row.node_id}")
+    await node.data_format.require_tables()
+
+    def register(image: MetadataImage) -> Result[UpdateRaftVoterResponse]:
+        records: list[Record] = [] if image.controllers.get(row.node_id) == row else [row]
+        if node.config.quorum_bootstrap_servers and not image.controllers:
+            records.append(FeatureLevelRecord(name=KRAFT_VERSION, feature_level=1))
+        return Result(records, UpdateRaftVoterResponse())
+
+    return await node.controller.run(register)
+
+
+async def unregister_controller(
+    node: Services, context: RequestContext, request: UnregisterControllerRequest, version: int
+) -> UnregisterControllerResponse:
+    old, membership = request.controller_id, node.quorum.metadata.membership
+    if old in membership.voters:
+        raise ControllerError(ErrorCode.INVALID_REQUEST, f"node {old} is a voter: remove it first")
+    if old not in node.image.controllers and old not in membership.learners:
+        raise ControllerError(ErrorCode.CONTROLLER_ID_NOT_REGISTERED, f"controller {old} is not registered")
+    removal = [ControllerRecord(node_id=old, is_removed=True)]
+    await node.controller.run(lambda image: Result(removal if old in image.controllers else [], None))
+    assert node.quorum.voter_changes is not None
+    await node.quorum.voter_changes.forget(old)
+    return UnregisterControllerResponse(error_message=None)
+
+
+async def _is_taken(node: Services, row: ControllerRecord) -> bool:
+    """Whether another running node has the id. One that is down may be replaced."""
+    if row.node_id == node.node_id:
+        return row.directory_id != node.quorum.directory_id
+    address = node.quorum.address_of(row.node_id)
+    if address is None:
+        broker = node.broker(row.node_id)
+        return broker is not None and not broker.fenced
+    if address == (row.host, row.port):
+        return False
+    try:
+        answer = await node.quorum.relay.find_quorum(address)
+    except OSError:
+        return False
+    return answer.node_id == row.node_id and answer.directory_id != row.directory_id
+
+
 def _changeable(
     node: Services, request: AddRaftVoterRequest | RemoveRaftVoterRequest
 ) -> tuple[VoterChanges, frozenset[int]]:
     """What changes the voters, and the present voters. Raises ControllerError."""
+    _check_voter_key(node, request)
+    if node.quorum.voter_changes is None or not node.image.features.get(KRAFT_VERSION):
+        message = f"voters cannot be changed without a controller listener, or while {KRAFT_VERSION} is 0"
+        raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
+    return node.quorum.voter_changes, node.quorum.metadata.status().configuration.voters
+
+
+def _check_voter_key(
+    node: Services, request: AddRaftVoterRequest | RemoveRaftVoterRequest | UpdateRaftVoterRequest
+) -> None:
     if request.cluster_id not in (None, node.image.cluster_id):
         message = f"{request.cluster_id} is not the id of this cluster"
         raise ControllerError(ErrorCode.INCONSISTENT_CLUSTER_ID, message)
     if request.voter_id < 0 or request.voter_directory_id == ZERO_UUID:
         message = "the request lacks the id of the voter or of its directory"
         raise ControllerError(ErrorCode.INVALID_REQUEST, message)
-    if node.quorum.voter_changes is None or not node.image.features.get(KRAFT_VERSION):
-        message = f"voters cannot be changed on a single node, or while {KRAFT_VERSION} is 0"
-        raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
-    return node.quorum.voter_changes, node.quorum.metadata.status().configuration.voters
 
 
 def _listeners(node: Services, voter_id: int) -> list[tuple[str, str, int]]:
     name = next(iter(node.config.controller_listener_names), "CONTROLLER")
-    return [(name, one.host, one.port) for one in node.config.quorum_voters if one.node_id == voter_id]
+    address = node.quorum.peers.addresses.get(voter_id)
+    return [] if address is None else [(name, *address)]
 
 
 def _directory_id(node: Services, node_id: int) -> bytes:
-    """The first log directory of a node, where its metadata log is unless `metadata.log.dir` says otherwise."""
+    """Of the metadata directory. For a controller that has not registered, its first log directory has to do."""
+    if (row := node.image.controllers.get(node_id)) is not None:
+        return row.directory_id
     broker = node.image.brokers.get(node_id)
     return broker.directories[0] if broker is not None and broker.directories else ZERO_UUID

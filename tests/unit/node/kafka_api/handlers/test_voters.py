@@ -4,8 +4,6 @@ from unittest.mock import AsyncMock, Mock, call
 import pytest
 from tests.unit.node.kafka_api.handlers.responses import NO_ID, UNKNOWN_ID, error, pick
 
-from odradek.node.config.listeners import Voter
-
 DIRECTORY = b"d" * 16
 
 
@@ -31,10 +29,12 @@ async def quorum(kafka):
         )
     ]
     status = replace(real, term=3, commit_index=10, members=members, configuration=Mock(voters={1, 2, 3}))
-    voters = [Voter(number, f"host{number}", 9093) for number in (1, 2, 3, 4)]
+    peers = Mock(addresses={number: (f"host{number}", 9093) for number in (1, 2, 3, 4)})
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(node, "quorum", Mock(metadata=Mock(status=lambda: status), voter_changes=AsyncMock()))
-        patch.setattr(node, "config", Mock(quorum_voters=voters, controller_listener_names=["C"]))
+        patch.setattr(node.quorum, "peers", peers)
+        patch.setattr(node.quorum, "_metadata", Mock(status=lambda: status))
+        patch.setattr(node.quorum, "voter_changes", AsyncMock())
+        patch.setattr(node, "config", Mock(controller_listener_names=["C"]))
         patch.setattr(node, "monotonic_ms", lambda: 50)
         patch.setattr(node, "wall_ms", lambda: 1050)
         patch.setitem(node.image.features, "kraft.version", 1)

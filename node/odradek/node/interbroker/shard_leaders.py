@@ -1,0 +1,60 @@
+"""Where the Raft groups are led.
+
+Shard i belongs at voter i modulo their number. It moves there when that voter is caught up and has been back for a
+while, because clients notice a move.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+
+from odradek.raft.group import RaftGroup
+
+log = logging.getLogger(__name__)
+
+
+def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int], bool]) -> None:
+    """Begin to move the shards that are led here and belong elsewhere."""
+    moves: list[str] = []
+    for number, group in enumerate(shards):
+        voters = sorted(group.membership.incoming)
+        preferred = voters[number % len(voters)]
+        if group.is_leader and preferred != node_id and is_settled(preferred) and _is_ready(group, preferred):
+            moves.append(f"{number} to node {preferred}")
+            group.transfer_leadership(preferred).add_done_callback(_look_at_outcome)
+    if moves:
+        log.info("moving coordinators of consumer groups: shard %s", ", ".join(moves))
+
+
+async def hand_over(node_id: int, groups: Sequence[RaftGroup]) -> None:
+    """Have other voters lead the groups that are led here, as far as they are there."""
+    transfers = [
+        group.transfer_leadership(to)
+        for group in groups
+        if group.leader_id == node_id and (to := _successor(node_id, group)) is not None
+    ]
+    for outcome in await asyncio.gather(*transfers, return_exceptions=True):
+        if isinstance(outcome, BaseException):
+            log.info("no other node takes over the leadership of a Raft group: %s", outcome)
+
+
+def _successor(node_id: int, group: RaftGroup) -> int | None:
+    others = sorted(group.membership.incoming - {node_id})
+    return next((voter for voter in others if _is_ready(group, voter)), None)
+
+
+def _is_ready(group: RaftGroup, node_id: int) -> bool:
+    """A follower has all that this leader has, and answered lately."""
+    status = group.status()
+    return any(
+        member.node_id == node_id and member.answers and member.match_index >= status.last_index
+        for member in status.members
+    )
+
+
+def _look_at_outcome(transfer: asyncio.Future[None]) -> None:
+    """A transfer that failed is tried again at the next look."""
+    if not transfer.cancelled() and (error := transfer.exception()) is not None:
+        log.debug("a coordinator was not moved: %s", error)
