@@ -21,6 +21,7 @@ from odradek.node.kafka_api.handlers import (
     offsets,
     partitions,
     produce,
+    quotas,
     reassignment,
     telemetry,
     topics,
@@ -88,6 +89,10 @@ TABLE: Final = (
     Api(Key.DESCRIBE_QUORUM, 0, 2, voters.describe_quorum, CONTROLLER, CLUSTER, Op.DESCRIBE),
     Api(Key.ADD_RAFT_VOTER, 0, 1, voters.add_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.REMOVE_RAFT_VOTER, 0, 0, voters.remove_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
+    Api(Key.UNREGISTER_CONTROLLER, 0, 0, voters.unregister_controller, CONTROLLER, CLUSTER, Op.ALTER, once=True),
+    # Security and quotas
+    Api(Key.DESCRIBE_CLIENT_QUOTAS, 0, 1, quotas.describe, ANY, CLUSTER, Op.DESCRIBE_CONFIGS),
+    Api(Key.ALTER_CLIENT_QUOTAS, 0, 1, quotas.alter, CONTROLLER, CLUSTER, Op.ALTER_CONFIGS),
     # Metrics of clients
     Api(Key.GET_TELEMETRY_SUBSCRIPTIONS, 0, 0, telemetry.get_subscriptions, ANY),
     Api(Key.PUSH_TELEMETRY, 0, 0, telemetry.push, ANY),
@@ -98,5 +103,7 @@ TABLE: Final = (
     Api(Key.ALTER_PARTITION, 2, 3, brokers.alter_partition, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.ALLOCATE_PRODUCER_IDS, 0, 0, brokers.allocate_producer_ids, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.ASSIGN_REPLICAS_TO_DIRS, 0, 0, brokers.assign_replicas_to_dirs, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.UPDATE_RAFT_VOTER, 0, 0, voters.update_raft_voter, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.FIND_QUORUM, 0, 0, voters.find_quorum, BROKER, CLUSTER, Op.CLUSTER_ACTION),
 )
 # fmt: on

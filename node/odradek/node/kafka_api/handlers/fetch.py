@@ -59,7 +59,8 @@ class _PendingFetch(Fetch):
         self.run(self._respond())
 
     def _respond(self) -> slices.Steps[None]:
-        for read in () if self._context.listener == GRPC_LISTENER else self.reads:
+        takes_regions = self._context.listener == GRPC_LISTENER and self._context.received_by is None
+        for read in () if takes_regions else self.reads:
             if isinstance(read.records, Region):
                 read.records = yield from _copy(read.records)
         response = FetchResponse()

@@ -9,6 +9,7 @@ from odradek.node.kafka_api.handlers.groups import heartbeat_error
 from odradek.node.kafka_api.replies import Lane, Reply, SessionRoute
 from odradek.node.services import Services
 from odradek.proto.kafka.codec import decode
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import HeartbeatRequest
 
 _KEPT_BYTES_MAX = 1024
@@ -32,6 +33,8 @@ def heartbeat_lane(node: Services, route: SessionRoute) -> Lane:
                 Heartbeat(asked.group_id, asked.generation_id, asked.member_id, asked.group_instance_id),
             )
         error = heartbeat_error(node, last[1])
+        if error is ErrorCode.NOT_COORDINATOR:
+            return None  # a broker may pass it on to a coordinator that is only a controller
         reply = Reply(route, correlation_id)
         reply.buffers = (answer.pack(answer.size - 4, correlation_id, error),)
         return reply
