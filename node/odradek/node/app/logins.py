@@ -1,24 +1,35 @@
-"""Who a client is."""
+"""Who a client is: the SASL exchanges of Kafka connections, and the `Authorization` header of gRPC and HTTP."""
 
 from __future__ import annotations
 
+import asyncio
+import hashlib
+import logging
+import secrets
+from base64 import b64decode
 from collections import Counter
 from collections.abc import Callable
-from typing import NamedTuple
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, TypeVar
 
 from odradek.node.app.data_format import DataFormat
+from odradek.node.app.scram_users import ScramUsers
+from odradek.node.app.tokens import Tokens
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
+from odradek.node.security import oauth, sasl, scram
+from odradek.node.security.mechanisms import Mechanisms
+from odradek.node.security.sasl import OAUTHBEARER, PLAIN, Login, LoginError, Recent, Step
+from odradek.storage.repeats import Repeats
 
+__all__ = ["Login", "LoginError", "Logins"]
 
-class Login(NamedTuple):
-    principal: str
-    is_token: bool = False
-    expires_ms: int | None = None
+_STRETCHING_THREADS: Final = 2
+_STRETCHINGS_MAX: Final = 256
 
+T = TypeVar("T")
 
-class LoginError(Exception):
-    """Its text may be sent to the client."""
+log = logging.getLogger(__name__)
 
 
 class Logins:
@@ -29,19 +40,157 @@ class Logins:
         data_format: DataFormat,
         wall_ms: Callable[[], int],
     ) -> None:
+        """Raises ConfigError."""
+        self._config = config()
+        self._wall_ms = wall_ms
+        self.users = ScramUsers(self._config, controller, data_format)
+        self.tokens = Tokens(self._config, controller, wall_ms)
+        self.listeners: dict[str, Mechanisms] = {}
         self.successes: Counter[tuple[str, str]] = Counter()
         self.failures: Counter[tuple[str, str]] = Counter()
-        """By listener and mechanism."""
+        """By listener and mechanism, which is empty if the client has named none that the listener offers."""
+        self._refusals = Repeats(log)
+        self._threads = ThreadPoolExecutor(_STRETCHING_THREADS, "stretch")
+        self._stretching: dict[object, asyncio.Future[Any]] = {}
+        self._tasks: list[asyncio.Task[None]] = []
+        self._token_credentials: Recent[tuple[str, str], scram.Credential] = Recent()
+        self._right_passwords: Recent[bytes, str] = Recent()
+        """The mechanism, by a keyed digest of a password and the credentials that it was checked against."""
+        self._digest_key = secrets.token_bytes(32)
 
     def prepare(self, listener: str) -> None:
         """Reads the settings of a SASL listener before it is bound. Raises ConfigError."""
+        if listener not in self.listeners:
+            bearer = self.listeners.setdefault(listener, Mechanisms(self._config, listener)).bearer
+            self.users.prepare(listener)
+            if bearer is not None and not isinstance(bearer, oauth.UnsecuredTokens):
+                self._tasks.append(asyncio.create_task(bearer.refresh()))
 
     def start(self) -> None:
         """The node has joined its cluster."""
+        self.users.on_current()
+        if self.tokens.are_enabled:
+            self._tasks.append(asyncio.create_task(self.tokens.remove_expired()))
 
     def stop(self) -> None:
-        pass
+        self.users.stop()
+        for task in self._tasks:
+            task.cancel()
+
+    async def begin(self, listener: str, mechanism: str, message: bytes) -> Step:
+        """Takes the first message of a mechanism that the listener offers. Raises LoginError."""
+        if mechanism == PLAIN:
+            return sasl.plain(message, self.listeners[listener].passwords)
+        if mechanism != OAUTHBEARER:
+            return await self._begin_scram(listener, scram.MECHANISMS[mechanism], message)
+        authorization_id, token = oauth.parse_first(message)
+        try:
+            login = await self._by_bearer(listener, token)
+        except LoginError as error:
+            return oauth.refusal(error)
+        sasl.check_identity(authorization_id, login.principal.removeprefix("User:"))
+        return Step(b"", login)
 
     async def by_header(self, listener: str, authorization: str | None, client_host: str) -> Login:
         """For gRPC and HTTP: `Basic ...` or `Bearer ...`. Raises LoginError after the delay of a failed login."""
-        raise NotImplementedError
+        offered = self.listeners[listener]
+        schemes = {"Bearer" if name == OAUTHBEARER else "Basic": name for name in reversed(offered.names)}
+        scheme, _, value = (authorization or "").strip().partition(" ")
+        mechanism = schemes.get(scheme.capitalize(), "")
+        try:
+            if mechanism == OAUTHBEARER:
+                login = await self._by_bearer(listener, value.strip())
+            elif mechanism:
+                mechanism, login = await self._by_password(listener, *_basic(value.strip()))
+            else:
+                raise LoginError(
+                    f"Authentication failed: expected the header authorization: {' or '.join(schemes)}"
+                )
+        except LoginError as error:
+            await self.fail(listener, mechanism, client_host, error)
+            raise
+        self.successes[listener, mechanism] += 1
+        return login
+
+    async def fail(self, listener: str, mechanism: str, client_host: str, error: LoginError) -> None:
+        """Counts and logs a failed login. Returns when the client may learn of it."""
+        self.failures[listener, mechanism] += 1
+        text = "login from %s on the listener %s failed (%s): %s"
+        reason = error.detail or str(error).removeprefix("Authentication failed: ")
+        self._refusals.warn(
+            f"{listener} {mechanism}", text, client_host, listener, mechanism or "no mechanism", reason
+        )
+        await asyncio.sleep(self.listeners[listener].failure_delay_s)
+
+    async def _begin_scram(self, listener: str, mechanism: scram.Mechanism, message: bytes) -> Step:
+        server = scram.Server(mechanism, message)
+        user, login = server.user, Login(f"User:{server.user}")
+        if not server.is_token:
+            credential = self.users.credential(listener, user, mechanism)
+        elif (of_token := self.tokens.login_of(user)) is None:
+            credential = self.users.decoy(user, mechanism)
+        else:
+            login, key = of_token, (user, mechanism.name)
+            credential = self._token_credentials.get(key) or await self._stretched(
+                key, lambda: mechanism.derive(self.tokens.password_of(user))
+            )
+            self._token_credentials.add(key, credential)
+        return server.challenge(credential, login, secrets.token_hex(16))
+
+    async def _by_bearer(self, listener: str, token: str) -> Login:
+        bearer = self.listeners[listener].bearer
+        assert bearer is not None, listener
+        return await bearer.check(token, self._wall_ms())
+
+    async def _by_password(self, listener: str, user: str, password: str) -> tuple[str, Login]:
+        """And the mechanism that has the user."""
+        offered = self.listeners[listener]
+        if sasl.is_password(password, offered.passwords.get(user)):
+            return PLAIN, Login(f"User:{user}")
+        if offered.scram:
+            login = self.tokens.login_of(user)
+            if login is not None and sasl.is_password(password, self.tokens.password_of(user)):
+                return offered.scram[0].name, login
+            if mechanism := await self._scram_password(listener, user, password):
+                return mechanism, Login(f"User:{user}")
+        raise LoginError(sasl.WRONG_PASSWORD)
+
+    async def _scram_password(self, listener: str, user: str, password: str) -> str | None:
+        """The mechanism of the user's credential that has this password."""
+        credentials = {
+            one: self.users.credential(listener, user, one) for one in self.listeners[listener].scram
+        }
+        checked = repr((user, password, [(one.salt, one.server_key) for one in credentials.values()]))
+        digest = hashlib.blake2b(checked.encode(), key=self._digest_key).digest()
+        if mechanism := self._right_passwords.get(digest):
+            return mechanism
+        mechanism = await self._stretched(
+            digest,
+            lambda: next((one.name for one, of in credentials.items() if one.matches(password, of)), None),
+        )
+        if mechanism:
+            self._right_passwords.add(digest, mechanism)
+        return mechanism
+
+    async def _stretched(self, key: object, stretch: Callable[[], T]) -> T:
+        """Runs on a thread, once for all who ask with the same key meanwhile. Raises LoginError."""
+        work: asyncio.Future[T] | None = self._stretching.get(key)
+        if work is None:
+            if len(self._stretching) >= _STRETCHINGS_MAX:
+                raise LoginError(
+                    f"Authentication failed: {_STRETCHINGS_MAX} other passwords wait to be checked"
+                )
+            work = self._stretching[key] = asyncio.get_running_loop().run_in_executor(self._threads, stretch)
+            work.add_done_callback(lambda _: self._stretching.pop(key))
+        return await asyncio.shield(work)
+
+
+def _basic(value: str) -> tuple[str, str]:
+    """The user and the password (RFC 7617)."""
+    try:
+        user, password = b64decode(value, validate=True).decode().split(":", 1)
+    except ValueError:
+        raise LoginError(
+            "Authentication failed: expected USER:PASSWORD in UTF-8 and Base64 after Basic"
+        ) from None
+    return user, password

@@ -13,12 +13,16 @@ ones have a buffer of their own.
 from __future__ import annotations
 
 import asyncio
+import logging
+import math
 from collections.abc import Callable
-from typing import cast
+from typing import Any, cast
 
-from odradek.node.config import NodeConfig
+from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.net import tls
 from odradek.node.runtime.memory_limit import Claim
+from odradek.node.security.own_login import OwnLogin
+from odradek.node.security.sasl import LoginError
 from odradek.node.security.tls import Certificates
 from odradek.proto import slices
 from odradek.proto.kafka.api import ApiKey, response_class
@@ -29,8 +33,11 @@ from odradek.proto.kafka.headers import (
     decode_response_header,
     request_frame_steps,
 )
+from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from odradek.proto.kafka.schema import Buffer, Message
 from odradek.proto.slices import Steps
+from odradek.storage.repeats import Repeats
 
 Address = tuple[str, int]
 
@@ -40,6 +47,12 @@ _FRAME_BYTES_MAX = 1024 * 1024 * 1024
 _TURN_BYTES_MAX = 1024 * 1024
 """Of a response, in one turn. libuv would read 32 buffers, and fresh memory can take 3 ms for each MB."""
 _IDLE_PER_PEER_MAX = 32
+_LOGIN_CLIENT_ID = "odradek-login"
+"""The first request with CLIENT_ID makes the other node decide whether this is a node, which needs the principal."""
+_LOGIN_MS_MAX = 10_000
+_SESSION_SHARE = 0.5
+
+log = logging.getLogger(__name__)
 
 
 class PeerUnavailableError(ConnectionError):
@@ -82,6 +95,8 @@ class PeerConnection(asyncio.BufferedProtocol):
         self._turn_bytes = 0
         self._next_correlation_id = 0
         self.address: Address | None = None
+        self.usable_until = math.inf
+        """The time of the event loop after which a request might arrive in an expired SASL session."""
 
     @property
     def is_open(self) -> bool:
@@ -183,11 +198,16 @@ class Dialer:
     """Opens connections to one listener of other nodes, with its TLS and its login."""
 
     def __init__(self, config: NodeConfig, listener: str, certificates: Certificates) -> None:
+        self._config = config
         self._security = config.security_of(listener)
         self._certificates = certificates
+        self._login: OwnLogin | None = None
+        self._refusals = Repeats(log)
 
     def prepare(self) -> None:
         """Reads the settings, before the first connection. Raises ConfigError."""
+        if self._security.uses_sasl and self._login is None:
+            self._login = OwnLogin(self._config, self._security.name)
 
     async def connect(self, connection: PeerConnection, address: Address) -> None:
         """Raises OSError, also for a login that is refused."""
@@ -195,14 +215,55 @@ class Dialer:
             await tls.connect(self._certificates, self._security.name, connection, *address)
         else:
             await asyncio.get_running_loop().create_connection(lambda: connection, *address)
+        if not self._security.uses_sasl:
+            return
+        try:
+            await self._log_in(connection)
+        except BaseException as error:
+            connection.close()
+            if not isinstance(error, (LoginError, ConfigError)):
+                raise
+            settings = f" (see {self._login.settings})" if self._login else ""
+            reason = f"this node cannot log in to {address[0]}:{address[1]}{settings}: {error}"
+            self._refusals.warn(reason, "%s", reason)
+            raise ConnectionError(reason) from None
+
+    async def _log_in(self, connection: PeerConnection) -> None:
+        async def send(message: bytes) -> bytes:
+            sent_at = asyncio.get_running_loop().time()
+            response: Any = await connection.request(
+                SaslAuthenticateRequest(auth_bytes=message), 2, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
+            )
+            if response.error_code:
+                raise LoginError(response.error_message)
+            if response.session_lifetime_ms:
+                connection.usable_until = sent_at + _SESSION_SHARE * response.session_lifetime_ms / 1000
+            return bytes(response.auth_bytes)
+
+        self.prepare()  # a node that started alone has not needed it
+        assert self._login is not None
+        mechanism = self._login.mechanism
+        handshake: Any = await connection.request(
+            SaslHandshakeRequest(mechanism=mechanism), 1, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
+        )
+        if handshake.error_code:
+            offered = ", ".join(handshake.mechanisms) or "no SASL"
+            raise LoginError(f"its listener offers {offered} (sasl.enabled.mechanisms), not {mechanism}")
+        await self._login.exchange(send)
 
 
 class Peers:
     """Connections to all other nodes, made when they are needed. `resolve` gives the address of a node."""
 
     def __init__(
-        self, resolve: Callable[[int], Address | None], dialer: Dialer, connect_timeout_ms: int = 2_000
+        self,
+        resolve: Callable[[int], Address | None],
+        dialer: Dialer,
+        connect_timeout_ms: int = 2_000,
+        greeting: str = "",
     ) -> None:
+        """`greeting` is the client id by which quotas know a node: see `app/quotas`."""
+        self._greeting = greeting
         self._dialer = dialer
         self._resolve = resolve
         self._connect_timeout_ms = connect_timeout_ms
@@ -250,10 +311,10 @@ class Peers:
         self._idle.clear()
 
     def _take_idle(self, node_id: int, address: Address) -> PeerConnection | None:
-        idle = self._idle.get(node_id)
+        idle, now = self._idle.get(node_id), asyncio.get_running_loop().time()
         while idle:
             connection = idle.pop()
-            if connection.is_open and connection.address == address:
+            if connection.is_open and connection.address == address and now < connection.usable_until:
                 return connection
             connection.close()
         return None
@@ -263,6 +324,10 @@ class Peers:
         try:
             async with asyncio.timeout(self._connect_timeout_ms / 1000):
                 await self._dialer.connect(connection, address)
+                if self._greeting:
+                    await connection.request(
+                        ApiVersionsRequest(), 0, self._connect_timeout_ms, self._greeting
+                    )
         except OSError as error:  # TimeoutError is one
             reason = str(error) or f"no answer in {self._connect_timeout_ms} ms"
             raise PeerNotReachedError(

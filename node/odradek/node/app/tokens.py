@@ -1,0 +1,55 @@
+"""The secrets of delegation tokens, and the removal of expired ones. `kafka_api/handlers/tokens` has the requests."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hmac
+from base64 import b64encode
+from collections.abc import Callable
+
+from odradek.node.config import NodeConfig
+from odradek.node.controller.controller import Controller, ControllerError
+from odradek.node.controller.image import MetadataImage
+from odradek.node.controller.metadata_records import Result
+from odradek.node.controller.tables import TokenRecord
+from odradek.node.security.sasl import Login
+from odradek.proto.slices import Steps
+
+
+class Tokens:
+    def __init__(self, config: NodeConfig, controller: Controller, wall_ms: Callable[[], int]) -> None:
+        self._controller = controller
+        self._wall_ms = wall_ms
+        self._key = str(config.value("delegation.token.secret.key") or "").encode()
+        self._interval_s = int(str(config.value("delegation.token.expiry.check.interval.ms"))) / 1000
+        self.are_enabled = bool(self._key)
+
+    def hmac_of(self, token_id: str) -> bytes:
+        return hmac.digest(self._key, token_id.encode(), "sha512")
+
+    def password_of(self, token_id: str) -> str:
+        return b64encode(self.hmac_of(token_id)).decode()
+
+    def login_of(self, token_id: str) -> Login | None:
+        """What the password of the token gives, while it is valid."""
+        token = self._controller.image.tokens.get(token_id)
+        if token is None or not self.are_enabled or token.expiry_ms <= self._wall_ms():
+            return None
+        return Login(token.owner, is_token=True, expires_ms=token.expiry_ms)
+
+    async def remove_expired(self) -> None:
+        """Runs until it is cancelled."""
+        while True:
+            await asyncio.sleep(self._interval_s)
+            if self._controller.is_active:
+                with contextlib.suppress(ControllerError):
+                    await self._controller.run(self._removals)
+
+    def _removals(self, image: MetadataImage) -> Steps[Result[None]]:
+        rows, now_ms = [], self._wall_ms()
+        for token in image.tokens.values():
+            if token.expiry_ms < now_ms:
+                rows.append(TokenRecord(token_id=token.token_id, is_removed=True))
+            yield
+        return Result(rows, None)
