@@ -116,6 +116,6 @@ def compare_version(cls: type[Message], version: int, theirs: Any) -> None:
 @pytest.mark.parametrize("cls", every_message(), ids=lambda cls: cls.__name__)
 def test_kio_reads_and_writes_the_same(cls: type[Message]) -> None:
     known = [(version, theirs) for version in all_versions(cls) if (theirs := kio_class(cls, version))]
-    assert known or cls.INFO.key in (93, 94), "kio does not know the message at all"
+    assert known or cls.INFO.key >= 93, "kio does not know the message at all"
     for version, theirs in known:
         compare_version(cls, version, theirs)

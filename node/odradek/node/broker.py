@@ -5,13 +5,13 @@ register, accept connections, and wait until the controller unfences this node: 
 finds a node that works. Stop: have other nodes lead the partitions of this one, close connections, sync the groups and
 logs, leave the mark of a clean end.
 
-It refuses configurations that this release cannot serve: nodes with one role, and encrypted listeners.
+A node that is only a controller opens no logs and no listeners for clients. One that is only a broker has no Raft
+groups, and polls the controllers instead.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Protocol
@@ -22,27 +22,25 @@ from odradek.node.config.bootstrap import look_for_other_controllers
 from odradek.node.config.identity import (
     Identity,
     claim_directories,
-    format_uuid,
-    join_cluster,
-    random_uuid,
 )
 from odradek.node.config.known_voters import read_known_voters
 from odradek.node.config.listeners import cannot_listen
-from odradek.node.controller.image import BrokerImage, Endpoint
-from odradek.node.controller.operations import ControllerError
+from odradek.node.controller_listener import ControllerListeners
 from odradek.node.grpc_listener import bind_grpc_listener, grpc_endpoints
-from odradek.node.interbroker.lifecycle import Lifecycle, RegistrationRefusedError
-from odradek.node.interbroker.registration import registration_request
+from odradek.node.joining import (
+    advertised_endpoints,
+    find_cluster,
+    give_up_broker_role,
+    register_broker,
+    warn_of_stranded_partitions,
+)
 from odradek.node.kafka_api.handlers.envelope import answer_node
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.kafka_listener import kafka_listener
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import Listener as NetListener
-from odradek.node.net.own_host import EVERYWHERE, own_host
 from odradek.node.partition.cleaner import Cleaner
-from odradek.node.partition.lost_records import topics_that_may_lack_records
 from odradek.node.partition.maintenance import Maintenance
-from odradek.node.partition.missing_logs import look_for_missing_logs
 from odradek.node.ports import NodePorts, system_ports
 from odradek.node.quorum import Quorum
 from odradek.node.runtime.alarm import Alarm
@@ -58,7 +56,6 @@ if TYPE_CHECKING:
 
 DRAIN_TIMEOUT_S = 5
 LEAVE_TIMEOUT_MS = 5_000
-FOUNDING_RETRY_S = 0.02
 
 log = logging.getLogger(__name__)
 
@@ -87,14 +84,17 @@ class Broker:
     ) -> None:
         """`force_voters`: go on without the stored voters that `config` leaves out, where it names this node alone.
         `lost_directories`: ids of log directories whose only replicas may begin anew."""
-        _refuse_what_is_not_served(config)
+        if force_voters and not config.is_controller:
+            raise ConfigError("--force-voters is for a node with the role controller")
         self._loop = asyncio.get_running_loop()
         self._ports = ports or system_ports(self._loop)
         self._disk = self._ports.open_disk(config.open_files_max)
-        known = read_known_voters(self._disk, config)
         self._is_forced = force_voters
-        known = known.forced() if force_voters else known
-        config = self._config = known.apply_to(config)
+        known = read_known_voters(self._disk, config) if config.is_controller else None
+        if known is not None:
+            known = known.forced() if force_voters else known
+            config = known.apply_to(config)
+        self._config = config
         self._failure: asyncio.Future[BaseException] = self._loop.create_future()
         self._listeners: list[NetListener] = []
         self._alarms: list[Alarm] = []
@@ -115,16 +115,20 @@ class Broker:
         )
         self._maintenance = Maintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_alarm)
         self._log_dirs.schedule.on_deadline = self._maintenance.announce
-        self._quorum = Quorum(
-            config,
-            self._ports,
-            self._disk,
-            self._cluster_id,
-            self._fail,
-            self._on_peer_lost,
-            self._on_ask,
-            known,
-            self._on_voters_removed,
+        self._quorum = (
+            None
+            if known is None
+            else Quorum(
+                config,
+                self._ports,
+                self._disk,
+                self._cluster_id,
+                self._fail,
+                self._on_peer_lost,
+                self._on_ask,
+                known,
+                lambda former: warn_of_stranded_partitions(self._services.image, former),
+            )
         )
         self._services = Services(config, self._log_dirs, self._ports, self._new_alarm, self._quorum, TABLE)
         self._log_dirs.find = self._services.replicas.find_log
@@ -136,6 +140,7 @@ class Broker:
             self._ports.wall_ms,
             self._new_alarm,
         )
+        self._controller_listeners: ControllerListeners | None = None
         self._limited_by = config
         self._services.controller.subscribe(self._on_image)
         self._routes = self._services.calls.routes()
@@ -157,35 +162,52 @@ class Broker:
             self._services.stop()
             self._maintenance.stop()
             self._cleaner.stop()
-            await self._quorum.stop()
+            await self._stop_quorum()
             self._log_dirs.release_locks()
             self._close_http_listener()
             await self._close_grpc_listener()
             raise
 
     async def _start(self) -> None:
+        config, services = self._config, self._services
+        identity = self._identity = self._claim_directories()
+        if config.is_broker:
+            await self._open_broker()
+        await self._open_http_listener()
+        await self._open_metadata(identity)
+        await services.current()
+        identity = self._identity = await find_cluster(services, self._disk, identity)
+        if config.is_broker:
+            await self._join_as_broker(identity)
+        else:
+            await give_up_broker_role(services)
+            services.controller.open()
+        if self._quorum is not None:
+            self._quorum.on_joined()
+        self._is_joined = True
+        services.logins.start()
+
+    def _claim_directories(self) -> Identity:
         config = self._config
-        self._identity = claim_directories(
+        identity = claim_directories(
             self._disk,
             config.log_dirs,
             node_id=config.node_id,
             metadata_dir=config.metadata_log_dir,
             cluster_id=config.cluster_id,
             unused=config.unused_log_dirs,
-            is_alone=self._quorum.is_alone or self._is_forced,
+            is_alone=self._quorum is not None and (self._quorum.is_alone or self._is_forced),
             random_bytes=self._ports.random.randbytes,
         )
-        look_for_other_controllers(config, has_metadata=self._identity.has_metadata)
-        self._services.directory_ids = self._identity.directory_ids
-        for path, reason in self._identity.failed.items():
+        self._services.directory_ids = identity.directory_ids
+        for path, reason in identity.failed.items():
             log.error("log directory %s cannot be used: %s", path, reason)
-        if self._identity.lost_metadata:
-            log.warning(
-                "%s, but no directory of log.dirs and metadata.log.dir has the metadata of its cluster: this node waits"
-                " for another voter that has it",
-                self._identity.lost_metadata,
-            )
-        if not self._quorum.is_alone:
+        return identity
+
+    async def _open_broker(self) -> None:
+        """Bind the listeners for clients, and open the logs."""
+        config = self._config
+        if not config.is_alone:
             self._services.dialer.prepare()
         for listener in config.client_listeners:
             self._listeners.append(await self._bind(listener))
@@ -197,88 +219,42 @@ class Broker:
             raise ConfigError(
                 f"the data in {', '.join(config.log_dirs)} is in use by another process"
             ) from None
-        await self._open_http_listener()
+
+    async def _open_metadata(self, identity: Identity) -> None:
         services = self._services
-        await self._quorum.start(self._identity.metadata_dir)
+        if services.remote_quorum is not None:
+            services.controller_dialer.prepare()
+            services.remote_quorum.start(self._on_ask, self._fail)
+        if self._quorum is None:
+            return
+        look_for_other_controllers(self._config, has_metadata=identity.has_metadata)
+        if identity.lost_metadata:
+            log.warning(
+                "%s, but no directory of log.dirs and metadata.log.dir has the metadata of its cluster: this node waits"
+                " for another voter that has it",
+                identity.lost_metadata,
+            )
+        self._controller_listeners = ControllerListeners(services, self._quorum.relay)
+        await self._controller_listeners.open(self._routes)
+        await self._quorum.start(identity.metadata_dir)
         self._quorum.open(
             services.controller.machine,
             services.coordinators.state_machines(),
-            may_found=not self._identity.lost_metadata,
+            may_found=not identity.lost_metadata,
         )
         services.attach()
-        await self._quorum.current()
-        await self._join(self._identity)
-        self._quorum.on_joined()
-        self._is_joined = True
-        services.logins.start()
+
+    async def _join_as_broker(self, identity: Identity) -> None:
+        endpoints = advertised_endpoints(self._config, self._listeners)
+        if self._grpc is not None:
+            endpoints |= grpc_endpoints(self._config, self._grpc)
+        await register_broker(self._services, self._disk, identity, endpoints, self._lost_directories)
+        await self._accept()
+        if (lifecycle := self._services.lifecycle) is not None:
+            lifecycle.begin()
+            await lifecycle.serving()
         self._maintenance.start()
         self._cleaner.start()
-
-    async def _join(self, identity: Identity) -> None:
-        """Become a member of the cluster, and begin to serve."""
-        services = self._services
-        cluster_id = await self._find_cluster(identity)
-        look_for_missing_logs(
-            self._disk,
-            identity,
-            self._log_dirs,
-            services.controller.image.topics_by_id.values(),
-            self._config.node_id,
-            self._lost_directories,
-        )
-        broker = self._registration(identity)
-        shortened = topics_that_may_lack_records(
-            self._log_dirs,
-            services.controller.image.topics_by_id.values(),
-            self._config.node_id,
-            services.log_config,
-        )
-        if self._quorum.is_alone:
-            await services.controller.start(cluster_id, broker)
-            self._log_dirs.on_losses_known()
-            await self._accept()
-            return
-        lifecycle = services.lifecycle = Lifecycle(
-            self._config,
-            services.calls,
-            services.lease,
-            registration_request(cluster_id, broker, shortened),
-            services.obstacles,
-            services.replication.assignments.applied_index,
-            self._ports.elapsed_ms,
-        )
-        try:
-            await lifecycle.register()
-        except RegistrationRefusedError as error:
-            raise ConfigError(str(error)) from None
-        self._log_dirs.on_losses_known()
-        await self._quorum.current()
-        services.controller.open()
-        await self._accept()
-        lifecycle.begin()
-        await lifecycle.serving()
-
-    async def _find_cluster(self, identity: Identity) -> str:
-        """The id of the cluster, which the first active controller gives it. Raises ConfigError for another one's."""
-        controller = self._services.controller
-        founded = identity.cluster_id or format_uuid(random_uuid(self._ports.random.randbytes))
-        while not controller.image.cluster_id:
-            if controller.is_active:
-                # Leadership may be lost before the others have agreed: then the next leader founds the cluster.
-                with contextlib.suppress(ControllerError):
-                    await controller.found(founded)
-            else:
-                await asyncio.sleep(FOUNDING_RETRY_S)
-            await self._quorum.current()
-        cluster_id = controller.image.cluster_id
-        if identity.cluster_id not in ("", cluster_id):
-            raise ConfigError(
-                f"the data in {', '.join(identity.directory_ids)} belongs to cluster {identity.cluster_id}, but the"
-                f" metadata to cluster {cluster_id}"
-            )
-        join_cluster(self._disk, identity, cluster_id)
-        self._identity = identity._replace(cluster_id=cluster_id)
-        return cluster_id
 
     async def _accept(self) -> None:
         for bound in self._listeners:
@@ -302,7 +278,7 @@ class Broker:
             log.warning(
                 "shutting down, although other nodes did not take over all partitions of this node in time"
             )
-        if lifecycle is not None:
+        if self._quorum is not None and not self._quorum.is_alone:
             await self._quorum.hand_over()
         for listener in self._listeners:
             listener.stop_accepting()
@@ -325,13 +301,22 @@ class Broker:
         for listener in self._listeners:
             listener.close_connections()
         try:
-            await self._quorum.stop()
+            await self._stop_quorum()
         except DiskError as error:
             log.error("the Raft log could not be closed cleanly: %s", error)
-        self._log_dirs.close()
+        if self._config.is_broker:
+            self._log_dirs.close()
         self._close_http_listener()
         for alarm in self._alarms:
             alarm.cancel()  # an event loop that lives on would keep the node until the last of them rings
+
+    async def _stop_quorum(self) -> None:
+        try:
+            if self._quorum is not None:
+                await self._quorum.stop()
+        finally:
+            if self._controller_listeners is not None:
+                self._controller_listeners.close()
 
     def abort_connections(self) -> None:
         """After `stop`, in a process that goes on: do not wait for peers that do not read their answers."""
@@ -344,7 +329,9 @@ class Broker:
 
     @property
     def addresses(self) -> list[str]:
-        return [listener.address for listener in self._listeners]
+        """For clients; those of the controller listeners on a node that is only a controller."""
+        controllers = [] if self._controller_listeners is None else self._controller_listeners.listeners
+        return [listener.address for listener in self._listeners or controllers]
 
     @property
     def grpc_address(self) -> str | None:
@@ -398,27 +385,6 @@ class Broker:
             raise cannot_listen(listener.address, "--listen or listeners", error) from None
         return bound
 
-    def _registration(self, identity: Identity) -> BrokerImage:
-        config = self._config
-        endpoints: dict[str, Endpoint] = {}
-        for bound in self._listeners:
-            advertised = config.advertised_listeners.get(bound.name)
-            host = (advertised.host if advertised else "") or bound.host
-            if host in EVERYWHERE:
-                host = own_host(config)
-            port = (advertised.port if advertised else 0) or bound.port
-            endpoints[bound.name] = Endpoint(host, port, config.security_map.get(bound.name, "PLAINTEXT"))
-        if self._grpc is not None:
-            endpoints |= grpc_endpoints(config, self._grpc)
-        return BrokerImage(
-            config.node_id,
-            epoch=-1,
-            incarnation_id=random_uuid(self._ports.random.randbytes),
-            endpoints=endpoints,
-            rack=config.rack,
-            directories=tuple(identity.directory_ids.values()),
-        )
-
     async def _on_ask(self, frame: bytes) -> bytes:
         """Another node asks on the controller listener."""
         return await answer_node(self._services, frame)
@@ -430,23 +396,6 @@ class Broker:
     def _on_peer_lost(self, node_id: int) -> None:
         self._services.controller.on_broker_lost(node_id)
         self._services.hurry()
-
-    def _on_voters_removed(self, former: frozenset[int]) -> None:
-        """Say what is lost from view when the nodes that the setting leaves out are switched off."""
-        only_there = [
-            f"{topic.name}-{number}"
-            for topic in self._services.controller.image.topics_by_name.values()
-            for number, partition in enumerate(topic.partitions)
-            if former.issuperset(partition.replicas)
-        ]
-        if only_there:
-            log.warning(
-                "%d partitions, such as %s, have replicas only on nodes that controller.quorum.voters leaves out (%s):"
-                " move them before you stop these nodes",
-                len(only_there),
-                only_there[0],
-                ", ".join(map(str, sorted(former))),
-            )
 
     def _new_alarm(self, on_due: Callable[[int], int | None]) -> Alarm:
         self._alarms.append(Alarm(self._loop, on_due))
@@ -463,15 +412,3 @@ class Broker:
     def _fail(self, error: BaseException) -> None:
         if not self._failure.done():
             self._failure.set_result(error)
-
-
-def _refuse_what_is_not_served(config: NodeConfig) -> None:
-    """Say so at the start, not when a client finds out."""
-    if not (config.is_broker and config.is_controller):
-        raise ConfigError(
-            f"process.roles={','.join(sorted(config.roles))}: each node needs both roles, broker,controller"
-        )
-    if not config.client_listeners:
-        raise ConfigError(
-            "listeners has no listener for clients: all its names are in controller.listener.names"
-        )

@@ -280,6 +280,8 @@ def announcement(config: NodeConfig, addresses: Sequence[str], grpc: str | None 
         f"{f', for gRPC on {grpc}' if grpc else ''},"
         f" data in {', '.join(os.path.abspath(directory) for directory in config.log_dirs)}\n"
     )
+    if not config.is_broker:
+        return first
     if grpc:
         host, _, port = grpc.rpartition(":")
         flag = (

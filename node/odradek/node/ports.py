@@ -17,6 +17,7 @@ from odradek.node.runtime.clock import elapsed_ms, wall_ms
 from odradek.raft.core.messages import Message
 from odradek.raft.greeting import History
 from odradek.raft.host import HostSettings
+from odradek.raft.ports import Relay
 from odradek.storage.disk import Disk
 from odradek.storage.flusher import FlusherFactory
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
@@ -38,6 +39,9 @@ class RaftTransport(Protocol):
     """Set before `start`; nodes whose logs have different histories do not speak."""
     former_peers: Mapping[int, Address]
     """Set before `start`: where peers listened before `controller.quorum.voters` changed."""
+
+    relay: Relay | None
+    """Set before `start`."""
 
     @property
     def port(self) -> int:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from odradek.node.app.access import Access
@@ -41,11 +41,13 @@ from odradek.node.coordinator.transaction.shard import TransactionShard
 from odradek.node.coordinator.transaction.states import Transaction
 from odradek.node.interbroker.broker_endpoints import BrokerEndpoints
 from odradek.node.interbroker.directory_reports import DirectoryReports
+from odradek.node.interbroker.feed import Feed
 from odradek.node.interbroker.lease import Lease
 from odradek.node.interbroker.lifecycle import Lifecycle, Obstacles
+from odradek.node.interbroker.remote_quorum import RemoteQuorum
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
-from odradek.node.net.peer import Dialer, Peers
+from odradek.node.net.peer import Address, Dialer, Peers
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replication import Replication
 from odradek.node.partition.replication_config import replication_config
@@ -84,14 +86,15 @@ class Services:
         log_dirs: LogDirs,
         ports: NodePorts,
         new_alarm: NewAlarm,
-        quorum: Quorum,
+        quorum: Quorum | None,
         table: Iterable[Api],
     ) -> None:
         self.config = config
         """As the node was started; see `node_config`."""
         self.node_id = config.node_id
         self.log_dirs = log_dirs
-        self.quorum = quorum
+        self._quorum = quorum
+        self.elapsed_ms = ports.elapsed_ms
         self.wall_ms = ports.wall_ms
         self.random = ports.random
         self.memory = memory_limit(config)
@@ -111,7 +114,12 @@ class Services:
         self.quotas = Quotas(lambda: self.node_config, lambda: self.image, self.monotonic_ms)
         self.dialer = Dialer(config, listener, self.certificates)
         self._peers = Peers(BrokerEndpoints(listener, self.broker), self.dialer)
-        controllers = ControllerRequests(quorum.ask, quorum.address_of, self._peers)
+        self.controller_dialer = Dialer(
+            config, (*config.controller_listener_names, listener)[0], self.certificates
+        )
+        voters: dict[int, Address] = {}
+        to_voters = Peers(voters.get, self.controller_dialer) if quorum is None else None
+        controllers = ControllerRequests(self._ask, self._voter_address, self._peers)
         self.controller = Controller(
             config.node_id, self._effective, ports.random, new_alarm, settings, controllers
         )
@@ -125,23 +133,34 @@ class Services:
             self._loop,
             ports.wall_ms,
         )
+        self.feed = Feed(self.controller, ports.wall_ms)
+        if config.controller_listeners:
+            self.controller.machine.on_entry = self.feed.on_entry
+            self.controller.on_leadership_change = self.coordinators.on_leadership_change = self.feed.wake
+        self.remote_quorum = (
+            None
+            if to_voters is None
+            else RemoteQuorum(config, voters, to_voters, self.controller, self.coordinators, self.hurry)
+        )
         self.calls = Calls(
             table,
             self,
             self.controller,
             self.coordinators,
             self._peers,
-            controllers,
-            quorum.current,
-            listener,
+            to_voters or controllers,
+            self.current,
+            config,
             self.access,
         )
         self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.calls)
         self.auto_topics = AutoTopics(self.calls, lambda: self.node_config.auto_create_topics_enable)
-        self.producer_id_block = ProducerIdBlock(self.calls, self.node_id, self.broker_epoch)
+        self.producer_id_block = ProducerIdBlock(
+            self.calls, self.node_id if config.is_broker else -1, self.broker_epoch
+        )
         self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)
-        self._markers = Markers(self.calls, self.coordinators, quorum.current)
+        self._markers = Markers(self.calls, self.coordinators, self.current)
         self.data_format = DataFormat(self.calls, lambda: self.image)
         self.logins = Logins(lambda: self.node_config, self.controller, self.data_format, ports.wall_ms)
         self._make_data_path(config, log_dirs, ports, new_alarm)
@@ -203,6 +222,23 @@ class Services:
             self._on_log_moved,
         )
 
+    @property
+    def quorum(self) -> Quorum:
+        assert self._quorum is not None, "only a controller has Raft groups"
+        return self._quorum
+
+    async def current(self) -> None:
+        """Return when this node has applied all metadata that was committed before the call."""
+        await (self.remote_quorum or self.quorum).current()
+
+    def _voter_address(self, node_id: int) -> Address | None:
+        return self.quorum.address_of(node_id)
+
+    def _ask(self, node_id: int, frame: bytes, timeout_ms: int) -> Awaitable[bytes]:
+        return (self.feed if self.feed.is_observed_by(node_id) else self.quorum).ask(
+            node_id, frame, timeout_ms
+        )
+
     def attach(self) -> None:
         """The Raft groups are open."""
         self.controller.attach(self.quorum.metadata)
@@ -218,6 +254,8 @@ class Services:
             self.lifecycle.stop()
         self._directory_reports.stop()
         self._peers.close()
+        if self.remote_quorum is not None:
+            self.remote_quorum.stop()
         self.logins.stop()
         self.certificates.stop()
         self.access.stop()
@@ -261,7 +299,7 @@ class Services:
         return Obstacles(
             [ids[home.path] for home in known if home.error is not None],
             [ids[home.path] for home in known if home.obstacle(now_ms) is not None],
-            is_blind=self.quorum.metadata.is_installing,
+            is_blind=self.config.is_controller and self.quorum.metadata.is_installing,
         )
 
     @property
@@ -284,7 +322,8 @@ class Services:
             self.replication.directories.may_be_followed(topic, log.partition, place)
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        self.replication.on_image(delta, image)
+        if self.config.is_broker:
+            self.replication.on_image(delta, image)
         if len(self.consume) and (delta.changed_topics or delta.deleted_topics):
             topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
             self.consume.on_image({topic.name for topic in topics})

@@ -29,6 +29,8 @@ from odradek.node.app.api import (
 )
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import unwrap_response, wrap
+from odradek.node.app.fronts import BATCHES, LISTINGS, Fronts
+from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.operations import ControllerError, not_controller
 from odradek.node.controller.topics import CONSUMER_OFFSETS
@@ -95,9 +97,9 @@ class Calls:
         controller: Controller,
         coordinators: CoordinatorRuntime,
         brokers: Peers,
-        controllers: ControllerRequests,
+        controllers: ControllerRequests | Peers,
         catch_up: Callable[[], Awaitable[None]],
-        inter_broker_listener: str,
+        config: NodeConfig,
         access: Access,
     ) -> None:
         """Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before."""
@@ -109,13 +111,16 @@ class Calls:
         self._brokers = brokers
         self._controllers = controllers
         self._catch_up = catch_up
+        self._is_broker = config.is_broker
+        self._has_authorizer = bool(config.value("authorizer.class.name"))
+        self.fronts = Fronts(controller, coordinators, self.call)
         self.apis: dict[int | None, Api] = {int(api.key): api for api in table}
         self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
         """By API key: from the arrival of a request on a socket to its response."""
         self.own = RequestContext(
             CLIENT_ID,
             "User:ANONYMOUS",
-            inter_broker_listener,
+            config.inter_broker_listener_name,
             "localhost",
             0,
             "own",
@@ -199,13 +204,20 @@ class Calls:
             if api.owner is Owner.LEADER and self._controller.image.partition(*_partition(request)) is None:
                 raise NoAnswerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "the partition does not exist")
             raise NoAnswerError(unreached, f"no {api.owner.value} is known")
+        is_broker = target in self._controller.image.brokers
+        if api.owner is Owner.COORDINATOR and not (is_broker or context.is_node):
+            target = self._node_id  # as its front
+        is_direct = api.owner is not Owner.CONTROLLER and self._is_broker and is_broker
+        is_wrapped = not api.is_inter_broker and (
+            not is_direct or (self._has_authorizer and not context.is_node)
+        )
         try:
             if target == self._node_id:
                 async with asyncio.timeout_at(deadline):
                     return await settled(self.here(context, request, version))
-            sending = self._send(api, target, context, request, version, deadline)
+            sending = self._send(target, context, request, version, deadline, is_direct, is_wrapped)
             response = await (self._unless_replaced(sending, target, request) if to is None else sending)
-            if not _is_forwarded(api):
+            if not is_wrapped:
                 return response
             data = await run(unwrap_response(response))
         except PeerNotReachedError as error:
@@ -217,9 +229,12 @@ class Calls:
             raise NoAnswerError(ErrorCode.INVALID_REQUEST, str(error)) from None
         if response.error_code:
             raise _rejection(api, ErrorCode(response.error_code))
-        with contextlib.suppress(TimeoutError):  # the change is made, even if this node does not see it yet
-            async with asyncio.timeout(CATCH_UP_S):
-                await self._catch_up()
+        if api.owner is Owner.CONTROLLER:
+            with contextlib.suppress(
+                TimeoutError
+            ):  # the change is made, even if this node does not see it yet
+                async with asyncio.timeout(CATCH_UP_S):
+                    await self._catch_up()
         return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
 
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
@@ -230,8 +245,18 @@ class Calls:
     def _carry_out(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
         if api.owner is Owner.CONTROLLER:
             return self._as_controller(api, context, request, version)
+        is_of_shards = api.owner is Owner.COORDINATOR or api.key in LISTINGS
+        if is_of_shards and not context.is_node and self.fronts.are_needed and self._is_fronted(api, request):
+            return self.fronts.pass_on(context, request, version)
         answer = api.handler(self._node, context, request, version)
         return answer_of(answer) if isinstance(answer, GeneratorType) else answer
+
+    def _is_fronted(self, api: Api, request: Message) -> bool:
+        return (
+            api.key in LISTINGS
+            or api.key in BATCHES
+            or self.owner(request) not in self._controller.image.brokers
+        )
 
     def owner(self, request: Message) -> int | None:
         """The node that has to carry a request out; None while it is unknown."""
@@ -271,13 +296,25 @@ class Calls:
             return await run(error_response_steps(request, error, str(failure)))
 
     async def _send(
-        self, api: Api, target: int, context: RequestContext, request: Message, version: int, deadline: float
+        self,
+        target: int,
+        context: RequestContext,
+        request: Message,
+        version: int,
+        deadline: float,
+        is_direct: bool,
+        is_wrapped: bool,
     ) -> Any:
+        """`is_direct`: to its listener for brokers, else by a controller listener. `is_wrapped`: in an Envelope."""
         timeout_ms = max(int((deadline - after(0)) * 1000), 1)
-        if api.owner is not Owner.CONTROLLER:
+        if is_wrapped:
+            request, version = (
+                await run(wrap(context, request, version, self._node_id, int(after(0) * 1000))),
+                0,
+            )
+            request.accepts_deflated = not is_direct
+        if is_direct:
             return await self._brokers.request(target, request, version, timeout_ms, context.client_id or "")
-        if _is_forwarded(api):
-            request, version = await run(wrap(context, request, version, self._node_id)), 0
         return await self._controllers.request(target, request, version, timeout_ms)
 
     async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
@@ -311,6 +348,10 @@ def _version(api: Api, version: int | None) -> int:
 
 def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
     """For the error of an Envelope."""
+    if api.owner is not Owner.CONTROLLER:
+        return NoAnswerError(
+            _MOVED[api.owner][0], f"the {api.owner.value} rejected the request: {error.name}"
+        )
     if error in _WITHOUT_CONTROLLER:
         return NoAnswerError(error, "the controllers are electing a leader")
     log.error("the active controller rejected a forwarded %s request: %s", api.key.name, error.name)

@@ -1,4 +1,4 @@
-"""The Envelope in which a broker forwards a client's request to the active controller: the request, and who sent it.
+"""The Envelope in which a node passes a request on to the node that owns it: the request, and who sent it.
 
 The identity is Kafka's `DefaultPrincipalData`, with the rest of the `RequestContext` in tagged fields. Pure.
 
@@ -43,22 +43,24 @@ class ForwardedIdentity(Message, versions="0", flexible="0+"):
     local_port: int = int32("0+", tag=1003)
     connection_id: str = string("0+", tag=1004)
     is_node: bool = boolean("0+", tag=1005)
-    connected_ms: int = int64("0+", default=-1, tag=1006)
+    connection_age_ms: int = int64("0+", default=-1, tag=1006)
 
 
 class IdentityError(Exception):
     """The identity in an envelope cannot be read."""
 
 
-def wrap(context: RequestContext, request: Message, version: int, node_id: int) -> Steps[EnvelopeRequest]:
-    """An envelope for a request that `node_id` received."""
+def wrap(
+    context: RequestContext, request: Message, version: int, node_id: int, now_ms: int
+) -> Steps[EnvelopeRequest]:
+    """An envelope for a request that `node_id` received. `now_ms` is by the event loop's clock."""
     kind, _, name = context.principal.partition(":")
     identity = ForwardedIdentity(
         type=kind,
         name=name,
         token_authenticated=context.is_token_login,
         is_node=context.is_node,
-        connected_ms=-1 if context.connected_ms is None else context.connected_ms,
+        connection_age_ms=-1 if context.connected_ms is None else now_ms - context.connected_ms,
         node_id=node_id if context.received_by is None else context.received_by,
         listener=context.listener,
         local_host=context.local_host,
@@ -77,7 +79,7 @@ def wrap(context: RequestContext, request: Message, version: int, node_id: int) 
     )
 
 
-def unwrap(envelope: EnvelopeRequest, carrier: RequestContext) -> RequestContext:
+def unwrap(envelope: EnvelopeRequest, carrier: RequestContext, now_ms: int) -> RequestContext:
     """The context of the request inside, without its client id. `carrier` is that of the connection on which it came.
 
     Raises DecodeError for an address that cannot be read, IdentityError.
@@ -92,7 +94,7 @@ def unwrap(envelope: EnvelopeRequest, carrier: RequestContext) -> RequestContext
         connection_id=identity.connection_id or carrier.connection_id,
         client_host=_host(envelope.client_host_address),
         received_by=None if identity.node_id == _NOBODY else identity.node_id,
-        connected_ms=None if identity.connected_ms < 0 else identity.connected_ms,
+        connected_ms=None if identity.connection_age_ms < 0 else now_ms - identity.connection_age_ms,
         is_token_login=identity.token_authenticated,
         is_node=identity.is_node,
     )

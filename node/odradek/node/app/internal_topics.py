@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from odradek.node.app.fronts import front_of
 from odradek.node.controller.image import MetadataImage, PartitionImage, TopicImage
 from odradek.node.controller.topics import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS, TRANSACTION_STATE
 from odradek.node.coordinator.group.shard import GroupShard
@@ -44,7 +45,7 @@ class InternalTopics:
                 alive, own = self._image().brokers, self._coordinators.node_id
                 leaders = [
                     one if one is not None and one in alive and not alive[one].fenced else own
-                    for one in self._coordinators.leaders()
+                    for one in (front_of(self._image(), leader) for leader in self._coordinators.leaders())
                 ]
                 places = tuple(PartitionImage((one,), (one,), one) for one in leaders)
                 return TopicImage(known, INTERNAL_TOPIC_IDS[known], places)

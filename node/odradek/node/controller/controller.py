@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from random import Random
 from typing import TypeVar
 
@@ -99,6 +100,9 @@ class Controller:
         self._balance_alarm = new_alarm(self._on_balance_due)
         self._balance_due_ms: int | None = None
         self._balancing: asyncio.Task[None] | None = None
+        self.told_leader_id: int | None = None
+        """On a node that is only a broker: the active controller."""
+        self.on_leadership_change: Callable[[], None] = lambda: None
 
     # -- reading
 
@@ -115,7 +119,13 @@ class Controller:
     @property
     def active_controller_id(self) -> int | None:
         """The node that leads the metadata group as far as known here, None for nobody."""
+        if self._log is None:
+            return self.told_leader_id
         return self.node_id if self.is_active else self._operations.leader_id
+
+    @property
+    def is_open(self) -> bool:
+        return self._publisher.is_open
 
     def rules_of(self, image: MetadataImage) -> RulesOf:
         """The rules of elections by topic, as the configs of `image` have them."""
@@ -151,8 +161,16 @@ class Controller:
         await self.found(cluster_id)
         await self.register_broker(brokers.Registration(broker, cluster_id))
 
+    def expect_others(self) -> None:
+        """This node is not the whole cluster: brokers have sessions."""
+        if self._settings.is_alone:
+            self._settings = self._membership.settings = replace(self._settings, is_alone=False)
+            if self.is_active:
+                self._membership.begin()
+
     def on_leadership(self, is_leader: bool, term: int) -> None:
         """The metadata group is led here from now on, or not any more."""
+        self.on_leadership_change()
         if is_leader:
             self._membership.begin()
             self._watch_balance()

@@ -19,6 +19,7 @@ from functools import cached_property
 from itertools import chain
 from typing import Any, Final
 
+from odradek.node.config.definitions import is_password
 from odradek.node.controller.image import (
     PARTITIONS_PER_STEP,
     BrokerImage,
@@ -50,6 +51,7 @@ from odradek.node.controller.metadata_records import (
 )
 from odradek.node.controller.partition_changes import apply_change, decode_indexes, decoded
 from odradek.node.controller.tables import TABLES, Row
+from odradek.proto.kafka.config_types import Secret
 from odradek.proto.slices import Steps
 
 INTERNED_PARTITIONS_MAX: Final = 4096
@@ -279,7 +281,7 @@ class MetadataDelta:
             if change.value is None:
                 configs.pop(change.name, None)
             else:
-                configs[change.name] = change.value
+                configs[change.name] = Secret(change.value) if is_password(change.name) else change.value
         self.changed_configs[resource] = configs or None
 
     def _replay_producer_ids(self, record: ProducerIdsRecord, index: int) -> None:

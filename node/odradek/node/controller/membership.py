@@ -64,7 +64,7 @@ class Membership:
         new_alarm: NewAlarm,
         probe: ControllerRequests | None,
     ) -> None:
-        self._settings = settings
+        self.settings = settings
         self._node_id = node_id
         self._state = state
         self._rules_of = rules_of
@@ -83,7 +83,7 @@ class Membership:
     def begin(self) -> None:
         """This controller is active: everybody gets a fresh session, and is probed."""
         self.end()
-        if self._settings.is_alone:
+        if self.settings.is_alone:
             return
         image = self._state.image
         serving = [(broker.broker_id, broker.epoch, broker.lease_ms) for broker in image.live_brokers]
@@ -116,7 +116,8 @@ class Membership:
         if refused is not None:
             return refused
         wanted = registration.broker
-        if not self._settings.is_alone and not await self._claim(wanted.broker_id, wanted.incarnation_id):
+        is_alone = self.settings.is_alone and wanted.broker_id == self._node_id
+        if not is_alone and not await self._claim(wanted.broker_id, wanted.incarnation_id):
             return _duplicate(wanted.broker_id)
 
         def register(image: MetadataImage) -> Steps[Result[RegistrationOutcome]]:
@@ -126,7 +127,7 @@ class Membership:
                 registration,
                 self._rules_of(image),
                 heard=self._sessions.heard(),
-                is_alone=self._settings.is_alone,
+                is_alone=is_alone,
             )
 
         outcome = await self._operations.run(register, is_urgent=True, fences=wanted.broker_id)
@@ -136,11 +137,11 @@ class Membership:
         if broker is None or broker.incarnation_id != wanted.incarnation_id:
             return _duplicate(wanted.broker_id)  # another one came right behind
         session = self._sessions.get(broker.broker_id)
-        if not self._settings.is_alone and (session is None or session.epoch != broker.epoch):
+        if not is_alone and (session is None or session.epoch != broker.epoch):
             self._sessions.open(broker.broker_id, broker.epoch, self._alarm.monotonic_ms())
             self._alarm.announce(self._sessions.next_deadline_ms())
         return RegistrationOutcome(
-            broker_epoch=broker.epoch, coordinator_shards=self._settings.coordinator_shards
+            broker_epoch=broker.epoch, coordinator_shards=self.settings.coordinator_shards
         )
 
     async def heartbeat(self, heartbeat: BrokerHeartbeat) -> HeartbeatOutcome:
@@ -149,7 +150,7 @@ class Membership:
         image = self._state.image
         broker_id = heartbeat.broker_id
         broker = image.brokers.get(broker_id)
-        if broker is None or broker.epoch != heartbeat.broker_epoch or self._settings.is_alone:
+        if broker is None or broker.epoch != heartbeat.broker_epoch or self.settings.is_alone:
             return finish(self._judge(image, heartbeat)).response
         known = self._sessions.get(broker_id)
         is_first = known is None or not known.heard
@@ -173,9 +174,7 @@ class Membership:
             if broker_id not in self._leaving or self._leaving[broker_id].done():
                 self._leaving[broker_id] = self._start(self._shut_down(broker, heartbeat, session))
             # The entry may take longer than a lease, and the broker leads until it is applied.
-            await asyncio.wait(
-                [self._leaving[broker_id]], timeout=self._settings.heartbeat_interval_ms / 1000
-            )
+            await asyncio.wait([self._leaving[broker_id]], timeout=self.settings.heartbeat_interval_ms / 1000)
             heartbeat = replace(heartbeat, want_shut_down=False, want_fence=False)
         while True:
             outcome = await self._outcome(broker, heartbeat, session)
@@ -286,7 +285,7 @@ class Membership:
             self._rules_of(image),
             heard=self._sessions.heard(),
             may_go=self._may_go(image, heartbeat),
-            is_alone=self._settings.is_alone,
+            is_alone=self.settings.is_alone,
         )
 
     async def _claim(self, broker_id: int, incarnation_id: bytes) -> bool:
@@ -350,7 +349,7 @@ class Membership:
     def _on_due(self, now_ms: int) -> int | None:
         self._end_trials(None, now_ms)
         due_ms = self._sessions.next_deadline_ms()
-        if due_ms is not None and now_ms - due_ms > self._settings.heartbeat_interval_ms:
+        if due_ms is not None and now_ms - due_ms > self.settings.heartbeat_interval_ms:
             # This process did not run when the session lapsed; what was sent meanwhile has not been read yet.
             self._sessions.forgive(now_ms)
         for broker_id, epoch in self._sessions.pop_lapsed(now_ms):

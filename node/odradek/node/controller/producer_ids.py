@@ -37,8 +37,8 @@ class ProducerIdBlock:
 
 
 def allocate_for(image: MetadataImage, broker_id: int, broker_epoch: int) -> Result[ProducerIdBlock]:
-    """Gives a block to a broker, which must be registered with this epoch."""
-    if broker_epoch_error(image, broker_id, broker_epoch) is not None:
+    """Gives a block to a broker, which must be registered with this epoch. A controller asks as broker -1."""
+    if broker_id >= 0 and broker_epoch_error(image, broker_id, broker_epoch) is not None:
         return Result([], ProducerIdBlock(ErrorCode.STALE_BROKER_EPOCH))
     given = allocate_block(image, broker_id, PRODUCER_IDS_PER_BLOCK)
     return Result(given.records, ProducerIdBlock(first=given.response, count=PRODUCER_IDS_PER_BLOCK))

@@ -26,7 +26,7 @@ class Publisher:
         self._listeners: list[ImageListener] = []
         self._current = EMPTY_IMAGE
         self._handed_out = EMPTY_IMAGE
-        self._is_open = False
+        self.is_open = False
 
     def subscribe(self, listener: ImageListener) -> None:
         self._listeners.append(listener)
@@ -35,15 +35,15 @@ class Publisher:
 
     def open(self) -> None:
         """The log has been read: from now on every change is handed out as it comes."""
-        if self._is_open:
+        if self.is_open:
             return
-        self._is_open = True
+        self.is_open = True
         if self._current is not EMPTY_IMAGE:
             self._hand_out(finish(delta_between(self._handed_out, self._current)), self._current)
 
     def publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._current = image
-        if self._is_open:
+        if self.is_open:
             self._hand_out(delta, image)
 
     def _hand_out(self, delta: MetadataDelta, image: MetadataImage) -> None:

@@ -19,7 +19,7 @@ def heartbeat_interval_ms(config: NodeConfig) -> int:
 
 @dataclass(frozen=True, slots=True)
 class ControllerSettings:
-    """`is_alone`: this node is the only voter: nobody could take over, so nobody is watched and nothing is fenced.
+    """`is_alone`: this node is the whole cluster: nobody could take over, so nobody is watched and nothing is fenced.
 
     `imbalance_percentage`: how many of the partitions that prefer a broker may be led elsewhere before leadership goes
     back to it; none, as in Kafka since it has no setting for it (4.0).
@@ -36,7 +36,7 @@ class ControllerSettings:
     @classmethod
     def of(cls, config: NodeConfig) -> Self:
         return cls(
-            is_alone=config.is_alone,
+            is_alone=config.is_alone and config.is_broker and config.is_controller,
             session_timeout_ms=config.broker_session_timeout_ms,
             heartbeat_interval_ms=heartbeat_interval_ms(config),
             balances_leaders=config.auto_leader_rebalance_enable,

@@ -57,6 +57,7 @@ class MetadataState:
         self._on_leadership = on_leadership
         self._interned: Interned = {}
         self._replay_cost = 0
+        self.on_entry: Callable[[int, int, bytes], None] = lambda previous_index, index, data: None
 
     @property
     def is_snapshot_due(self) -> bool:
@@ -82,12 +83,13 @@ class MetadataState:
         copied = yield from collect(len(topic.partitions) for topic in delta.changed_topics.values())
         self._replay_cost += _COST_OF_ENTRY + len(data) + sum(copied) // _COPIED_PARTITIONS_PER_BYTE
         self.image = yield from delta.build(index)
+        self.on_entry(delta.before.applied_index, index, data)
         self._publish(delta, self.image)
 
     def snapshot(self) -> Iterator[bytes]:
         """The records of the present image as one frame, in pieces."""
         self._replay_cost = 0
-        return _encoded(self.image)
+        return snapshot_of(self.image)
 
     def restore(self, data: bytes) -> Steps[None]:
         """The image of a snapshot takes the place of this one after the last step."""
@@ -105,7 +107,7 @@ class MetadataState:
             self._on_leadership(is_leader, term)
 
 
-def _encoded(image: MetadataImage) -> Iterator[bytes]:
+def snapshot_of(image: MetadataImage) -> Iterator[bytes]:
     """What each step has written, which may be nothing."""
     frame = bytearray(EMPTY_FRAME)
     for _ in _append_image(frame, image):

@@ -129,6 +129,7 @@ class Shard:
             yield from machine.discard()
 
     def on_leadership(self, is_leader: bool, term: int) -> None:
+        self._runtime.on_leadership_change()
         if not is_leader:
             if self.is_leading:
                 self._reads_until_ms = self._runtime.monotonic_ms() + _READS_AFTER_RESIGNING_MS
@@ -141,10 +142,17 @@ class Shard:
         """What the shard answers; NONE: it works."""
         if self.is_leading:
             return ErrorCode.NONE
-        is_elected = self.log is None or self.log.leader_id == self._runtime.node_id
+        is_elected = self.leader_id == self._runtime.node_id if self.log else not self._runtime.told_leaders
         if is_elected and not self._runtime.is_stopped:
             return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         return ErrorCode.NOT_COORDINATOR
+
+    @property
+    def leader_id(self) -> int | None:
+        told = self._runtime.told_leaders
+        if self.log is None:
+            return told[self.index] if told else None
+        return self.log.leader_id
 
     @property
     def is_loading(self) -> bool:
@@ -373,6 +381,9 @@ class CoordinatorRuntime:
         self._deadlines: Timers[int] = Timers()
         self._alarm = Alarm(loop, self._on_due)
         self.is_stopped = False
+        self.told_leaders: list[int | None] | None = None
+        """By shard, on a node that is only a broker. Its shards have no logs and stay empty."""
+        self.on_leadership_change: Callable[[], None] = lambda: None
 
     # Composition
 
@@ -416,12 +427,11 @@ class CoordinatorRuntime:
 
     def leader_of(self, key: str) -> int | None:
         """The node that coordinates a key, None while its shard has no known leader."""
-        log = self.shard(key).log
-        return None if log is None else log.leader_id
+        return self.shard(key).leader_id
 
     def leaders(self) -> list[int | None]:
         """The node that leads each shard, None where nobody is known to."""
-        return [None if shard.log is None else shard.log.leader_id for shard in self._shards]
+        return [shard.leader_id for shard in self._shards]
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._image = image

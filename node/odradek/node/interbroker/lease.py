@@ -21,13 +21,13 @@ from collections.abc import Callable
 class Lease:
     """`now_ms` is monotonic and goes on while the process is stopped or the machine suspended."""
 
-    __slots__ = ("_held_until_ms", "_is_alone", "_now_ms", "length_ms")
+    __slots__ = ("_held_until_ms", "_now_ms", "is_alone", "length_ms")
 
     def __init__(self, length_ms: int, now_ms: Callable[[], int], *, is_alone: bool) -> None:
         """`is_alone`: the only voter, who cannot be replaced, holds it always."""
         self.length_ms = length_ms
         self._now_ms = now_ms
-        self._is_alone = is_alone
+        self.is_alone = is_alone
         self._held_until_ms = 0
 
     def renew(self, sent_ms: int) -> None:
@@ -39,4 +39,4 @@ class Lease:
         self._held_until_ms = 0
 
     def is_held(self) -> bool:
-        return self._is_alone or self._now_ms() < self._held_until_ms
+        return self.is_alone or self._now_ms() < self._held_until_ms

@@ -128,7 +128,13 @@ class Lifecycle:
 
     def begin(self) -> None:
         """Send heartbeats from now on."""
-        self._task = asyncio.get_running_loop().create_task(self._beat())
+        self._task = self._task or asyncio.get_running_loop().create_task(self._beat())
+
+    def resume(self, broker_epoch: int) -> None:
+        """Instead of `register` and `begin`, for a broker that serves already."""
+        self.broker_epoch = self._registration.previous_broker_epoch = broker_epoch
+        self._serving.set()
+        self.begin()
 
     async def serving(self) -> None:
         """Return when the controller has unfenced this node."""

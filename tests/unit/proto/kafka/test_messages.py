@@ -31,7 +31,7 @@ def test_deriving_again_changes_nothing(tmp_path):
 
 def test_every_module_is_derived_and_says_so():
     families = load_tool("derive_messages").FAMILIES
-    names = {path.stem for path in MESSAGES.glob("*.py")} - {"__init__"}
+    names = {path.stem for path in MESSAGES.glob("*.py")} - {"__init__", "between_nodes"}
     assert names == {*families, "index"}
     for name in names:
         assert (MESSAGES / f"{name}.py").read_text().startswith('"""Derived from kafka-clients-')

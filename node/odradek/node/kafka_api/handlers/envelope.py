@@ -1,4 +1,4 @@
-"""Requests that reach the controller inside something else: an Envelope, or a message on the controller listener.
+"""Requests that reach a node inside something else: an Envelope, or a message of Raft's connection or of a poll.
 
 A request in an Envelope is carried out as if its client had connected here, with its principal, address and listener.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from time import perf_counter_ns
 
-from odradek.node.app.api import Owner
+from odradek.node.app.api import Owner, settled
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import IdentityError, unwrap, wrap_response
 from odradek.node.controller.operations import ControllerError
@@ -30,17 +30,27 @@ async def envelope(
     node: Services, context: RequestContext, request: EnvelopeRequest, version: int
 ) -> EnvelopeResponse:
     try:
-        client = unwrap(request, context)
+        client = unwrap(request, context, node.monotonic_ms())
         header, inner = await slices.run(_decode(node, request.request_data))
     except IdentityError:
         return EnvelopeResponse(error_code=ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE)
+    except ControllerError as error:
+        return EnvelopeResponse(error_code=error.error)
     except DecodeError:
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
-    if node.calls.apis[header.api_key].is_inter_broker:
+    api = node.calls.apis[header.api_key]
+    if api.is_inter_broker:
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
-    response = await node.calls.here(replace(client, client_id=header.client_id), inner, header.api_version)
+    if api.owner is not Owner.CONTROLLER and not node.controller.is_open:
+        return EnvelopeResponse(error_code=ErrorCode.BROKER_NOT_AVAILABLE)
+    client = replace(client, client_id=header.client_id)
+    response = await settled(node.calls.here(client, inner, header.api_version))
+    if not isinstance(response, Message):  # a Produce with acks=0
+        return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
     # The other broker looks for the next controller.
-    if await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,))):
+    if api.owner is Owner.CONTROLLER and bool(
+        await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,)))
+    ):
         return EnvelopeResponse(error_code=ErrorCode.NOT_CONTROLLER)
     data = await slices.run(_encode(header, response))
     return await slices.run(wrap_response(request, data))
@@ -53,7 +63,7 @@ async def answer_node(node: Services, frame: bytes) -> bytes:
         header, request = await slices.run(_decode(node, frame))
     except ControllerError as error:
         raise ValueError(str(error)) from None
-    response = await node.calls.here(node.calls.own, request, header.api_version)
+    response = await settled(node.calls.here(node.calls.own, request, header.api_version))
     elapsed_ns = perf_counter_ns() - started_ns
     node.calls.durations[header.api_key][elapsed_ns.bit_length()] += 1
     node.calls.durations[header.api_key][SUM] += elapsed_ns
@@ -64,10 +74,8 @@ def _decode(node: Services, frame: bytes) -> Steps[tuple[RequestHeader, Message]
     header, position = decode_request_header(frame)
     key, version = header.api_key, header.api_version
     api = node.calls.apis.get(key)
-    if api is None or api.owner is not Owner.CONTROLLER:
-        raise ControllerError(
-            ErrorCode.INVALID_REQUEST, f"API key {key} is not supported on a controller listener"
-        )
+    if api is None:
+        raise ControllerError(ErrorCode.INVALID_REQUEST, f"API key {key} is not supported")
     if not api.min_version <= version <= api.max_version:
         message = f"version {version} of {api.key.name} is not supported, only {api.min_version} to {api.max_version}"
         raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)

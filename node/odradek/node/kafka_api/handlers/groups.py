@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from odradek.node.app.api import Resource
 from odradek.node.app.context import RequestContext
+from odradek.node.app.fronts import front_of
 from odradek.node.controller.topics import CONSUMER_OFFSETS, TRANSACTION_STATE
 from odradek.node.coordinator.group import commands
 from odradek.node.coordinator.group.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
@@ -71,7 +72,7 @@ def _find(
 ) -> FindCoordinatorResponse.Coordinator:
     """The empty group id has a coordinator too: offsets can be committed to it, as in Kafka."""
     found = FindCoordinatorResponse.Coordinator(key=key, node_id=-1, port=-1)
-    leader_id = node.coordinators.leader_of(key)
+    leader_id = front_of(node.image, node.coordinators.leader_of(key))
     if kind not in _INTERNAL_TOPICS:
         found.error_code, found.error_message = ErrorCode.INVALID_REQUEST, _reject(node, context, kind)
     elif leader_id is None or (broker := node.cluster.broker(context, leader_id)) is None:
