@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Protocol
 
 from odradek.node.app.api import Route
 from odradek.node.config import ConfigError, Listener, NodeConfig
-from odradek.node.config.bootstrap import look_for_other_controllers
 from odradek.node.config.identity import (
     Identity,
     claim_directories,
@@ -26,6 +25,7 @@ from odradek.node.config.identity import (
 from odradek.node.config.known_voters import read_known_voters
 from odradek.node.config.listeners import cannot_listen
 from odradek.node.controller_listener import ControllerListeners
+from odradek.node.dynamic_quorum import DynamicQuorum
 from odradek.node.grpc_listener import bind_grpc_listener, grpc_endpoints
 from odradek.node.joining import (
     advertised_endpoints,
@@ -140,6 +140,7 @@ class Broker:
             self._ports.wall_ms,
             self._new_alarm,
         )
+        self._dynamic_quorum: DynamicQuorum | None = None
         self._controller_listeners: ControllerListeners | None = None
         self._limited_by = config
         self._services.controller.subscribe(self._on_image)
@@ -227,7 +228,6 @@ class Broker:
             services.remote_quorum.start(self._on_ask, self._fail)
         if self._quorum is None:
             return
-        look_for_other_controllers(self._config, has_metadata=identity.has_metadata)
         if identity.lost_metadata:
             log.warning(
                 "%s, but no directory of log.dirs and metadata.log.dir has the metadata of its cluster: this node waits"
@@ -237,12 +237,13 @@ class Broker:
         self._controller_listeners = ControllerListeners(services, self._quorum.relay)
         await self._controller_listeners.open(self._routes)
         await self._quorum.start(identity.metadata_dir)
+        self._dynamic_quorum = DynamicQuorum(services)
+        may_found = await self._dynamic_quorum.find_quorum(identity)
         self._quorum.open(
-            services.controller.machine,
-            services.coordinators.state_machines(),
-            may_found=not identity.lost_metadata,
+            services.controller.machine, services.coordinators.state_machines(), may_found=may_found
         )
         services.attach()
+        self._dynamic_quorum.start()
 
     async def _join_as_broker(self, identity: Identity) -> None:
         endpoints = advertised_endpoints(self._config, self._listeners)
@@ -311,6 +312,8 @@ class Broker:
             alarm.cancel()  # an event loop that lives on would keep the node until the last of them rings
 
     async def _stop_quorum(self) -> None:
+        if self._dynamic_quorum is not None:
+            self._dynamic_quorum.stop()
         try:
             if self._quorum is not None:
                 await self._quorum.stop()
@@ -369,12 +372,10 @@ class Broker:
             self._cleaner.announce()
             self._services.certificates.on_config()
             try:
-                limits = connection_limits(config)
+                for listener in self._listeners:
+                    listener.limits = connection_limits(config, listener.name)
             except ConfigError as error:
                 log.error("the connection limits stay unchanged: %s", error)
-                return
-            for listener in self._listeners:
-                listener.limits = limits
 
     async def _bind(self, listener: Listener) -> NetListener:
         config = self._config

@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Final
 
 from odradek.node.app.calls import after
-from odradek.node.app.data_format import _TABLES
+from odradek.node.app.data_format import TABLES_LEVEL
 from odradek.node.config import ConfigError
 from odradek.node.config.bootstrap import other_controllers
 from odradek.node.config.identity import Identity
@@ -185,7 +185,7 @@ class DynamicQuorum:
             leaders = [addresses[one.leader_id] for one in answers.values() if one.leader_id in addresses]
             return await self._register(leaders[0]) if registers and leaders else None
         # An upgraded cluster keeps its data format until a new controller comes.
-        if not registers or self._registered is None or image.features.get(DATA_VERSION, 0) < _TABLES:
+        if not registers or self._registered is None or image.features.get(DATA_VERSION, 0) < TABLES_LEVEL:
             return None
         row = image.controllers.get(self._node_id)
         if row is None or (row.directory_id, (row.host, row.port)) != (

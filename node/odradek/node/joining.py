@@ -82,7 +82,7 @@ async def register_broker(
     broker = BrokerImage(
         node.node_id,
         epoch=-1,
-        incarnation_id=random_uuid(node.random.randbytes),
+        incarnation_id=node.incarnation_id,
         endpoints=endpoints,
         rack=config.rack,
         directories=tuple(identity.directory_ids.values()),

@@ -7,7 +7,7 @@ from functools import partial
 
 from odradek.node.app.api import Route
 from odradek.node.app.context import RequestContext
-from odradek.node.kafka_api.login import with_login
+from odradek.node.kafka_api.login import Gate
 from odradek.node.kafka_api.session import Session
 from odradek.node.net import tls
 from odradek.node.net.connection import Connection, FrameHandler
@@ -22,9 +22,13 @@ def kafka_listener(node: Services, name: str, routes: Mapping[int, Route]) -> Li
 
     def open_session(connection: Connection) -> FrameHandler:
         session = partial(Session, connection, make_context=partial(context_of, name), quotas=node.quotas)
-        return with_login(node, name, connection, routes, session) if security.uses_sasl else session(routes)
+        return Gate(node, name, connection, routes, session) if security.uses_sasl else session(routes)
 
-    listener = Listener(name, connection_limits(node.config), open_session, node.memory, node.quotas.admit)
+    limits = connection_limits(node.config, name)
+    if name in node.config.controller_listener_names:  # no quota may keep a voter out
+        listener = Listener(name, limits, open_session, node.memory)
+    else:
+        listener = Listener(name, limits, open_session, node.memory, node.quotas.admit, node.connections)
     if security.uses_tls:
         node.certificates.of(name)
         listener.wrap = partial(tls.serve, node.certificates, name)

@@ -26,7 +26,7 @@ from odradek.node.app.markers import Markers
 from odradek.node.app.produce import Produces
 from odradek.node.app.producer_id_block import ProducerIdBlock
 from odradek.node.app.publish import PublishService
-from odradek.node.app.quotas import Quotas
+from odradek.node.app.quotas import Quotas, greeting_of
 from odradek.node.config import NodeConfig
 from odradek.node.config.identity import random_uuid
 from odradek.node.controller.controller import Controller
@@ -47,6 +47,7 @@ from odradek.node.interbroker.lifecycle import Lifecycle, Obstacles
 from odradek.node.interbroker.remote_quorum import RemoteQuorum
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
+from odradek.node.net.listener import NodeConnections
 from odradek.node.net.peer import Address, Dialer, Peers
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replication import Replication
@@ -97,7 +98,9 @@ class Services:
         self.elapsed_ms = ports.elapsed_ms
         self.wall_ms = ports.wall_ms
         self.random = ports.random
+        self.incarnation_id = random_uuid(ports.random.randbytes)
         self.memory = memory_limit(config)
+        self.connections = NodeConnections()
         self.client_metrics = ClientMetrics()
         self.warnings = Repeats(logging.getLogger(__name__))
         self.directory_ids: Mapping[str, bytes] = {}
@@ -111,9 +114,13 @@ class Services:
         settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
         self.certificates = Certificates(lambda: self.node_config)
         self.access = Access(config, lambda: self.image, ports.wall_ms)
-        self.quotas = Quotas(lambda: self.node_config, lambda: self.image, self.monotonic_ms)
+        self.quotas = Quotas(
+            lambda: self.node_config, lambda: self.image, self.monotonic_ms, self.access.is_node
+        )
         self.dialer = Dialer(config, listener, self.certificates)
-        self._peers = Peers(BrokerEndpoints(listener, self.broker), self.dialer)
+        self._peers = Peers(
+            BrokerEndpoints(listener, self.broker), self.dialer, greeting=greeting_of(self.incarnation_id)
+        )
         self.controller_dialer = Dialer(
             config, (*config.controller_listener_names, listener)[0], self.certificates
         )
@@ -170,6 +177,7 @@ class Services:
         )
         self.consume = ConsumeService()
         self.controller.subscribe(self._on_image)
+        self.controller.subscribe(self.quotas.on_image)
 
     def _make_data_path(
         self, config: NodeConfig, log_dirs: LogDirs, ports: NodePorts, new_alarm: NewAlarm
@@ -259,6 +267,7 @@ class Services:
         self.logins.stop()
         self.certificates.stop()
         self.access.stop()
+        self.quotas.stop()
 
     @property
     def image(self) -> MetadataImage:

@@ -111,19 +111,6 @@ async def test_the_directory_of_another_node_is_refused(tmp_path):
         await node(tmp_path, "node.id=2").start()
 
 
-async def test_a_node_with_one_role_is_refused_at_the_start(tmp_path):
-    settings = {
-        "process.roles": "broker",
-        "node.id": "1",
-        "listeners": "PLAINTEXT://127.0.0.1:0",
-        "controller.listener.names": "CONTROLLER",
-        "controller.quorum.voters": "2@localhost:9093",
-    }
-    config = load_config(data=str(tmp_path), assignments=[f"{k}={v}" for k, v in settings.items()]).config
-    with pytest.raises(ConfigError, match="each node needs both roles"):
-        Broker(config)
-
-
 async def test_topics_stay_in_view_when_log_dirs_change(tmp_path):
     old, new = tmp_path / "old", tmp_path / "new"
     broker = await started(old)
@@ -194,28 +181,3 @@ async def test_a_new_disk_in_the_place_of_one_without_records_is_fine(tmp_path):
     again = await started(tmp_path / "data", settings)
     assert await topics(again) == ["t"]
     await again.stop()
-
-
-async def test_other_controllers_without_voters_are_refused_until_there_is_metadata(tmp_path, caplog):
-    settings = [
-        "process.roles=broker,controller",
-        "node.id=1",
-        "controller.listener.names=CONTROLLER",
-        "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:9093",
-    ]
-    others = "controller.quorum.bootstrap.servers=127.0.0.1:9093,127.0.0.1:9094"
-
-    def made(servers):
-        return Broker(load_config(data=str(tmp_path), assignments=[*settings, servers]).config)
-
-    with pytest.raises(ConfigError, match=r"names other controllers \(127\.0\.0\.1:9094\)"):
-        await made(others).start()
-    for servers in ("controller.quorum.bootstrap.servers=127.0.0.1:9093", others):
-        assert "other controllers" not in caplog.text
-        broker = made(servers)
-        await broker.start()
-        await broker.stop()
-    assert (
-        caplog.text.count("names other controllers (127.0.0.1:9094), but this node is a cluster of its own")
-        == 1
-    )

@@ -104,7 +104,7 @@ class Calls:
     ) -> None:
         """Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before."""
         self._node = node
-        self._access = access
+        self.access = access
         self._node_id = controller.node_id
         self._controller = controller
         self._coordinators = coordinators
@@ -240,7 +240,7 @@ class Calls:
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
         """Check the access and run the handler on this node. Returns an `Answer`."""
         api = self.apis[request.INFO.key]
-        return self._access.guard(api, context, request, _version(api, version), self._carry_out)
+        return self.access.guard(api, context, request, _version(api, version), self._carry_out)
 
     def _carry_out(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
         if api.owner is Owner.CONTROLLER:

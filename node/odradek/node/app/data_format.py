@@ -22,7 +22,7 @@ from odradek.storage.repeats import Repeats
 
 _RETRY_S: Final = 1.0
 _TRANSACTIONS: Final = 3
-_TABLES: Final = 4
+TABLES_LEVEL: Final = 4
 
 log = logging.getLogger(__name__)
 
@@ -46,10 +46,10 @@ class DataFormat:
     async def require_tables(self) -> None:
         """Returns when rows of `controller/tables` may be written. Raises `ControllerError`."""
         if (
-            self._image().features.get(DATA_VERSION, 0) < _TABLES
+            self._image().features.get(DATA_VERSION, 0) < TABLES_LEVEL
             and (refusal := await self._ask()) is not None
         ):
-            message = f"this change needs data format {_TABLES}, which all nodes must support: {refusal}"
+            message = f"this change needs data format {TABLES_LEVEL}, which all nodes must support: {refusal}"
             raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
 
     async def _raise(self) -> None:

@@ -59,7 +59,7 @@ def hasty(monkeypatch):
 class Cluster:
     """Node 2 owns everything. It ends the first attempt with `first`, and `successor` takes over."""
 
-    node_id = 1
+    node_id, brokers, is_open, told_leaders = 1, (1, 2, 3), True, None
 
     def __init__(self, first, successor=3):
         self.first, self.successor, self.active_controller_id = first, successor, 2
@@ -73,6 +73,9 @@ class Cluster:
 
     def leader_of(self, group):
         return {"g": self.active_controller_id}[group]
+
+    def leaders(self):
+        return [self.active_controller_id]
 
     def partition(self, *at):
         return {("t", 0): SimpleNamespace(leader=self.active_controller_id or -1)}[at]
