@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from enum import Enum, IntEnum
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.node.app.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -45,21 +45,37 @@ class Operation(IntEnum):
     TWO_PHASE_COMMIT = 15
 
 
-class Resource(Enum):
-    """Kafka's ACL resource types, each with the numbers of its operations."""
+_CHANGES: Final = frozenset(
+    (Operation.CREATE, Operation.DELETE, Operation.ALTER, Operation.ALTER_CONFIGS, Operation.CREATE_TOKENS)
+)
 
-    TOPIC = (3, 4, 5, 6, 7, 8, 10, 11)
-    GROUP = (3, 6, 8, 10, 11)
-    CLUSTER = (5, 7, 8, 9, 10, 11, 12)
-    TRANSACTIONAL_ID = (4, 8, 15)
-    DELEGATION_TOKEN = (8,)
-    USER = (13, 14)
-    NAMED = ()
+
+class Resource(IntEnum):
+    """Kafka's ACL resource types."""
+
+    TOPIC = 2
+    GROUP = 3
+    CLUSTER = 4
+    TRANSACTIONAL_ID = 5
+    DELEGATION_TOKEN = 6
+    USER = 7
+    NAMED = 1
     """The request names the type."""
 
     def authorized_operations(self, is_asked: bool) -> int:
-        """The field of that name in responses. Without an authorizer a client may do everything."""
-        return sum(1 << operation for operation in self.value) if is_asked else -(2**31)
+        """The field of that name for a client that may do everything. `app/access` takes away from it."""
+        return _OPERATIONS[self] if is_asked else NOT_ASKED
+
+
+NOT_ASKED: Final = -(2**31)
+_OPERATIONS: Final = {
+    resource: sum(1 << operation for operation in operations)
+    for resource, operations in {
+        Resource.TOPIC: (3, 4, 5, 6, 7, 8, 10, 11),
+        Resource.GROUP: (3, 6, 8, 10, 11),
+        Resource.CLUSTER: (5, 7, 8, 9, 10, 11, 12),
+    }.items()
+}
 
 
 class Api(NamedTuple):
@@ -72,6 +88,7 @@ class Api(NamedTuple):
     owner: Owner
     resource: Resource | None = None
     operation: Operation | None = None
+    """The permission that the request needs. `app/access_rules` says where it names its resources."""
     once: bool = False
     """The request is not sent again when its outcome is unknown: a second DeleteTopics could delete a new topic."""
     own_version: int | None = None
@@ -83,6 +100,11 @@ class Api(NamedTuple):
     def is_inter_broker(self) -> bool:
         """Only other nodes may send it, and it is not advertised."""
         return self.operation is Operation.CLUSTER_ACTION
+
+    @property
+    def is_change(self) -> bool:
+        """An administrative change, for the audit log."""
+        return self.operation in _CHANGES or (self.operation is None and self.owner is Owner.CONTROLLER)
 
 
 class Route(NamedTuple):

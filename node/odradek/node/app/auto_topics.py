@@ -1,6 +1,7 @@
 """Creates the topics that clients name, if `auto.create.topics.enable` says so.
 
 The request that names a topic does not wait. It gets UNKNOWN_TOPIC_OR_PARTITION, as in Kafka 4, and the client retries.
+The controller is asked in the client's name, so the client's permissions and quotas apply.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from itertools import islice
 from typing import Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
+from odradek.node.app.context import RequestContext
 from odradek.node.controller.operations import TIMEOUT_MS
 from odradek.node.controller.topics import INTERNAL_TOPIC_IDS
 from odradek.proto.kafka.errors import ErrorCode
@@ -21,6 +23,12 @@ from odradek.storage.repeats import Repeats
 AT_ONCE_MAX: Final = 1000
 INTERNAL_TOPICS: Final = frozenset((*INTERNAL_TOPIC_IDS, "__share_group_state"))
 """Never created: their state is in the coordinator shards."""
+_EXPECTED: Final = (
+    ErrorCode.NONE,
+    ErrorCode.TOPIC_ALREADY_EXISTS,
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode.THROTTLING_QUOTA_EXCEEDED,
+)
 
 log = logging.getLogger(__name__)
 
@@ -35,21 +43,21 @@ class AutoTopics:
     def is_creating(self, name: str) -> bool:
         return name in self._creating
 
-    def create(self, names: Iterable[str]) -> None:
+    def create(self, context: RequestContext, names: Iterable[str]) -> None:
         if not self._is_enabled():
             return
         new = (name for name in names if name not in self._creating and name not in INTERNAL_TOPICS)
         if fresh := list(dict.fromkeys(islice(new, AT_ONCE_MAX - len(self._creating)))):
-            self._creating |= dict.fromkeys(fresh, asyncio.create_task(self._create(fresh)))
+            self._creating |= dict.fromkeys(fresh, asyncio.create_task(self._create(context, fresh)))
 
-    async def _create(self, names: list[str]) -> None:
+    async def _create(self, context: RequestContext, names: list[str]) -> None:
         topic = CreateTopicsRequest.CreatableTopic
         topics = [topic(name=name, num_partitions=-1, replication_factor=-1) for name in names]
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
         try:
-            response = await self._calls.attempt(self._calls.own, request, after(TIMEOUT_MS / 1000))
+            response = await self._calls.attempt(context, request, after(TIMEOUT_MS / 1000))
             for result in response.topics:
-                if result.error_code not in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
+                if result.error_code not in _EXPECTED:
                     text = (
                         "topic %s could not be created with default.replication.factor and num.partitions: %s"
                     )

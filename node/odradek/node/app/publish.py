@@ -152,7 +152,9 @@ class PublishService:
         self, context: RequestContext, command: PublishCommand, deadline: float
     ) -> tuple[list[int], list[int]]:
         """Returns the partition and the offset of each record. Raises PublishError."""
-        topic = self._controller.image.topic(command.topic) or await self._create(command.topic, deadline)
+        topic = self._controller.image.topic(command.topic) or await self._create(
+            context, command.topic, deadline
+        )
         is_short = len(command.records) == 1 and size_of(command.records[0]) <= SHORT_BYTES
         planning = self._plan(command, len(topic.partitions))
         chosen, writes = finish(planning) if is_short else await run(planning)
@@ -180,14 +182,14 @@ class PublishService:
 
     # -- before writing
 
-    async def _create(self, name: str, deadline: float) -> TopicImage:
+    async def _create(self, context: RequestContext, name: str, deadline: float) -> TopicImage:
         if name_error(name) is not None:
             raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION)
         if name in INTERNAL_TOPIC_IDS:
             raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION, INTERNAL_TOPIC)
         deadline = min(deadline, after(CREATION_WAIT_S))
         while (topic := self._controller.image.topic(name)) is None:
-            self._auto_topics.create([name])
+            self._auto_topics.create(context, [name])
             left_s = deadline - after(0)
             if not self._auto_topics.is_creating(name) or left_s <= 0:
                 raise PublishError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

@@ -9,6 +9,7 @@ from typing import Final
 from odradek.node.app.api import Api, Owner, Resource
 from odradek.node.app.api import Operation as Op
 from odradek.node.kafka_api.handlers import (
+    acls,
     brokers,
     cluster,
     configs,
@@ -91,6 +92,9 @@ TABLE: Final = (
     Api(Key.REMOVE_RAFT_VOTER, 0, 0, voters.remove_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.UNREGISTER_CONTROLLER, 0, 0, voters.unregister_controller, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     # Security and quotas
+    Api(Key.DESCRIBE_ACLS, 1, 3, acls.describe_acls, ANY, CLUSTER, Op.DESCRIBE),
+    Api(Key.CREATE_ACLS, 1, 3, acls.create_acls, CONTROLLER, CLUSTER, Op.ALTER),
+    Api(Key.DELETE_ACLS, 1, 3, acls.delete_acls, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.DESCRIBE_CLIENT_QUOTAS, 0, 1, quotas.describe, ANY, CLUSTER, Op.DESCRIBE_CONFIGS),
     Api(Key.ALTER_CLIENT_QUOTAS, 0, 1, quotas.alter, CONTROLLER, CLUSTER, Op.ALTER_CONFIGS),
     # Metrics of clients

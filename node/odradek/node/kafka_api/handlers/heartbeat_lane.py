@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from struct import Struct
 
+from odradek.node.app.api import Operation, Resource
 from odradek.node.coordinator.group.commands import Heartbeat
 from odradek.node.kafka_api.handlers.groups import heartbeat_error
 from odradek.node.kafka_api.replies import Lane, Reply, SessionRoute
@@ -18,7 +19,7 @@ _ANSWERS = [Struct(layout) for layout in (">iih", ">ii4xh", ">ii4xh", ">ii4xh", 
 
 
 def heartbeat_lane(node: Services, route: SessionRoute) -> Lane:
-    answer = _ANSWERS[route.version]
+    answer, access = _ANSWERS[route.version], node.access
     last: tuple[bytes, Heartbeat] | None = None
 
     def take(frame: memoryview, correlation_id: int) -> Reply | None:
@@ -32,6 +33,10 @@ def heartbeat_lane(node: Services, route: SessionRoute) -> Lane:
                 body,
                 Heartbeat(asked.group_id, asked.generation_id, asked.member_id, asked.group_instance_id),
             )
+        if access.is_enabled and not access.lane_allows(
+            route.context, Operation.READ, Resource.GROUP, last[1].group_id
+        ):
+            return None
         error = heartbeat_error(node, last[1])
         if error is ErrorCode.NOT_COORDINATOR:
             return None  # a broker may pass it on to a coordinator that is only a controller

@@ -79,7 +79,9 @@ def metadata(
             yield
         if request.allow_auto_topic_creation:
             unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            node.auto_topics.create(one.name for one in topics if one.name and one.error_code == unknown)
+            node.auto_topics.create(
+                context, (one.name for one in topics if one.name and one.error_code == unknown)
+            )
     broker = MetadataResponse.MetadataResponseBroker
     asks_operations = request.include_cluster_authorized_operations
     return MetadataResponse(

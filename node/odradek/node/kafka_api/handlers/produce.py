@@ -15,7 +15,7 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import cast
 
-from odradek.node.app.api import CloseConnection, Outcome
+from odradek.node.app.api import CloseConnection, Operation, Outcome, Resource
 from odradek.node.app.context import RequestContext
 from odradek.node.app.produce import ATTRIBUTES_AT, VALID_ACKS, Records
 from odradek.node.app.verification import Verified, is_open, verify
@@ -300,6 +300,9 @@ def lane(node: Services, route: SessionRoute) -> Lane | None:
     length_at = body_at + (8 if is_flexible else 13)
     produces, led, topic_name = node.produce, node.replicas.led, node.topic_name
     appending, connection_id = produces.appending, route.context.connection_id
+    may_write = None
+    if node.access.is_enabled:
+        may_write = partial(node.access.lane_allows, route.context, Operation.WRITE, Resource.TOPIC)
     last_topic: bytes | None = None
     name: str | None = None
 
@@ -330,6 +333,8 @@ def lane(node: Services, route: SessionRoute) -> Lane | None:
         partition = led(name or "", index)
         if partition is None or (by_id and partition.topic_id != topic):
             last_topic = None  # the id may be of a deleted topic, or of one that is not known yet
+            return None
+        if may_write is not None and not may_write(partition.topic):
             return None
         if appending and (connection_id in appending or partition.long_append):
             return None
