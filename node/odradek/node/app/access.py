@@ -1,7 +1,8 @@
 """The step in the request path that decides what a principal may do.
 
 `Calls` passes every request through `guard`, on the node that carries it out. `app/access_rules` says what each API
-needs, and `app/authorizer` what the ACLs permit. Code that serves a client without a request asks `refusal` or `allows`.
+needs, and `app/authorizer` what the ACLs permit. Code that reads the node's state for a client asks `refusal`
+or `allows`.
 """
 
 from __future__ import annotations

@@ -25,8 +25,10 @@ from odradek.node.kafka_api.handlers import (
     quotas,
     reassignment,
     telemetry,
+    tokens,
     topics,
     transactions,
+    users,
     voters,
 )
 from odradek.node.kafka_api.handlers.heartbeat_lane import heartbeat_lane
@@ -91,7 +93,16 @@ TABLE: Final = (
     Api(Key.ADD_RAFT_VOTER, 0, 1, voters.add_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.REMOVE_RAFT_VOTER, 0, 0, voters.remove_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.UNREGISTER_CONTROLLER, 0, 0, voters.unregister_controller, CONTROLLER, CLUSTER, Op.ALTER, once=True),
-    # Security and quotas
+    # Logins
+    Api(Key.SASL_HANDSHAKE, 0, 1, users.no_login, ANY),
+    Api(Key.SASL_AUTHENTICATE, 0, 2, users.no_login, ANY),
+    Api(Key.DESCRIBE_USER_SCRAM_CREDENTIALS, 0, 0, users.describe, ANY, CLUSTER, Op.DESCRIBE),
+    Api(Key.ALTER_USER_SCRAM_CREDENTIALS, 0, 0, users.alter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
+    Api(Key.CREATE_DELEGATION_TOKEN, 1, 3, tokens.create, CONTROLLER, USER, Op.CREATE_TOKENS, once=True),
+    Api(Key.RENEW_DELEGATION_TOKEN, 1, 2, tokens.renew, CONTROLLER),
+    Api(Key.EXPIRE_DELEGATION_TOKEN, 1, 2, tokens.expire, CONTROLLER, once=True),
+    Api(Key.DESCRIBE_DELEGATION_TOKEN, 1, 3, tokens.describe, ANY, TOKEN, Op.DESCRIBE),
+    # Permissions and quotas
     Api(Key.DESCRIBE_ACLS, 1, 3, acls.describe_acls, ANY, CLUSTER, Op.DESCRIBE),
     Api(Key.CREATE_ACLS, 1, 3, acls.create_acls, CONTROLLER, CLUSTER, Op.ALTER),
     Api(Key.DELETE_ACLS, 1, 3, acls.delete_acls, CONTROLLER, CLUSTER, Op.ALTER, once=True),

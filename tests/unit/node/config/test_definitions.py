@@ -13,8 +13,8 @@ from odradek.storage.log_config import topic_definitions
 
 def test_every_setting_of_kafka_and_our_own():
     own = [name for name in broker_names() if name.startswith("odradek.")]
-    # 379 of KafkaConfig, 3 quota rates that exist only while running.
-    assert len(broker_names()) - len(own) == 382
+    # 379 of KafkaConfig, 3 quota rates that exist only while running, 2 of StandardAuthorizer.
+    assert len(broker_names()) - len(own) == 384
     assert list(broker_names()) == sorted(set(broker_names()))
 
 
