@@ -18,7 +18,7 @@ from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.handlers.envelope import answer_node
 from odradek.node.kafka_api.table import TABLE
-from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError, decode_response, encode_request
+from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError, decode_response
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.headers import encode_response_frame
@@ -59,7 +59,7 @@ def hasty(monkeypatch):
 class Cluster:
     """Node 2 owns everything. It ends the first attempt with `first`, and `successor` takes over."""
 
-    node_id, brokers, is_open, told_leaders = 1, (1, 2, 3), True, None
+    node_id, brokers, is_open, told_leaders = 1, (1, 2, 3, 5), True, None
 
     def __init__(self, first, successor=3):
         self.first, self.successor, self.active_controller_id = first, successor, 2
@@ -166,11 +166,17 @@ async def test_a_version_that_the_controller_lacks_closes_the_connection():
 @pytest.mark.parametrize("host", ["10.0.0.7", "2001:db8::7", ""])
 def test_an_envelope_has_the_client_in_the_format_of_kafka(host):
     client = replace(CLIENT, client_host=host, client_id=None)
-    envelope = finish(wrap(client, DELETE, 6, 3))
-    assert unwrap(envelope, replace(CLIENT, listener="INTERNAL")) == replace(client, received_by=3)
+    envelope = finish(wrap(client, DELETE, 6, 3, 0))
+    assert unwrap(envelope, replace(CLIENT, listener="INTERNAL"), 0) == replace(client, received_by=3)
     assert envelope.request_principal.startswith(b"\0\0\x05User\x08alice:b\0")
     envelope.request_principal = b"\0\0\x05User\x04bob\0\0"
-    assert unwrap(envelope, CLIENT) == replace(client, principal="User:bob")
+    assert unwrap(envelope, CLIENT, 0) == replace(client, principal="User:bob")
+
+
+def test_an_envelope_has_the_age_of_the_connection_because_the_clocks_of_nodes_differ():
+    client = replace(CLIENT, connected_ms=400, is_token_login=True, is_node=True)
+    arrived = unwrap(finish(wrap(client, DELETE, 6, 3, 1_000)), CLIENT, 90_000)
+    assert arrived == replace(client, client_id=None, received_by=3, connected_ms=89_400)
 
 
 async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
@@ -179,7 +185,7 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
         node = broker._node._services
 
         async def sent(request=ELECT, version=0, context=node.calls.own, **changes):
-            envelope = finish(wrap(CLIENT, request, version, 2))
+            envelope = finish(wrap(CLIENT, request, version, 2, 0))
             for name, value in changes.items():
                 setattr(envelope, name, value)
             response = await settled(node.calls.here(context, envelope))
@@ -192,13 +198,13 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
                 0
             ].error_code == error
         assert await sent(context=CLIENT) == E.CLUSTER_AUTHORIZATION_FAILED
-        assert await sent(HEARTBEAT) == await sent(BrokerHeartbeatRequest()) == E.INVALID_REQUEST
+        assert await sent(BrokerHeartbeatRequest()) == E.INVALID_REQUEST
         assert await sent(request_data=b"\0") == await sent(client_host_address=bytes(5)) == E.INVALID_REQUEST
         assert await sent(request_data=b"\0\x14\0\x63" + bytes(7)) == E.UNSUPPORTED_VERSION
         for identity in (None, b"\0\1\x05User\x06alice\0\0", b"\0\0\x05User"):
             assert await sent(request_principal=identity) == E.PRINCIPAL_DESERIALIZATION_FAILURE
-        with pytest.raises(ValueError, match="API key 12 is not supported"):
-            await answer_node(node, finish(encode_request(HEARTBEAT, 0, None)))
+        with pytest.raises(ValueError, match="API key 87 is not supported"):
+            await answer_node(node, b"\0\x57" + bytes(9))
 
         async def deposed(*_, **__):
             raise ControllerError(E.NOT_CONTROLLER, "")

@@ -16,6 +16,7 @@ async def test_a_broker_registers_sends_heartbeats_and_is_unregistered(kafka):
         {"name": f"L{number}", "host": "h", "port": 60_000, "security_protocol": number}
         for number in protocols
     ]
+    kafka.node.controller.expect_others()
     fields = {"broker_id": 2, "listeners": listeners, "rack": "r", "log_dirs": [DIRECTORY]}
     assert (
         error(await kafka.ask("BROKER_REGISTRATION", cluster_id="other", **fields))
@@ -28,6 +29,9 @@ async def test_a_broker_registers_sends_heartbeats_and_is_unregistered(kafka):
         f"L{number}": Endpoint("h", 60_000, name) for number, name in protocols.items()
     }
     for is_leaving in (False, True):
+        await kafka.ask(
+            "BROKER_HEARTBEAT", current_metadata_offset=99, want_shut_down=is_leaving, **sender(kafka, 2)
+        )
         beat = await kafka.ask(
             "BROKER_HEARTBEAT", current_metadata_offset=99, want_shut_down=is_leaving, **sender(kafka, 2)
         )

@@ -34,9 +34,10 @@ async def test_the_coordinator_is_found_for_one_key_or_several(kafka, monkeypatc
     several = (await kafka.ask("FIND_COORDINATOR", 4, coordinator_keys=["g", ""])).coordinators
     assert pick([one, *several], "error_code node_id host port") == [(0, 1, "dialled", 19092)] * 3
     assert pick(several, "key") == ["g", ""]
-    for leader_id in (None, 9):
-        monkeypatch.setattr(kafka.node.coordinators, "leader_of", Mock(return_value=leader_id))
-        assert error(await kafka.ask("FIND_COORDINATOR", 0, key="g")) == "COORDINATOR_NOT_AVAILABLE"
+    monkeypatch.setattr(kafka.node.coordinators, "leader_of", Mock(return_value=None))
+    assert error(await kafka.ask("FIND_COORDINATOR", 0, key="g")) == "COORDINATOR_NOT_AVAILABLE"
+    monkeypatch.setattr(kafka.node.coordinators, "leader_of", Mock(return_value=9))
+    assert (await kafka.ask("FIND_COORDINATOR", 0, key="g")).node_id == 1, "node 9 is no broker"
 
 
 async def test_other_coordinators_are_rejected_with_a_reason_that_is_logged_once(kafka, caplog):

@@ -285,7 +285,7 @@ async def test_the_first_transaction_of_an_upgraded_cluster_waits_for_all_nodes(
     await kafka.ask("UNREGISTER_BROKER", broker_id=2)
     producer.retries = 100
     assert await producer.init() == "NONE"
-    assert [kafka.node.image.features[name] for name in names] == [3, 2]
+    assert [kafka.node.image.features[name] for name in names] == [4, 2]
     back = [{"feature": names[0], "max_version_level": 0, "upgrade_type": 3}]
     assert error(await kafka.ask("UPDATE_FEATURES", feature_updates=back)) == "INVALID_UPDATE_VERSION"
 
