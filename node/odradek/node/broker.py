@@ -177,6 +177,7 @@ class Broker:
         await self._open_http_listener()
         await self._open_metadata(identity)
         await services.current()
+        services.access.on_current()
         identity = self._identity = await find_cluster(services, self._disk, identity)
         if config.is_broker:
             await self._join_as_broker(identity)
