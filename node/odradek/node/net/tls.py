@@ -1,8 +1,8 @@
 """TLS between a socket and a protocol.
 
 The event loops' own TLS keeps 256 KB for each connection, and tells the protocol of a connection only after the
-handshake, which is too late for connection limits. Here a thread does the handshakes, so that a flood of them delays
-only other handshakes.
+handshake, which is too late for connection limits. Here each listener has a thread for its handshakes, so that a flood
+of them delays only other handshakes of that listener.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from odradek.node.security.tls import Certificates
@@ -24,12 +25,15 @@ if TYPE_CHECKING:
 HANDSHAKE_TIMEOUT_S = 30
 _RECORD_BYTES: Final = 16 * 1024
 _ENCRYPTED_RECORD_BYTES_MAX: Final = _RECORD_BYTES + 2048 + 5
-_PIECE_BYTES: Final = 4 * _RECORD_BYTES
+_PIECE_BYTES: Final = 2 * _RECORD_BYTES
 """Bytes pass through a MemoryBIO in pieces, because it never gives memory back."""
 _RECEIVE_BUFFER_BYTES: Final = 1024 * 1024
 _HANDSHAKE_RECORD: Final = 0x16
 
-_handshakes = ThreadPoolExecutor(1, "handshakes")
+
+@cache
+def _handshake_thread(listener: str) -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(1, f"handshakes of {listener}")
 
 
 class _PerThread(threading.local):
@@ -64,8 +68,8 @@ async def connect(
             failure.set_result(reason)
 
     transport = TlsTransport(certificates.of(listener), host, protocol, lambda _: finish(""), finish)
+    await loop.create_connection(lambda: transport, host, port)
     try:
-        await loop.create_connection(lambda: transport, host, port)
         if reason := await failure:
             raise ConnectionError(f"the TLS handshake failed: {reason}")
     except BaseException:
@@ -110,7 +114,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._has_begun = False
         self._is_established = False
         self._is_paused = False
-        self._is_closing = True
+        self._is_closing = False
+        self._has_close_notify = False
         self._is_at_eof = False
         self._error: Exception | None = None
 
@@ -118,7 +123,6 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast(asyncio.Transport, transport)
-        self._is_closing = False
         reason = f"it has not ended after {HANDSHAKE_TIMEOUT_S} s"
         self._timer = asyncio.get_running_loop().call_later(HANDSHAKE_TIMEOUT_S, self._fail, reason)
         self._protocol.connection_made(self)
@@ -206,7 +210,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def resume_reading(self) -> None:
         self._is_paused = False
-        if self._is_established and (self._incoming.pending or self._ssl.pending()):
+        if self._is_established and (self._incoming.pending or self._ssl.pending() or self._has_close_notify):
             asyncio.get_running_loop().call_soon(self._catch_up)
         elif self._step is None:
             self._socket.resume_reading()
@@ -224,7 +228,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def abort(self) -> None:
         self._is_closing = True
-        if hasattr(self, "_socket"):
+        if self._protocol is not None:
             self._socket.abort()
 
     def is_closing(self) -> bool:
@@ -256,7 +260,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._ssl = context.wrap_bio(self._incoming, self._outgoing, self._host is None, self._host)
         self._incoming.write(received)
         self._socket.pause_reading()
-        self._step = asyncio.get_running_loop().run_in_executor(_handshakes, self._ssl.do_handshake)
+        thread = _handshake_thread(self._tls.listener)
+        self._step = asyncio.get_running_loop().run_in_executor(thread, self._ssl.do_handshake)
         self._step.add_done_callback(self._on_step)
 
     def _on_step(self, step: asyncio.Future[None]) -> None:
@@ -288,7 +293,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if self._callbacks is not None:
             self._callbacks[1](reason)
         self._end_handshake()
-        self.abort()
+        self.close()  # after the alert
 
     def _end_handshake(self) -> None:
         self._callbacks = None
@@ -316,7 +321,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         incoming, is_full = self._incoming, True
         while is_full and not (self._is_paused or self._is_closing):
             buffer, read = self._plain_buffer(), self._ssl.read
-            size, filled, has_ended = len(buffer), 0, False
+            size, filled = len(buffer), 0
             try:
                 while filled < size:
                     if received and incoming.pending < _ENCRYPTED_RECORD_BYTES_MAX:
@@ -326,7 +331,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
                         break  # cheaper than SSLWantReadError
                     count = cast(int, read(size - filled, buffer[filled:]))  # type: ignore[arg-type]
                     if not count:
-                        has_ended = True
+                        self._has_close_notify = True
                         break
                     filled += count
             except ssl.SSLWantReadError:
@@ -339,9 +344,11 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
                 self._protocol.buffer_updated(filled)
             elif filled:
                 self._protocol.data_received(bytes(buffer[:filled]))
-            if has_ended:
+            if self._has_close_notify:
                 if not self._is_paused:
                     self.eof_received()
                 return
             is_full = filled == size or bool(received)
         incoming.write(received)
+        if self._outgoing.pending and not self.is_closing():  # such as the refusal of a renegotiation
+            self._socket.write(self._outgoing.read())

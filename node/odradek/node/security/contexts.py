@@ -29,6 +29,7 @@ _DEFAULT_CIPHERS: Final = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE
 class Tls:
     """What one listener uses, until its certificates are replaced."""
 
+    listener: str
     server_context: ssl.SSLContext
     client_context: ssl.SSLContext
     key_pem: bytes = field(repr=False)
@@ -61,40 +62,40 @@ def load(config: NodeConfig, listener: str) -> Tls:
     server.verify_mode = _VERIFY_MODES[client_auth]
     server.num_tickets = 0  # connections last long, and a resumed session would outlive its certificate
     client.check_hostname = _checks_host(security)
-    trusted_pem = _pem(read_trusted(security)) or _system_authorities()
+    trusted_pem = _pem(read_trusted(security))
     for context in server, client:
         context.options |= ssl.OP_NO_RENEGOTIATION
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Java trusts each entry, not only roots
         suites = _set_versions_and_ciphers(context, security)
-        if trusted_pem and context.verify_mode != ssl.CERT_NONE:
+        if trusted_pem:
             context.load_verify_locations(cadata=trusted_pem.decode())
+        elif context.verify_mode != ssl.CERT_NONE:
+            context.set_default_verify_paths()
         if identity is not None:
             _set_identity(context, identity, listener)
     try:
         rules = MappingRules(security.text("ssl.principal.mapping.rules"))
     except ValueError as error:
         raise ConfigError(f"{security.name_of('ssl.principal.mapping.rules')}: {error}") from None
+    trusted_pem = trusted_pem or "".join(map(ssl.DER_cert_to_PEM_cert, client.get_ca_certs(True))).encode()
     key_pem, chain_pem, expires_ms = b"", b"", 0
     if identity is not None:
         key_pem = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, serialization.NoEncryption())
         chain_pem = _pem(identity.chain)
         expires_ms = int(identity.chain[0].not_valid_after_utc.timestamp() * 1000)
-    return Tls(server, client, key_pem, chain_pem, trusted_pem, client_auth, expires_ms, suites, rules)
+    return Tls(
+        listener, server, client, key_pem, chain_pem, trusted_pem, client_auth, expires_ms, suites, rules
+    )
 
 
 def _pem(certificates: list[x509.Certificate]) -> bytes:
     return b"".join(one.public_bytes(Encoding.PEM) for one in certificates)
 
 
-def _system_authorities() -> bytes:
-    found = ssl.create_default_context().get_ca_certs(binary_form=True)
-    return "".join(map(ssl.DER_cert_to_PEM_cert, found)).encode()
-
-
 def _client_auth(security: ListenerSecurity) -> str:
     if security.uses_sasl and security.name_of("ssl.client.auth") == "ssl.client.auth":
         return "none"  # KIP-684
-    return security.text("ssl.client.auth").lower() or "none"
+    return security.text("ssl.client.auth")
 
 
 def _checks_host(security: ListenerSecurity) -> bool:
@@ -130,12 +131,12 @@ def _choose_ciphers(
     context: ssl.SSLContext, setting: str, wanted: tuple[str, ...], versions: set[ssl.TLSVersion]
 ) -> tuple[list[str], set[ssl.TLSVersion]]:
     """Returns those of `wanted` that OpenSSL has, and those of `versions` that have one of them."""
-    context.set_ciphers("HIGH:!aNULL:!PSK:!SRP")
+    context.set_ciphers("HIGH:!aNULL:!PSK:!SRP:!kDHE")
     known = context.get_ciphers()
     of_13 = [one["name"] for one in known if one["protocol"] == "TLSv1.3"]
     of_12 = {one["name"] for one in known}.difference(of_13)
     new = [name for name in wanted if name in of_13]
-    old = [name for name in map(_openssl_name, wanted) if name in of_12]
+    old = [_openssl_name(name) for name in wanted if "_WITH_" in name and _openssl_name(name) in of_12]
     if old:
         context.set_ciphers(":".join(old))
     if new and of_13[0] not in new:  # it would be chosen in nearly every handshake, and then refused

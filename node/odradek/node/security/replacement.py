@@ -12,8 +12,9 @@ from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.contexts import Tls
 
 
-def check_replacement(config: NodeConfig, listener: str, old: Tls, new: Tls) -> None:
+def check_replacement(config: NodeConfig, old: Tls, new: Tls) -> None:
     """Raises ConfigError."""
+    listener = new.listener
     if old.chain_pem and old.chain_pem != new.chain_pem:
         if not new.chain_pem:
             raise ConfigError(f"the key store of the listener {listener} cannot be removed")

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from cryptography import x509
 from cryptography.exceptions import InternalError, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import pkcs12
 
@@ -20,6 +21,7 @@ from odradek.node.config.security import ListenerSecurity
 from odradek.node.security import der, jks
 
 _TYPES: Final = ("JKS", "PKCS12", "PEM")
+_KEYS: Final = (rsa.RSAPrivateKey, ec.EllipticCurvePrivateKey, ed25519.Ed25519PrivateKey, ed448.Ed448PrivateKey)
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 _PEM_BLOCK: Final = r"(?s)-----BEGIN\s*([A-Z0-9 ]+)-----(.*?)-----END"
 _PKCS12_START: Final = rb"(?s)\x30.{1,5}\x02\x01\x03\x30"
@@ -35,6 +37,7 @@ def read_identity(security: ListenerSecurity) -> Identity | None:
     """None if no key store is set. Raises ConfigError."""
     key_text, chain_text = security.text("ssl.keystore.key"), security.text("ssl.keystore.certificate.chain")
     if key_text or chain_text:
+        _refuse_file_beside(security, "ssl.keystore.key", "ssl.keystore.location")
         with _reading(security, "ssl.keystore.certificate.chain"):
             certificates = _pem_certificates(chain_text)
         with _reading(security, "ssl.keystore.key"):
@@ -54,6 +57,7 @@ def read_identity(security: ListenerSecurity) -> Identity | None:
 def read_trusted(security: ListenerSecurity) -> list[x509.Certificate]:
     """Empty if no trust store is set. Raises ConfigError."""
     if text := security.text("ssl.truststore.certificates"):
+        _refuse_file_beside(security, "ssl.truststore.certificates", "ssl.truststore.location")
         with _reading(security, "ssl.truststore.certificates"):
             return _pem_certificates(text)
     if not security.text("ssl.truststore.location"):
@@ -70,6 +74,11 @@ def read_trusted(security: ListenerSecurity) -> list[x509.Certificate]:
         if not trusted:
             raise ValueError("it has no certificate")
         return trusted
+
+
+def _refuse_file_beside(security: ListenerSecurity, inline: str, location: str) -> None:
+    if security.text(location):
+        raise ConfigError(f"{security.name_of(inline)} and {security.name_of(location)} cannot both be set")
 
 
 @contextmanager
@@ -110,11 +119,13 @@ def _identity(key: PrivateKeyTypes | None, certificates: list[x509.Certificate])
     """Stores have the chain in any order, and other certificates beside it."""
     if key is None:
         raise ValueError("it has no private key")
+    if not isinstance(key, _KEYS):
+        raise ValueError("its key is not for RSA, EC or EdDSA (keytool -keyalg)")
     chain = [one for one in certificates if one.public_key() == key.public_key()][:1]
     if not chain:
         raise ValueError("the private key does not match any of the certificates")
     while issuers := [one for one in certificates if one.subject == chain[-1].issuer and one not in chain]:
-        chain += issuers
+        chain += dict.fromkeys(issuers)
     return Identity(key, chain)
 
 

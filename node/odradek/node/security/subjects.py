@@ -25,7 +25,7 @@ _ENCODINGS: Final = {12: "utf-8", 19: "ascii", 20: "latin-1", 22: "ascii", 27: "
 """By the tag of an ASN.1 string."""
 _VERSION_TAG: Final = 0xA0
 _ESCAPED: Final = r'[,=+<>#;"\\]|^[ \r]+|[ \r]+\Z'
-_RULE: Final = r"\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?)[^,]*?)\s*(?:,\s*|\Z)"
+_RULE: Final = r"\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,[,\s]*|\Z)"
 _JAVA_CLASSES: Final = {
     "Alnum": "a-zA-Z0-9",
     "Alpha": "a-zA-Z",
@@ -97,8 +97,9 @@ def _rule(pattern: str, replacement: str, case: str) -> _Rule:
 
 def _python_pattern(java: str) -> str:
     """Python refuses most other syntax that only Java has. It would misread `&&` and classes inside classes."""
+    java = re.sub(r"^\^(\(\?[a-z]+\))", r"\1^", java)  # Python takes flags only at the start
     parts, is_in_class = [], False
-    for token in re.findall(r"\\Q.*?(?:\\E|$)|\\p\{\w+\}|\\.|\(\?<(?=\w)|&&|.", java):
+    for token in re.findall(r"\\Q.*?(?:\\E|$)|\\p\{\w+\}|\\[wds]-|\\.|\(\?<(?=\w)|&&|.", java):
         if is_in_class and token in ("[", "&&"):
             raise re.error(f"{token} inside a character class is not supported")
         is_in_class = token == "[" or (is_in_class and token != "]")
@@ -106,6 +107,8 @@ def _python_pattern(java: str) -> str:
             parts.append(re.escape(token[2:].removesuffix("\\E")))
         elif token.startswith("\\p") and (members := _JAVA_CLASSES.get(token[3:-1])):
             parts.append(members if is_in_class else f"[{members}]")
+        elif len(token) == 3 and token.endswith("-"):  # [\w-.] is no range
+            parts.append(token[:2] + "\\-")
         else:
             parts.append({"(?<": "(?P<", "\\z": "\\Z"}.get(token, token))
     return "".join(parts)

@@ -10,7 +10,7 @@ import logging
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from odradek.node.security.contexts import Tls
 
 WATCH_INTERVAL_S = 1.0
+_FILES: Final = ("ssl.keystore.location", "ssl.truststore.location")
 _RETRY_S: Final = 60
 """A certificate that was refused may have become valid."""
 
@@ -38,7 +39,7 @@ class _Source(NamedTuple):
     def of(cls, config: NodeConfig, listener: str) -> _Source:
         security = config.security_of(listener)
         files: list[object] = []
-        for setting in "ssl.keystore.location", "ssl.truststore.location":
+        for setting in _FILES:
             with suppress(OSError, ValueError):  # `load` reports it
                 status = os.stat(security.text(setting))
                 files.append((status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
@@ -88,22 +89,23 @@ class Certificates:
             self._watched = self._config()
             self._wake.set()
 
-    async def check(self, config: NodeConfig) -> None:
-        """Whether the listeners can change to the stores of `config`. Raises ConfigError."""
+    async def check(self, config: NodeConfig, names: Collection[str]) -> None:
+        """Whether the listeners can change to `config`, in which a request sets `names`. Raises ConfigError."""
         for listener in list(self.loaded):
-            await asyncio.to_thread(self._check, config, listener)
-        self._wake.set()  # a request that repeats the path changes no setting
+            await asyncio.to_thread(self._check, config, names, listener)
+        self._wake.set()  # a request that repeats a path changes no setting
 
     def stop(self) -> None:
         self._is_stopped = True
         self._wake.set()
 
-    def _check(self, config: NodeConfig, listener: str) -> None:
+    def _check(self, config: NodeConfig, names: Collection[str], listener: str) -> None:
         from odradek.node.security.contexts import load
         from odradek.node.security.replacement import check_replacement
 
-        if _Source.of(config, listener) != self._sources[listener]:
-            check_replacement(config, listener, self.loaded[listener], load(config, listener))
+        is_named = any(config.security_of(listener).name_of(setting) in names for setting in _FILES)
+        if is_named or _Source.of(config, listener).settings != self._sources[listener].settings:
+            check_replacement(config, self.loaded[listener], load(config, listener))
 
     def _watch(self) -> None:
         while not self._is_stopped:
@@ -128,7 +130,7 @@ class Certificates:
         self._refused[listener] = source, time.monotonic() + _RETRY_S
         new = load(config, listener)
         if source.settings == before.settings:  # other settings have passed `check`, perhaps before a restart
-            check_replacement(config, listener, self.loaded[listener], new)
+            check_replacement(config, self.loaded[listener], new)
         del self._refused[listener]
         self.loaded[listener], self._sources[listener] = new, source
         log.info("the listener %s has loaded its certificates again", listener)

@@ -1,0 +1,99 @@
+"""Stores as keytool and openssl write them, and Kafka's own tools over TLS."""
+
+import shlex
+from pathlib import Path
+
+import pytest
+from tests.compat.clusters import until
+from tests.compat.test_cluster_tls import Secured
+from tests.compat.toolchains import kafka_tool, needed, run
+from tests.pki import PASSWORD, Authority
+
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.security.contexts import load
+
+pytestmark = pytest.mark.clients
+
+IMPORT = f"keytool -importkeystore -srckeystore {{p12}} -srcstorepass {PASSWORD} -destkeystore {{out}} -deststorepass"
+EXPORT = "openssl pkcs12 -export -out {out} -passout"
+TRUST = "keytool -importcert -noprompt -file {ca} -keystore {out}"
+UNPROTECTED = "-J-Dkeystore.pkcs12.certProtectionAlgorithm=NONE -J-Dkeystore.pkcs12.macAlgorithm=NONE"
+
+
+def written(command, ca, own):
+    files = {"p12": own.pkcs12_file(), "pem": own.pem_file(), "ca": ca.file, "out": ca.folder / "store"}
+    program, *arguments = shlex.split(command.format(**files))
+    run([needed(program, "writes the store"), *arguments])
+    return str(files["out"])
+
+
+def loaded(ca, **settings):
+    named = {"ssl." + name.replace("_", "."): value for name, value in settings.items()}
+    return load(NodeConfig(ca.node_properties() | named), "SSL")
+
+
+@pytest.mark.parametrize(
+    ("command", "password"),
+    [
+        (f"{IMPORT} secret -deststoretype JKS -srcalias key -destkeypass secret", "secret"),
+        (f"{IMPORT} secret -deststoretype PKCS12 -destkeypass secret -srcalias key", "secret"),
+        (f"{IMPORT} secret -J-Dkeystore.pkcs12.legacy -destkeypass secret -srcalias key", "secret"),
+        (f"{EXPORT} pass:sésame -in {{pem}}", "sésame"),
+        (f"{EXPORT} pass:secret -in {{pem}} -legacy", "secret"),
+        (f"{EXPORT} pass: -in {{pem}}", ""),
+        ("openssl ec -in {pem} -out {out}", None),
+        ("openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in {pem} -out {out} -passout pass:secret", None),
+        ("openssl ec -aes256 -in {pem} -out {out} -passout pass:secret", None),
+    ],
+)
+def test_key_stores(tmp_path, command, password):
+    ca = Authority(tmp_path, "CN=Intermediate", Authority(tmp_path))
+    own = ca.issue()
+    store = written(command, ca, own)
+    if password is None:
+        Path(store).write_text(Path(store).read_text() + own.chain_pem)
+    tls = loaded(ca, keystore_location=store, keystore_password="secret" if password is None else password)
+    assert (tls.key_pem.decode(), tls.chain_pem.decode()) == (own.key_pem(), own.chain_pem)
+
+
+@pytest.mark.parametrize(
+    ("command", "password"),
+    [
+        (f"{TRUST} -storetype JKS -storepass secret", "secret"),
+        (f"{TRUST} -storetype JKS -storepass secret", ""),
+        (f"{TRUST} -storetype PKCS12 -storepass secret", "secret"),
+        (f"{TRUST} -storepass secret -J-Dkeystore.pkcs12.legacy", "secret"),
+        (f"{TRUST} -storepass secret {UNPROTECTED}", ""),
+        (f"{TRUST} -storepass secret {UNPROTECTED}", "changeit"),
+        (f"{EXPORT} pass:secret -nokeys -in {{ca}}", "secret"),
+        ("openssl x509 -in {ca} -addtrust serverAuth -out {out}", ""),
+    ],
+)
+def test_trust_stores(tmp_path, command, password):
+    ca = Authority(tmp_path)
+    tls = loaded(ca, truststore_location=written(command, ca, ca.issue()), truststore_password=password)
+    assert tls.trusted_pem.decode() == ca.pem
+
+
+def test_an_rsa_key_in_jks_with_a_password_of_its_own(tmp_path):
+    ca = Authority(tmp_path)
+    command = "keytool -genkeypair -keyalg RSA -dname CN=a -keystore {out} -storetype JKS"
+    store = written(f"{command} -storepass secret -keypass another", ca, ca.issue())
+    assert loaded(ca, keystore_location=store, keystore_password="secret", key_password="another").key_pem
+    with pytest.raises(ConfigError, match=r"ssl\.key\.password is not set"):
+        loaded(ca, keystore_location=store, keystore_password="secret")
+
+
+def test_kafka_configs_replaces_a_key_store(tmp_path):
+    secured = Secured(tmp_path, 1, {})
+    client = secured.ca.node_properties(secured.ca.issue("CN=admin")) | {"security.protocol": "SSL"}
+    (tmp_path / "client").write_text("".join(f"{name}={value}\n" for name, value in client.items()))
+    new = secured.ca.issue("CN=node")
+    with secured.cluster as cluster:
+        cluster.start()
+        kafka_tool(
+            *("kafka.admin.ConfigCommand", "--bootstrap-server", secured.bootstrap),
+            *("--command-config", str(tmp_path / "client"), "--alter", "--broker", "1"),
+            *("--add-config", f"listener.name.ssl.ssl.keystore.location={new.pem_file()}"),
+        )
+        until(lambda: secured.certificate_of(1) == new.der, 20, "the new certificate")
