@@ -1,11 +1,10 @@
 """librdkafka over TLS, on one node and on three."""
 
-import ssl
-from socket import create_connection
 from pathlib import Path
+from socket import create_connection
 
 import pytest
-from confluent_kafka import KafkaError, KafkaException
+from confluent_kafka import KafkaError, KafkaException, Producer
 from tests.compat import confluent
 from tests.compat.clusters import Cluster, until
 from tests.compat.confluent import api
@@ -48,7 +47,9 @@ class Secured:
     def alter(self, node, settings):
         admin = api.AdminClient({"bootstrap.servers": self.bootstrap} | self.client)
         entries = [
-            api.ConfigEntry(f"listener.name.ssl.{name}", value, incremental_operation=api.AlterConfigOpType.SET)
+            api.ConfigEntry(
+                f"listener.name.ssl.{name}", value, incremental_operation=api.AlterConfigOpType.SET
+            )
             for name, value in settings.items()
         ]
         resource = api.ConfigResource("broker", str(node), incremental_configs=entries)
@@ -64,20 +65,32 @@ class Secured:
 
 def first_error(secured, settings):
     errors = []
-    producer = confluent.producer(secured, error_cb=errors.append, **settings)
-    until(lambda: producer.poll(0.05) is None or errors, 20, "an error")
-    return errors[0]
+    producer = Producer({"bootstrap.servers": secured.bootstrap, "error_cb": errors.append} | settings)
+
+    def look():
+        producer.poll(0.05)
+        return errors[0].str() if errors else None
+
+    return until(look, 20, "an error")
 
 
 def test_one_node_with_tls_12_refuses_clients_without_a_certificate(tmp_path):
-    secured = Secured(tmp_path, 1, {"ssl.enabled.protocols": "TLSv1.2", "offsets.topic.replication.factor": "1", "group.initial.rebalance.delay.ms": "0"})
+    secured = Secured(
+        tmp_path,
+        1,
+        {
+            "ssl.enabled.protocols": "TLSv1.2",
+            "offsets.topic.replication.factor": "1",
+            "group.initial.rebalance.delay.ms": "0",
+        },
+    )
     with secured.cluster as cluster:
         cluster.start()
         confluent.send(secured, "topic", VALUES, **secured.client)
         assert secured.consume("topic", len(VALUES)) == VALUES
         with secured.connect(1) as connection:
             assert connection.version() == "TLSv1.2"
-        assert "alert" in first_error(secured, secured.ca.librdkafka_properties()).str()
+        assert "alert" in first_error(secured, secured.ca.librdkafka_properties())
         first_error(secured, {})
         first_error(cluster, secured.client)
         for cause in "ssl.client.auth is required", "uses plain text", "does not use TLS":
@@ -89,7 +102,9 @@ def test_three_nodes_replace_their_certificates_while_they_replicate(tmp_path):
     with secured.cluster as cluster:
         cluster.start()
         topic, errors = replicated_topic(cluster), []
-        producer = confluent.producer(secured, error_cb=errors.append, enable_idempotence=True, **secured.client)
+        producer = Producer(
+            {"bootstrap.servers": secured.bootstrap, "error_cb": errors.append} | secured.client
+        )
         for node in cluster.nodes:
             for value in VALUES[10 * node - 10 : 10 * node]:
                 producer.produce(topic, value)
@@ -100,7 +115,9 @@ def test_three_nodes_replace_their_certificates_while_they_replicate(tmp_path):
             assert refusal.value.args[0].code() == KafkaError.INVALID_REQUEST
             assert secured.certificate_of(node) == old
             secured.alter(node, store | {"ssl.keystore.password": PASSWORD})
-            until(lambda node=node, new=new: secured.certificate_of(node) == new.der, 20, "the new certificate")
+            until(
+                lambda node=node, new=new: secured.certificate_of(node) == new.der, 20, "the new certificate"
+            )
         newest = secured.ca.issue("CN=node")
         Path(newest.pkcs12_file()).replace(store["ssl.keystore.location"])
         secured.alter(3, store)

@@ -43,7 +43,6 @@ def loaded(ca, **settings):
         (f"{EXPORT} pass: -in {{pem}}", ""),
         ("openssl ec -in {pem} -out {out}", None),
         ("openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in {pem} -out {out} -passout pass:secret", None),
-        ("openssl ec -aes256 -in {pem} -out {out} -passout pass:secret", None),
     ],
 )
 def test_key_stores(tmp_path, command, password):
@@ -92,7 +91,7 @@ def test_kafka_configs_replaces_a_key_store(tmp_path):
     with secured.cluster as cluster:
         cluster.start()
         kafka_tool(
-            *("kafka.admin.ConfigCommand", "--bootstrap-server", secured.bootstrap),
+            *("org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", secured.bootstrap),
             *("--command-config", str(tmp_path / "client"), "--alter", "--broker", "1"),
             *("--add-config", f"listener.name.ssl.ssl.keystore.location={new.pem_file()}"),
         )

@@ -21,7 +21,12 @@ from odradek.node.config.security import ListenerSecurity
 from odradek.node.security import der, jks
 
 _TYPES: Final = ("JKS", "PKCS12", "PEM")
-_KEYS: Final = (rsa.RSAPrivateKey, ec.EllipticCurvePrivateKey, ed25519.Ed25519PrivateKey, ed448.Ed448PrivateKey)
+_KEYS: Final = (
+    rsa.RSAPrivateKey,
+    ec.EllipticCurvePrivateKey,
+    ed25519.Ed25519PrivateKey,
+    ed448.Ed448PrivateKey,
+)
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 _PEM_BLOCK: Final = r"(?s)-----BEGIN\s*([A-Z0-9 ]+)-----(.*?)-----END"
 _PKCS12_START: Final = rb"(?s)\x30.{1,5}\x02\x01\x03\x30"

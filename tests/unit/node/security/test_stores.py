@@ -89,6 +89,7 @@ def test_a_bad_key_store_names_the_setting_and_the_cause(ca):
         (own.key_pem(), {}, "it has no certificate"),
         (ca.issue().key_pem() + chain, {}, "the private key does not match"),
         (own.key_pem().replace("\n", "\n?", 1) + chain, {}, "Base64 of a PRIVATE KEY is damaged"),
+        (own.key_pem().replace("\n", "\nProc-Type: 4,ENCRYPTED\n", 1) + chain, {}, "openssl pkcs8 -topk8"),
         (own.key_pem("x") + chain, {}, "ssl.key.password is not set"),
         (own.key_pem("x") + chain, {"key_password": "hunter2"}, "ssl.key.password is wrong"),
         (pkcs12, {}, "ssl.keystore.password is not set"),
