@@ -17,8 +17,13 @@ import asyncio
 import logging
 from abc import abstractmethod
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from odradek.node.app.access import Access
+from odradek.node.app.access_check import Refusal
+from odradek.node.app.api import Operation, Resource
+from odradek.node.app.context import RequestContext
 from odradek.node.app.fetch_reader import (
     FIRST_WITH_REPLICA_STATE,
     FIRST_WITH_TOPIC_IDS,
@@ -47,7 +52,9 @@ DISK_GRACE_MS: Final = 2_000
 """Then a request is answered without its cold records, so that a disk that hangs does not stop other partitions."""
 STEPS_AT_ONCE = 24
 """So many steps are done without `slices`, whose future would make a small request dearer."""
-_UNKNOWN: Final = frozenset((ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID))
+_UNKNOWN: Final = frozenset(
+    (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+)
 
 
 class Fetches:
@@ -101,6 +108,9 @@ class Fetch:
     """Records beyond so many bytes of the answer stay in their files, as regions."""
     frees_request = False
     """Whether the partitions of the request are dropped when they have been taken in."""
+    refusal: Callable[[str, bytes], Refusal | None] | None = None
+    """With an authorizer: why the client may not read the topic of this name or id."""
+    _acls: object = None
     disk_waits_left = DISK_WAITS_MAX
     skips_cold = False
     _work: asyncio.Future[None] | None = None
@@ -110,7 +120,9 @@ class Fetch:
     _is_parked = _is_watching = _is_broken = _is_in_grace = False
     _pending_reads = _found_bytes = 0
 
-    def start(self, fetches: Fetches, request: FetchRequest, version: int) -> bool:
+    def start(
+        self, fetches: Fetches, access: Access, context: RequestContext, request: FetchRequest, version: int
+    ) -> bool:
         """True if the answer is there. Otherwise `on_answer` follows."""
         self._fetches = fetches
         self.request = request
@@ -118,13 +130,21 @@ class Fetch:
         self.replica_id = (
             request.replica_state.replica_id if version >= FIRST_WITH_REPLICA_STATE else request.replica_id
         )
+        if access.is_enabled:
+            self._authorize(access, context)
         self.reads: list[PartitionRead] = []
         self._started_ms = fetches.alarm.monotonic_ms()
         size, by_id = 0, version >= FIRST_WITH_TOPIC_IDS
         for topic in request.topics:
             size += len(topic.partitions)
         plan = self.plan = fetches.sessions.resolve(
-            request.session_id, request.session_epoch, size, by_id, self._started_ms, self.replica_id >= 0
+            request.session_id,
+            request.session_epoch,
+            size,
+            by_id,
+            self._started_ms,
+            self.replica_id >= 0,
+            (context.principal, context.listener),
         )
         if plan.error:
             return True
@@ -142,6 +162,15 @@ class Fetch:
         self.run(self._serve(self._take_in()))
         self._is_late = self._is_open
         return not self._is_open
+
+    def _authorize(self, access: Access, context: RequestContext) -> None:
+        """Only a node is a follower, whose fetch offsets move the high watermark (CVE-2018-1288)."""
+        self._acls = access.image().acls
+        if self.replica_id < 0:
+            self.refusal = partial(access.topic_refusal, context, "FETCH", Operation.READ)
+        elif refusal := access.refusal(context, "FETCH", Operation.CLUSTER_ACTION, Resource.CLUSTER):
+            self.replica_id = -1
+            self.refusal = lambda *_: refusal._replace(error=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
     @abstractmethod
     def on_answer(self) -> None:
@@ -190,6 +219,11 @@ class Fetch:
             if self.frees_request:
                 yield from slices.release(topic.partitions)
         if watch is not None:
+            if watch.session.checked_with is not self._acls:  # a revoked ACL shows also without new records
+                watch.session.checked_with = self._acls
+                for known in list(watch.session.partitions.values()):
+                    watch.session.dirty[known] = None
+                    yield
             for gone in request.forgotten_topics_data if self.plan.incremental else ():
                 for index in gone.partitions:
                     watch.forget((gone.topic_id if by_id else gone.topic, index))

@@ -84,6 +84,8 @@ class FetchReader:
 
         None if the log's read is pending. The log then calls `fetch.on_read_ready`.
         """
+        if fetch.refusal is not None and (refusal := fetch.refusal(asked.topic, asked.topic_id)):
+            return PartitionRead(asked, refusal.error)
         partition = self._find(fetch, asked)
         if not isinstance(partition, Partition):
             if not self._internal_topics.has(asked.topic, asked.index, asked.topic_id):

@@ -26,6 +26,7 @@ from random import Random
 from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
+from odradek.node.app.api import Operation, Resource
 from odradek.node.app.auto_topics import AutoTopics
 from odradek.node.app.calls import Calls, NoAnswerError, after
 from odradek.node.app.context import RequestContext
@@ -152,6 +153,11 @@ class PublishService:
         self, context: RequestContext, command: PublishCommand, deadline: float
     ) -> tuple[list[int], list[int]]:
         """Returns the partition and the offset of each record. Raises PublishError."""
+        # Produce would refuse too, but only after errors that tell whether the topic exists.
+        if refusal := self._calls.access.refusal(
+            context, "Publish", Operation.WRITE, Resource.TOPIC, command.topic
+        ):
+            raise PublishError(*refusal)
         topic = self._controller.image.topic(command.topic) or await self._create(
             context, command.topic, deadline
         )
@@ -187,6 +193,11 @@ class PublishService:
             raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION)
         if name in INTERNAL_TOPIC_IDS:
             raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION, INTERNAL_TOPIC)
+        access = self._calls.access
+        if access.config.auto_create_topics_enable and (
+            refusal := access.creation_refusal(context, "Publish", name)
+        ):
+            raise PublishError(*refusal)
         deadline = min(deadline, after(CREATION_WAIT_S))
         while (topic := self._controller.image.topic(name)) is None:
             self._auto_topics.create(context, [name])

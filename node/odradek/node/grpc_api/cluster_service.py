@@ -11,6 +11,7 @@ from functools import cache
 from importlib import metadata
 from typing import Any, Final
 
+from odradek.node.app.api import Operation, Resource
 from odradek.node.app.cluster import GRPC_NODES_LISTENER
 from odradek.node.app.own_requests import drained
 from odradek.node.controller.image import NO_LEADER
@@ -18,6 +19,7 @@ from odradek.node.grpc_api.arguments import chosen, distinct_partitions, some
 from odradek.node.grpc_api.methods import Call
 from odradek.node.grpc_api.paging import Paging
 from odradek.node.grpc_api.refusal import check, error_of, refused
+from odradek.node.grpc_api.topic_service import may
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages import reassignment
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
@@ -35,11 +37,17 @@ async def get_cluster(call: Call, request: pb.GetClusterRequest) -> pb.GetCluste
 
 
 def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
+    """Without Describe on the cluster, a client gets the counts of its topics and the addresses of its listener."""
     node, image = call.node, call.node.image
+    sees_all = node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER)
     leaders: Counter[int] = Counter()
     replicas: Counter[int] = Counter()
-    under_replicated = under_min_in_sync = 0
+    topic_count = under_replicated = under_min_in_sync = 0
     for name, topic in image.topics_by_name.items():
+        if not (sees_all or may(call, Operation.DESCRIBE, name)):
+            yield
+            continue
+        topic_count += 1
         min_in_sync = node.log_config(name).min_insync_replicas
         for place in topic.partitions:
             leaders[place.leader] += 1
@@ -52,7 +60,7 @@ def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
     answer = pb.GetClusterResponse(
         cluster_id=image.cluster_id,
         controller_id=-1 if controller_id is None else controller_id,
-        topic_count=len(image.topics_by_name),
+        topic_count=topic_count,
         partition_count=leaders.total(),
         leaderless_partition_count=leaders[NO_LEADER],
         under_replicated_partition_count=under_replicated,
@@ -65,7 +73,7 @@ def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
         one = answer.nodes.add(node_id=node_id, alive=not broker.fenced, rack=broker.rack)
         one.leader_count, one.replica_count = leaders[node_id], replicas[node_id]
         for name, endpoint in sorted(broker.endpoints.items()):
-            if name != GRPC_NODES_LISTENER:
+            if name != GRPC_NODES_LISTENER and (sees_all or name == call.context.listener):
                 one.listeners.add(name=name, host=endpoint.host, port=endpoint.port)
     return answer
 

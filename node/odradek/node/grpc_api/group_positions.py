@@ -9,10 +9,12 @@ import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from typing import Any, Final
 
+from odradek.node.app.api import Operation
 from odradek.node.app.own_requests import PARTITIONS_MAX, Listed, list_offsets
 from odradek.node.grpc_api.log_service import EARLIEST, LATEST, timestamp_of
 from odradek.node.grpc_api.methods import Call
 from odradek.node.grpc_api.refusal import check, invalid, is_retriable, refused
+from odradek.node.grpc_api.topic_service import require
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.slices import collect, run
@@ -44,7 +46,9 @@ async def offsets_of(call: Call, positions: Sequence[pb.GroupPosition]) -> list[
 
 
 async def _offsets_of_few(call: Call, positions: Sequence[pb.GroupPosition]) -> list[Listed]:
-    wanted = dict(await run(collect(((one.topic, one.partition), _timestamp(one)) for one in positions)))
+    wanted = dict(
+        await run(collect(((one.topic, one.partition), _timestamp(call, one)) for one in positions))
+    )
     ends: dict[tuple[str, int], Listed] = {}
     hits: dict[tuple[str, int], Listed] = {}
     missing = list(wanted)
@@ -63,8 +67,9 @@ async def _offsets_of_few(call: Call, positions: Sequence[pb.GroupPosition]) -> 
         await asyncio.sleep(RETRY_S)
 
 
-def _timestamp(one: pb.GroupPosition) -> int:
+def _timestamp(call: Call, one: pb.GroupPosition) -> int:
     """What to look up besides the end. An offset is compared with both ends."""
+    require(call, "SetGroupOffsets", Operation.READ, one.topic)
     kind = one.position.WhichOneof("kind")
     if kind is None:
         raise invalid(

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from odradek.node.app.api import Operation, Resource
 from odradek.node.app.own_requests import drained
 from odradek.node.controller.image import NO_LEADER, PartitionImage, ResourceType, TopicImage
 from odradek.node.grpc_api.arguments import distinct_partitions, pattern_of, required, some
@@ -32,16 +33,19 @@ async def list_topics(call: Call, request: pb.ListTopicsRequest) -> pb.ListTopic
     pattern = pattern_of(request.name_pattern, "name_pattern")
     paging = Paging("topics", [request.name_pattern], request.page_size, request.page_token)
     by_name = call.node.image.topics_by_name
-    page, token = await run(
-        paging.take(by_name, lambda name: (name,), pattern.fullmatch if pattern else None)
-    )
+
+    def is_wanted(name: str) -> bool:
+        return (pattern is None or bool(pattern.fullmatch(name))) and may(call, Operation.DESCRIBE, name)
+
+    page, token = await run(paging.take(by_name, lambda name: (name,), is_wanted))
     topics = await run(collect(_topic(by_name[name]) for name in page))
     return pb.ListTopicsResponse(topics=topics, next_page_token=token)
 
 
 async def get_topic(call: Call, request: pb.GetTopicRequest) -> pb.GetTopicResponse:
-    topic = _topic(_existing(call, required(request.name, "name")))
-    topic.configs.update(call.node.image.config(ResourceType.TOPIC, request.name))
+    topic = _topic(_existing(call, "GetTopic", required(request.name, "name")))
+    if may(call, Operation.DESCRIBE_CONFIGS, request.name):
+        topic.configs.update(call.node.image.config(ResourceType.TOPIC, request.name))
     return pb.GetTopicResponse(topic=topic)
 
 
@@ -77,12 +81,15 @@ def _page_of_partitions(
     call: Call, request: pb.ListPartitionsRequest, paging: Paging
 ) -> Steps[tuple[list[tuple[str, int, PartitionImage]], str]]:
     topics = (
-        {request.topic: _existing(call, request.topic)} if request.topic else call.node.image.topics_by_name
+        {request.topic: _existing(call, "ListPartitions", request.topic)}
+        if request.topic
+        else call.node.image.topics_by_name
     )
     last_name, last_index = paging.after or ("", -1)
     page: list[tuple[str, int, PartitionImage]] = []
     for name in (yield from in_order(name for name in topics if name >= str(last_name))):
-        places = topics[name].partitions
+        places = topics[name].partitions if may(call, Operation.DESCRIBE, name) else ()
+        yield
         for index in range(int(last_index) + 1 if name == last_name else 0, len(places)):
             place = places[index]
             if (
@@ -119,8 +126,8 @@ async def create_topic(call: Call, request: pb.CreateTopicRequest) -> pb.CreateT
     topic = pb.Topic(
         name=request.name,
         topic_id=created.topic_id,
-        partition_count=created.num_partitions,
-        replication_factor=created.replication_factor,
+        partition_count=max(created.num_partitions, 0),
+        replication_factor=max(created.replication_factor, 0),
         configs=request.configs,
     )
     return pb.CreateTopicResponse(topic=topic)
@@ -207,6 +214,7 @@ async def _delete_at(call: Call, leader: int, part: list[TopicPartitionOffset]) 
 
 
 def _leader(call: Call, topic: str, index: int) -> int:
+    require(call, "DeleteRecords", Operation.DELETE, topic)
     place = call.node.image.partition(topic, index)
     if place is None:
         message = f"topic '{topic}' has no partition {index}"
@@ -217,7 +225,18 @@ def _leader(call: Call, topic: str, index: int) -> int:
     return place.leader
 
 
-def _existing(call: Call, name: str) -> TopicImage:
+def may(call: Call, operation: Operation, topic: str) -> bool:
+    return call.node.access.allows(call.context, operation, Resource.TOPIC, topic)
+
+
+def require(call: Call, method: str, operation: Operation, topic: str) -> None:
+    """Before a method looks a topic up in the image, so that no error tells whether it exists."""
+    if refusal := call.node.access.refusal(call.context, method, operation, Resource.TOPIC, topic):
+        raise refused(*refusal, topic=topic)
+
+
+def _existing(call: Call, method: str, name: str) -> TopicImage:
+    require(call, method, Operation.DESCRIBE, name)
     topic = call.node.image.topic(name)
     if topic is None:
         raise refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'", topic=name)

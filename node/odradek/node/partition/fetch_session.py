@@ -102,6 +102,10 @@ class FetchSession:
     last_used_ms: int
     size: int
     """Its partitions, also while the first request still adds them."""
+    owner: object
+    """Nobody else can use or close it."""
+    checked_with: object = None
+    """The ACLs with which its partitions were last read."""
     epoch: int = 1  # of the next request
     partitions: dict[Key, FetchPartition] = field(default_factory=dict)
     dirty: dict[FetchPartition, None] = field(default_factory=dict)
@@ -162,17 +166,20 @@ class FetchSessions:
         uses_topic_ids: bool,
         now_ms: int,
         is_replica: bool = False,
+        owner: object = None,
     ) -> FetchPlan:
         """Find, create or close the session of a request that names `size` partitions. The caller puts them in."""
+        session = self._sessions.get(session_id)
+        if session is not None and session.owner != owner:
+            session = None
         if session_epoch in (SESSIONLESS_EPOCH, INITIAL_EPOCH):
-            if session_id:
+            if session is not None:
                 self.remove(session_id)
             if session_epoch == INITIAL_EPOCH and size:
-                session = self._maybe_create(size, uses_topic_ids, is_replica, now_ms)
+                session = self._maybe_create(size, uses_topic_ids, is_replica, now_ms, owner)
                 if session is not None:
                     return FetchPlan(_NONE, session.session_id, False, session)
             return FetchPlan(_NONE)
-        session = self._sessions.get(session_id)
         if session is None:
             return FetchPlan(ErrorCode.FETCH_SESSION_ID_NOT_FOUND)
         if session_epoch != session.epoch:
@@ -188,14 +195,16 @@ class FetchSessions:
         self._sessions[session.session_id] = self._sessions.pop(session.session_id)
 
     def _maybe_create(
-        self, size: int, uses_topic_ids: bool, is_replica: bool, now_ms: int
+        self, size: int, uses_topic_ids: bool, is_replica: bool, now_ms: int, owner: object
     ) -> FetchSession | None:
         if len(self._sessions) >= self._slots_max and not self._evict(size, is_replica, now_ms):
             return None
         session_id = self._new_id()
         while session_id == 0 or session_id in self._sessions:
             session_id = self._new_id()
-        session = self._sessions[session_id] = FetchSession(session_id, uses_topic_ids, is_replica, now_ms, 0)
+        session = self._sessions[session_id] = FetchSession(
+            session_id, uses_topic_ids, is_replica, now_ms, 0, owner
+        )
         self.resize(session, size)
         return self._sessions.get(session_id)
 

@@ -66,6 +66,7 @@ class Commits:
                     self._membership is not None
                     and (one.topic, one.partition) not in self._progress
                     and one.partition < partition_count(self._controller.image, one.topic)
+                    and self._subscription.is_visible(one.topic)
                 ):
                     result.reason = ErrorCode.ILLEGAL_GENERATION.name
                 yield None if result.reason else (one.topic, one.partition, one.offset, one.metadata)

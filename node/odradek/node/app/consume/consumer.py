@@ -16,8 +16,10 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Set
+from functools import partial
 from typing import Any, TypeVar
 
+from odradek.node.app.api import Operation, Resource
 from odradek.node.app.calls import Calls
 from odradek.node.app.consume.commits import Commits
 from odradek.node.app.consume.delivery import Delivery
@@ -63,7 +65,10 @@ class Consumer:
         counts_bytes: bool,
         publish: PublishService | None = None,
     ) -> None:
-        self.subscription = subscription
+        is_visible = partial(calls.access.allows, context, Operation.DESCRIBE, Resource.TOPIC)
+        self.subscription = subscription = subscription._replace(is_visible=is_visible)
+        self._refusal = partial(calls.access.refusal, context, "Consume", Operation.READ)
+        self._has_authorizer = calls.access.is_enabled
         self._controller = controller
         self._loop = asyncio.get_running_loop()
         self._progress: Progress = {}
@@ -161,6 +166,26 @@ class Consumer:
         if not counts.keys().isdisjoint(changed) or (yield from self.subscription.wants_any(changed)):
             yield from self._check_topics()
 
+    def on_acls(self) -> Steps[None]:
+        """A stream ends when it loses a permission, also if no request of it would be refused for long."""
+        yield from self._check_access()
+        if self.subscription.pattern is not None:
+            yield from self._check_topics()
+
+    def _check_access(self) -> Steps[None]:
+        if not self._has_authorizer:
+            return
+        group_id, topics = self.subscription.group_id, set(self.subscription.topics)
+        if group_id and (refusal := self._refusal(Resource.GROUP, group_id)):
+            self.fail(ConsumeError(refusal.error, f"group {group_id}: {refusal.message}"))
+        for topic, _ in [*self.subscription.assigned, *self._progress]:
+            topics.add(topic)
+            yield
+        for topic in topics:
+            if self._failure is None and (refusal := self._refusal(Resource.TOPIC, topic)):
+                self.fail(ConsumeError(refusal.error, f"topic {topic}: {refusal.message}"))
+            yield
+
     # -- the work
 
     async def run(self, waking: asyncio.Semaphore) -> None:
@@ -169,6 +194,7 @@ class Consumer:
         All consumers share `waking`. Each holds it for the turn in which it wakes.
         """
         self._waking = waking
+        await run(self._check_access())
         if self.subscription.assigned:
             await run(self._count_assigned())
             self._raise_failure()
@@ -327,6 +353,8 @@ class Consumer:
         """`keeps`: partitions that stay assigned continue at their positions."""
         self._delivery.drop()
         fresh = await run(self._replace(partitions, self._progress if keeps else {}))
+        await run(self._check_access())
+        self._raise_failure()
         await self._unless_ending(self._positions.find(fresh))
         await self._write(await run(self._assigned()))
 

@@ -36,6 +36,8 @@ class ConsumeService:
         self._is_stopping = False
         self._waking = asyncio.Semaphore(WOKEN_PER_TURN)
         self._changed: set[str] = set()
+        self._acls: object = None
+        self._have_acls_changed = False
         self._telling: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
@@ -74,13 +76,25 @@ class ConsumeService:
     def on_image(self, changed: Set[str]) -> None:
         """Topics of these names came, went or changed."""
         self._changed |= changed
+        self._begin_to_tell()
+
+    def on_acls(self, acls: object) -> None:
+        """The ACLs of each new image."""
+        if acls is not self._acls:
+            self._acls, self._have_acls_changed = acls, True
+            self._begin_to_tell()
+
+    def _begin_to_tell(self) -> None:
         if not self._is_stopping and (self._telling is None or self._telling.done()):
             self._telling = spawn(self._tell())
 
     def _tell(self) -> Steps[None]:
-        while self._changed:
+        while self._changed or self._have_acls_changed:
             changed, self._changed = self._changed, set()
+            have_acls_changed, self._have_acls_changed = self._have_acls_changed, False
             for consumer in list(self._consumers):
+                if have_acls_changed:
+                    yield from consumer.on_acls()
                 yield from consumer.on_image(changed)
                 yield
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Set
+from collections.abc import Callable, Iterable, Set
 from re import Pattern
 from typing import Final, NamedTuple
 
@@ -44,6 +44,8 @@ class Subscription(NamedTuple):
     explicit_release: bool = False
     transaction_timeout_ms: int = 0
     """Above 0 for a stream with `exactly_once`."""
+    is_visible: Callable[[str], bool] = bool
+    """Whether the client may describe a topic. A pattern matches no other."""
 
     def matching(self, image: MetadataImage) -> Steps[Set[str]]:
         """The subscribed topics. One that is subscribed to by name need not exist."""
@@ -51,7 +53,7 @@ class Subscription(NamedTuple):
             return self.topics
         matched = set()
         for name in image.topics_by_name:
-            if self.pattern.fullmatch(name):
+            if self.pattern.fullmatch(name) and self.is_visible(name):
                 matched.add(name)
             yield
         return matched

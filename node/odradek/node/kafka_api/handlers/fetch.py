@@ -40,7 +40,7 @@ def fetch(
     node: Services, context: RequestContext, request: FetchRequest, version: int
 ) -> Deferred[FetchResponse]:
     pending = _PendingFetch(node, context)
-    if pending.start(node.fetch, request, version):
+    if pending.start(node.fetch, node.access, context, request, version):
         pending.on_answer()
     return pending.response
 
@@ -136,7 +136,11 @@ def lane(node: Services, route: SessionRoute) -> Lane:
         if len(frame) > _DECODED_AT_ONCE_BYTES_MAX:
             reply.start_long(keep(frame))
         elif reply.start(
-            node.fetch, decode(FetchRequest, route.version, frame, route.body_at), route.version
+            node.fetch,
+            node.access,
+            route.context,
+            decode(FetchRequest, route.version, frame, route.body_at),
+            route.version,
         ):
             reply.buffers = reply.encode()
         return reply
@@ -156,7 +160,7 @@ class _FetchReply(Fetch, Reply):
         route = self.route
         try:
             request = yield from decode_steps(FetchRequest, route.version, frame, route.body_at)
-            if self.start(self.node.fetch, request, route.version):
+            if self.start(self.node.fetch, self.node.access, route.context, request, route.version):
                 self.on_answer()
         except Exception as error:
             route.fail(self, error)
