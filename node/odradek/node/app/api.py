@@ -95,6 +95,8 @@ class Api(NamedTuple):
     """The version of this node's own requests, if that is not the newest."""
     lane: Callable[[Any, Any], Any] | None = None
     """`lane(node, route)` makes a connection's short cut past `Calls` and the handler: see `kafka_api/replies`."""
+    precheck: Callable[[Any, RequestContext, Any], Any] | None = None
+    """`await precheck(node, context, request)` runs on the node that the client asked. It returns a refusal or None."""
 
     @property
     def is_inter_broker(self) -> bool:

@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 from itertools import count, groupby
 from types import SimpleNamespace
 
+from odradek.node.app.access import Access
 from odradek.node.app.context import RequestContext
 from odradek.node.app.fetch import Fetches
 from odradek.node.app.produce import Produces
+from odradek.node.config import NodeConfig
 from odradek.node.kafka_api.handlers.fetch import fetch
 from odradek.node.kafka_api.handlers.produce import produce
 from odradek.node.partition.ports import ReplicationPorts
@@ -98,6 +100,7 @@ def parts(replication, topic_name, new_alarm, place=lambda topic, index: None):
     no_internal = SimpleNamespace(has=lambda *place: False, topic=lambda *names: None)
     return SimpleNamespace(
         replicas=replication.replicas,
+        access=Access(NodeConfig(), lambda: None, int),
         produce=Produces(replication.replicas, lambda: NOW_MS, new_alarm),
         internal_topics=no_internal,
         fetch=Fetches(

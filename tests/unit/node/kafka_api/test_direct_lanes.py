@@ -18,9 +18,7 @@ from tests.unit.node.app.data_path import (
     produce_request,
 )
 
-from odradek.node.app.access import Access
 from odradek.node.app.api import Route
-from odradek.node.config import NodeConfig
 from odradek.node.kafka_api.session import Session
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.connection import PeerError
@@ -49,7 +47,6 @@ class Side(World):
         self.written, self.handled = [], Counter()
         shard = SimpleNamespace(heartbeat=lambda command, now_ms: len(repr(command)))
         self.node.coordinators = SimpleNamespace(read=lambda *_: shard, monotonic_ms=int)
-        self.node.access = Access(NodeConfig(), lambda: None, int)
         self.routes = {
             api.key: Route(
                 api,
