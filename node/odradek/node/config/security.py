@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from odradek.node.config.definitions import LISTENER_PREFIX
-from odradek.proto.kafka.config_types import ConfigValue
+from odradek.proto.kafka.config_types import ConfigValue, format_value
 
 if TYPE_CHECKING:
     from odradek.node.config.node_config import NodeConfig
@@ -52,6 +52,6 @@ class ListenerSecurity:
         return self._config.value(self.name_of(setting, mechanism))
 
     def text(self, setting: str, mechanism: str = "") -> str:
-        """Of a setting that is a string, a password or a class. Empty if it has no value."""
+        """Empty if it has no value. A password stays a `Secret`."""
         value = self.value(setting, mechanism)
-        return value if isinstance(value, str) else ""
+        return value if isinstance(value, str) else format_value(value) or ""

@@ -86,11 +86,15 @@ def _logins(config: NodeConfig, security: ListenerSecurity) -> Iterator[Finding]
             f"Passwords or tokens reach the listener {name} in plain text: it has logins without TLS.",
             f"Put {name}:SASL_SSL into listener.security.protocol.map.",
         )  # fmt: skip
-    if "OAUTHBEARER" in mechanisms and not security.text("sasl.oauthbearer.jwks.endpoint.url", "OAUTHBEARER"):
+    handler = security.text("sasl.server.callback.handler.class", "OAUTHBEARER")
+    has_keys = (
+        security.text("sasl.oauthbearer.jwks.endpoint.url", "OAUTHBEARER") and "Unsecured" not in handler
+    )
+    if "OAUTHBEARER" in mechanisms and not has_keys:
         yield Finding(
             "unsigned-token", name,
             f"The listener {name} takes OAUTHBEARER tokens without a signature: a client can be any user.",
-            "Set sasl.oauthbearer.jwks.endpoint.url, or take OAUTHBEARER out of sasl.enabled.mechanisms.",
+            "Set sasl.oauthbearer.jwks.endpoint.url without the unsecured callback handler, or turn OAUTHBEARER off.",
         )  # fmt: skip
 
 
@@ -153,7 +157,7 @@ def _permissions(config: NodeConfig, knows_clients: bool) -> Iterator[Finding]:
                 " and give the other users ACLs.",
             )  # fmt: skip
         return
-    if str(config.value("allow.everyone.if.no.acl.found")).lower() == "true":
+    if config.value("allow.everyone.if.no.acl.found"):
         yield Finding(
             "permissions", "allow.everyone.if.no.acl.found",
             "Every client may do everything with a resource that has no ACL.",

@@ -15,8 +15,8 @@ def test_the_mechanism_counts_before_the_listener_and_that_before_all():
         }
     )
     asked = [("SASL_PLAINTEXT", "SCRAM-SHA-256"), ("SASL_SSL", "PLAIN"), ("SASL_SSL", "SCRAM-SHA-256")]
-    values = [config.security_of(name).value("connections.max.reauth.ms", how) for name, how in asked]
-    assert values == [1, 2, 3]
+    values = [config.security_of(name).text("connections.max.reauth.ms", how) for name, how in asked]
+    assert values == ["1", "2", "3"]
 
 
 @pytest.mark.parametrize(
