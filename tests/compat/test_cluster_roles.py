@@ -1,0 +1,127 @@
+"""Nodes that are only brokers or only controllers, as real processes."""
+
+import shutil
+
+import pytest
+from confluent_kafka import TopicPartition
+from tests.compat import confluent
+from tests.compat.audit import assert_exactly_once_in_order
+from tests.compat.clusters import Cluster, OdradekFromFile, until
+from tests.compat.exactly_once import read
+from tests.compat.load import PARTITIONS, Load
+from tests.compat.roles import Isolated
+from tests.compat.servers import HOST, Server, quiet_ports
+
+pytestmark = pytest.mark.timeout(240)
+
+
+def copy_in_a_transaction(cluster, member, count, *, commits=True):
+    """Takes `count` records as a member of a group, and writes them and their offsets together."""
+    writer = confluent.producer(cluster, transactional_id="copier")
+    writer.init_transactions(60)
+    writer.begin_transaction()
+    taken = confluent.poll(member, count, 60)
+    for message in taken:
+        writer.produce("out", message.value())
+    offsets = [TopicPartition("in", 0, taken[-1].offset() + 1)]
+    writer.send_offsets_to_transaction(offsets, member.consumer_group_metadata(), 60)
+    writer.flush(60)
+    writer.commit_transaction(60) if commits else writer.abort_transaction(60)
+
+
+def test_groups_and_transactions_outlive_the_active_controller_and_a_broker(tmp_path):
+    with Isolated(tmp_path, brokers=2, properties={"group.initial.rebalance.delay.ms": "0"}) as cluster:
+        cluster.start()
+        assert {broker.node_id for broker in cluster.view().brokers} == {1, 2}
+        for topic in ("in", "out"):
+            cluster.create_topic(topic, 1, 2)
+        source = confluent.producer(cluster)
+        for number in range(30):
+            source.produce("in", str(number).encode())
+        assert source.flush(60) == 0
+        member = confluent.consumer(cluster, "copiers")
+        member.subscribe(["in"])
+        copy_in_a_transaction(cluster, member, 10)
+        cluster.kill(cluster.controller())
+        copy_in_a_transaction(cluster, member, 10, commits=False)
+        cluster.kill(1)
+        copy_in_a_transaction(cluster, member, 10)
+        assert [int(one.value) for one in read(cluster, "out")] == [*range(10), *range(20, 30)]
+        assert member.committed([TopicPartition("in", 0)], 60)[0].offset == 30
+        listed = confluent.admin(cluster).list_consumer_groups(request_timeout=30).result()
+        assert ([one.group_id for one in listed.valid], listed.errors) == (["copiers"], [])
+        member.close()
+
+
+@pytest.mark.long
+def test_one_controller_and_one_broker_become_three_of_each_under_load(tmp_path):
+    with Isolated(tmp_path, brokers=1) as cluster:
+        three = cluster.common["controller.quorum.voters"]
+        for node in (101, 1):
+            cluster.nodes[node].configure({"controller.quorum.voters": three.partition(",")[0]})
+        cluster.start([101, 1])
+        cluster.create_topic("t", PARTITIONS, 1)
+        load = Load(cluster, "t", 500, enable_idempotence=True)
+        try:
+            load.reach(200)
+            cluster.stop(101)
+            cluster.nodes[101].configure({"controller.quorum.voters": three})
+            for node in (2, 3):
+                cluster.add_broker(node)
+            cluster.start([101, 102, 103, 2, 3])
+            until(lambda: "is complete" in cluster.nodes[101].log_tail() or None, 60, cluster.log_tails)
+            cluster.kill(101)  # broker 1 knows the others only from the controllers
+            cluster.create_topic("later", 1, 3)
+            load.reach(len(load.acknowledged) + 500)
+            load.finish()
+        finally:
+            load.abandon()
+        assert_exactly_once_in_order(cluster, "t", load)
+
+
+def test_a_node_with_both_roles_takes_in_a_broker_while_it_runs(tmp_path):
+    with Cluster(OdradekFromFile(), tmp_path, nodes=1) as cluster:
+        cluster.start()
+        (port,) = quiet_ports(1)
+        own = {
+            "node.id": "2",
+            "process.roles": "broker",
+            "listeners": f"PLAINTEXT://{HOST}:{port}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.bootstrap.servers": f"{HOST}:{cluster.controller_ports[1]}",
+            "log.dirs": str(tmp_path / "node2" / "data"),
+        }
+        cluster.nodes[2] = Server(cluster.flavour, tmp_path / "node2", own, port)
+        cluster.start([2])
+        cluster.create_topic("t", PARTITIONS, 2)
+        load = Load(cluster, "t", 500, enable_idempotence=True)
+        try:
+            for node in (2, 1):
+                load.reach(len(load.acknowledged) + 100)
+                cluster.kill(node)
+                if node == 2:
+                    cluster.await_in_sync({"t": PARTITIONS}, 1)
+                    cluster.leader_of("t", 0, besides=[2])
+                cluster.start([node])
+                cluster.await_in_sync({"t": PARTITIONS}, 2)
+            load.finish()
+        finally:
+            load.abandon()
+        assert_exactly_once_in_order(cluster, "t", load)
+
+
+def test_a_broker_keeps_its_records_when_the_controller_has_lost_its_disk(tmp_path):
+    same_id = {"odradek.cluster.id": "4L6g3nShT-eMCtK--X86sw"}
+    with Isolated(tmp_path, brokers=1, controllers=1, properties=same_id, by_bootstrap=True) as cluster:
+        cluster.start()
+        cluster.create_topic("t", 1, 1)
+        writer = confluent.producer(cluster)
+        writer.produce("t", b"kept")
+        assert writer.flush(60) == 0
+        cluster.kill(101)
+        shutil.rmtree(tmp_path / "node101" / "data")
+        cluster.nodes[101].spawn()
+        assert "the controllers have lost metadata" in cluster.await_end(1)
+        cluster.nodes[1].spawn()
+        assert "know neither this broker nor any of its topics" in cluster.await_end(1)
+        assert b"kept" in next((tmp_path / "node1" / "data" / "t-0").glob("*.log")).read_bytes()
