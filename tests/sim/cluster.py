@@ -128,21 +128,23 @@ class Node:
         """What was not synced is gone, and the controller has not heard of it yet."""
         return self.disk.has_failed_sync or self.disk.health.syncs_fail or self.boots != self._served_boot
 
+    @property
+    def groups(self) -> dict[int, RaftGroup]:
+        """Its Raft groups that are open."""
+        return self.broker._quorum._host._groups if self.broker and self.broker._quorum else {}
+
     def leads_something(self) -> bool:
         """A Raft group or a partition is led here, as far as this node knows."""
         if self.broker is None:
             return False
-        groups: dict[int, RaftGroup] = self.broker._quorum._host._groups
         opened = self.broker._services.replicas.opened().values()
-        return any(group.is_leader for group in groups.values()) or any(
+        return any(group.is_leader for group in self.groups.values()) or any(
             partition.replica.is_leader for partition in opened
         )
 
     def is_controller(self) -> bool:
         """The active one, as far as this node knows."""
-        if self.broker is None:
-            return False
-        metadata = self.broker._quorum._host._groups.get(quorum_module.METADATA_GROUP)
+        metadata = self.groups.get(quorum_module.METADATA_GROUP)
         return metadata is not None and bool(metadata.is_leader)
 
     # -- life and death
@@ -290,6 +292,26 @@ class Cluster:
         self.settings_of: dict[int, dict[str, str]] = defaultdict(dict)
         """By node: settings of its own, which count at its next start."""
         self.nodes = [Node(self, number, network.add(f"node {number}")) for number in range(1, size + 1)]
+        self.brokers = list(self.nodes)
+
+    def add_controllers(self, count: int) -> list[Node]:
+        """Before the first start: nodes that are only controllers. The others become only brokers."""
+        numbers = range(len(self.nodes) + 1, len(self.nodes) + 1 + count)
+        added = [Node(self, number, self.network.add(f"node {number}")) for number in numbers]
+        self.nodes += added
+        voters = ",".join(f"{node.node_id}@{node.machine.address}:{RAFT_PORT}" for node in added)
+        for node in self.nodes:
+            role, listener, port = (
+                ("controller", "CONTROLLER", RAFT_PORT)
+                if node in added
+                else ("broker", "PLAINTEXT", CLIENT_PORT)
+            )
+            self.settings_of[node.node_id] |= {
+                "process.roles": role,
+                "listeners": f"{listener}://{node.machine.address}:{port}",
+                "controller.quorum.voters": voters,
+            }
+        return added
 
     def config(self, node: Node) -> NodeConfig:
         """What stands in a node's properties file. Each life of a node finds its directories in another order."""
@@ -312,7 +334,7 @@ class Cluster:
 
     @property
     def racks(self) -> list[str]:
-        return sorted({self.rack_of(node.node_id) for node in self.nodes})
+        return sorted({self.rack_of(node.node_id) for node in self.brokers})
 
     def running(self) -> list[Node]:
         return [node for node in self.nodes if node.is_running]

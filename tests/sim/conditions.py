@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from tests.sim.disk import DiskHealth
 from tests.sim.ledger import STATE
+from tests.sim.wal_watch import WalWatch
 
 if TYPE_CHECKING:
     from tests.sim.world import World
@@ -21,6 +22,14 @@ METADATA_DIR: Final = "metadata"
 _FOR_EVER_US: Final = 10**12
 
 Condition = Callable[["World", Random], None]
+
+
+def separate_roles(world: World, random: Random) -> None:
+    """The nodes are only brokers, and further ones are only controllers."""
+    if world.operator.is_idle:
+        world.cluster.add_controllers(random.choice([1, 3, 3]))
+        world.invariants.wal = WalWatch(world.cluster.nodes)
+        world.nemesis.kinds = [kind for kind in world.nemesis.kinds if kind != world.nemesis.rot]
 
 
 def metadata_folder(world: World, random: Random) -> None:
@@ -132,6 +141,7 @@ def transactions(world: World, random: Random) -> None:
 
 
 CONDITIONS: Final[dict[Condition, float]] = {
+    separate_roles: 0.15,
     metadata_folder: 0.25,
     settings_that_differ: 0.25,
     voters_switched_off: 0.1,

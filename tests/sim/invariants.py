@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from tests.sim.history import History, TopicPartition
     from tests.sim.loop import HostLoop
 
-    from odradek.raft.group import RaftGroup
 
 _ALL_BYTES = 1 << 60
 
@@ -79,9 +78,8 @@ class Invariants:
         node: Node | None = loop.owner
         if node is None or node.broker is None:
             return
-        groups: dict[int, RaftGroup] = node.broker._quorum._host._groups
         seen = self._seen.setdefault(node.node_id, {})
-        for group_id, group in groups.items():
+        for group_id, group in node.groups.items():
             before = seen.get(group_id)
             if before is None:
                 before = seen[group_id] = _Seen()
@@ -211,7 +209,7 @@ class Invariants:
 
     def is_all_on(self, nodes: Collection[Node]) -> bool:
         """Whatever was acknowledged outlives the disks of all other nodes."""
-        groups = [node.broker._quorum._host._groups for node in nodes if node.broker is not None]
+        groups = [node.groups for node in nodes if node.broker is not None]
         for group_id, truth in self._groups.items():
             last = max(truth.canonical, default=0)
             logs = [found[group_id].raft.log for found in groups if group_id in found]

@@ -53,6 +53,10 @@ class Operator:
         """So that the others alone have to go on."""
         return self._work in (self.edit_voters, self.replace_disks)
 
+    @property
+    def is_idle(self) -> bool:
+        return self._work is None
+
     def start(self) -> None:
         """Before the first node begins: some need settings of their own from the beginning."""
         kinds = {7: self.edit_voters, 6: self.change_listener, 9: self.replace_disks}

@@ -67,7 +67,7 @@ async def check_end(world: World, client: Client) -> None:
 
 
 async def _wait_for_full_isr(world: World, client: Client) -> None:
-    size = len(world.cluster.nodes)
+    size = len(world.cluster.brokers)
     topics = sorted({topic for topic, _ in world.partitions})
     while True:
         try:

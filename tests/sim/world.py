@@ -154,7 +154,7 @@ class World:
         for _ in range(self.random.choice([0, 1, 2, 3])):
             self.add_member()
         if self.random.random() < 0.5:
-            ids = [node.node_id for node in self.cluster.nodes]
+            ids = [node.node_id for node in self.cluster.brokers]
             client = self.new_client("administrator")
             administrator = Administrator(client, self.history, self.partitions, ids)
             self.administrators.append(administrator)
@@ -236,7 +236,7 @@ class World:
         machine = self.network.add(name)
         loop = HostLoop(self.scheduler, name, random=self.new_random(name))
         machine.boot(loop)
-        bootstrap = [node.address for node in self.cluster.nodes]
+        bootstrap = [node.address for node in self.cluster.brokers]
         client = Client(loop, bootstrap, self.new_random(f"choices of {name}"))
         client.on_fenced_read = self.invariants.replicas.on_served
         return client

@@ -14,7 +14,7 @@ from typing import Final
 
 from odradek.node.app.calls import after
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.identity import Identity, format_uuid, join_cluster, random_uuid
+from odradek.node.config.identity import METADATA_FOLDER, Identity, format_uuid, join_cluster, random_uuid
 from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.image import BrokerImage, Endpoint, MetadataImage
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
@@ -26,7 +26,7 @@ from odradek.node.partition.lost_records import topics_that_may_lack_records
 from odradek.node.partition.missing_logs import look_for_missing_logs
 from odradek.node.services import Services
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
-from odradek.storage.disk import Disk
+from odradek.storage.disk import Disk, make_directory
 
 FOUNDING_RETRY_S: Final = 0.02
 
@@ -78,6 +78,7 @@ async def register_broker(
     config, topics = node.config, node.image.topics_by_id
     if not config.is_controller:
         _refuse_new_controllers(node)
+        identity = _with_folder_for_notes(disk, identity)
     look_for_missing_logs(disk, identity, node.log_dirs, topics.values(), node.node_id, lost_directories)
     broker = BrokerImage(
         node.node_id,
@@ -152,6 +153,14 @@ def warn_of_stranded_partitions(image: MetadataImage, former: frozenset[int]) ->
 def _has_others(node: Services) -> bool:
     others = (node.image.brokers.keys() | node.image.controllers.keys()) - {node.node_id}
     return bool(others and node.config.controller_listeners)
+
+
+def _with_folder_for_notes(disk: Disk, identity: Identity) -> Identity:
+    """A broker without Raft logs keeps the notes of `partition/missing_logs` in their folder, wherever that is."""
+    holders = (path for path in identity.directory_ids if disk.exists(f"{path}/{METADATA_FOLDER}"))
+    holder = next(holders, identity.metadata_dir)
+    make_directory(disk, f"{holder}/{METADATA_FOLDER}")
+    return identity._replace(metadata_dir=holder)
 
 
 def _refuse_new_controllers(node: Services) -> None:
