@@ -48,7 +48,8 @@ def test_groups_and_transactions_outlive_the_active_controller_and_a_broker(tmp_
         copy_in_a_transaction(cluster, member, 10)
         assert [int(one.value) for one in read(cluster, "out")] == [*range(10), *range(20, 30)]
         assert member.committed([TopicPartition("in", 0)], 60)[0].offset == 30
-        listed = confluent.admin(cluster).list_consumer_groups(request_timeout=30).result()
+        admin = confluent.admin(cluster)
+        listed = admin.list_consumer_groups(request_timeout=30).result()
         assert ([one.group_id for one in listed.valid], listed.errors) == (["copiers"], [])
         member.close()
 

@@ -292,9 +292,9 @@ class Cluster:
         self.settings_of: dict[int, dict[str, str]] = defaultdict(dict)
         """By node: settings of its own, which count at its next start."""
         self.nodes = [Node(self, number, network.add(f"node {number}")) for number in range(1, size + 1)]
-        self.brokers = list(self.nodes)
+        self.brokers = self.voters = list(self.nodes)
 
-    def add_controllers(self, count: int) -> list[Node]:
+    def add_controllers(self, count: int) -> None:
         """Before the first start: nodes that are only controllers. The others become only brokers."""
         numbers = range(len(self.nodes) + 1, len(self.nodes) + 1 + count)
         added = [Node(self, number, self.network.add(f"node {number}")) for number in numbers]
@@ -311,7 +311,7 @@ class Cluster:
                 "listeners": f"{listener}://{node.machine.address}:{port}",
                 "controller.quorum.voters": voters,
             }
-        return added
+        self.voters = added
 
     def config(self, node: Node) -> NodeConfig:
         """What stands in a node's properties file. Each life of a node finds its directories in another order."""

@@ -61,7 +61,7 @@ def settings_that_differ(world: World, random: Random) -> None:
 
 def relaxed_flushes(world: World, random: Random) -> None:
     """One topic leaves it to the system when its records reach the disk, as Kafka's topics do."""
-    if len(world.cluster.nodes) == 1:
+    if len(world.cluster.brokers) == 1:
         return
     world.topic_configs["clicks"] = {
         "flush.messages": random.choice(["10", "1000000"]),
@@ -87,9 +87,9 @@ def hanging_disk(world: World, random: Random) -> None:
 def damaged_raft_logs(world: World, random: Random) -> None:
     """One node loses parts of its Raft logs, again and again."""
     nemesis = world.nemesis
-    if len(world.cluster.nodes) < 3 or world.operator.may_take_nodes_away or nemesis.at_start:
+    if len(world.cluster.voters) < 3 or world.operator.may_take_nodes_away or nemesis.at_start:
         return
-    node = random.choice(world.cluster.nodes)
+    node = random.choice(world.cluster.voters)
     node.raft_limits |= {"segment_bytes": 2_048}  # so that whole files can be lost
     times = [random.randrange(10_000_000) for _ in range(random.randint(2, 5))]
 
@@ -99,11 +99,11 @@ def damaged_raft_logs(world: World, random: Random) -> None:
 def damaged_partition_logs(world: World, random: Random) -> None:
     """One node loses files of partitions, which roll early so that there are several."""
     nemesis, replicas = world.nemesis, world.invariants.replicas
-    if len(world.cluster.nodes) < 3 or world.operator.may_take_nodes_away or nemesis.at_start:
+    if len(world.cluster.brokers) < 3 or world.operator.may_take_nodes_away or nemesis.at_start:
         return
     for topic, _ in world.partitions:
         world.topic_configs.setdefault(topic, {})["internal.segment.bytes"] = "800000"
-    node = random.choice(world.cluster.nodes)
+    node = random.choice(world.cluster.brokers)
     for _ in range(random.randint(1, 4)):
         lose = partial(nemesis.lose_records, node, random.choice(world.partitions), replicas.is_all_on)
         nemesis.at_start.append(partial(nemesis.later, random.randrange(10_000_000), lose))
@@ -111,7 +111,11 @@ def damaged_partition_logs(world: World, random: Random) -> None:
 
 def _spoil_disk(world: World, random: Random, how: DiskHealth) -> None:
     nemesis = world.nemesis
-    if len(world.cluster.nodes) < 3 or world.operator.may_take_nodes_away or nemesis.at_start:
+    if (
+        min(len(world.cluster.brokers), len(world.cluster.voters)) < 3
+        or world.operator.may_take_nodes_away
+        or nemesis.at_start
+    ):
         return
     nemesis.kinds = [kind for kind in nemesis.kinds if kind != nemesis.rot]  # one node in trouble is enough
     nemesis.at_start.append(
@@ -121,7 +125,11 @@ def _spoil_disk(world: World, random: Random, how: DiskHealth) -> None:
 
 def voters_switched_off(world: World, _: Random) -> None:
     """Most voters are removed in the end, and switched off at once."""
-    world.removes_voters = len(world.cluster.nodes) > 1 and not world.operator.may_take_nodes_away
+    world.removes_voters = (
+        world.cluster.voters is world.cluster.brokers
+        and len(world.cluster.nodes) > 1
+        and not world.operator.may_take_nodes_away
+    )
 
 
 def transactions(world: World, random: Random) -> None:

@@ -111,6 +111,8 @@ class Operator:
 
     def is_carried_out(self) -> bool:
         """All voters have the setting, and the quorum is as it says."""
+        if self._cluster.voters is not self._cluster.brokers:
+            return all(node.is_started for node in self._cluster.nodes)
         for node in self._cluster.nodes:
             if node.node_id not in self._voters:
                 continue

@@ -331,6 +331,7 @@ class Services:
             self.replication.directories.may_be_followed(topic, log.partition, place)
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        self.consume.on_acls(image.acls)
         if self.config.is_broker:
             self.replication.on_image(delta, image)
         if len(self.consume) and (delta.changed_topics or delta.deleted_topics):

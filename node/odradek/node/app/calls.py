@@ -156,6 +156,8 @@ class Calls:
         `to` names a broker, which is asked once. With `encoded` the result is any `Outcome`.
         """
         api = self.apis[request.INFO.key]
+        if api.precheck and (refusal := await api.precheck(self._node, context, request)):
+            return refusal
         moved, pause_s, was_unknown = _MOVED[api.owner], PAUSE_MS_MIN / 1000, False
         while True:
             try:
@@ -280,7 +282,7 @@ class Calls:
         return None if partition is None or partition.leader < 0 else partition.leader
 
     def _forward(self, context: RequestContext, request: Message, version: int) -> Any:
-        if self._controller.is_active:
+        if self._controller.is_active and not self.apis[request.INFO.key].precheck:
             return self.here(context, request, version)
         wait_ms = min(max(getattr(request, "timeout_ms", WAIT_MS_MAX), WAIT_MS_MIN), WAIT_MS_MAX)
         return self.call(context, request, after(wait_ms / 1000), version=version, encoded=True)

@@ -32,6 +32,7 @@ from odradek.node.kafka_api.handlers import (
     users,
     voters,
 )
+from odradek.node.kafka_api.handlers.certificates import check_stores
 from odradek.node.kafka_api.handlers.heartbeat_lane import heartbeat_lane
 from odradek.proto.kafka.api import ApiKey as Key
 
@@ -77,8 +78,10 @@ TABLE: Final = (
     Api(Key.DELETE_TOPICS, 1, 6, topics.delete_topics, CONTROLLER, TOPIC, Op.DELETE, once=True),
     Api(Key.CREATE_PARTITIONS, 0, 3, topics.create_partitions, CONTROLLER, TOPIC, Op.ALTER, once=True),
     Api(Key.DESCRIBE_CONFIGS, 1, 4, configs.describe_configs, BROKER, NAMED, Op.DESCRIBE_CONFIGS),
-    Api(Key.ALTER_CONFIGS, 0, 2, configs.alter_configs, CONTROLLER, NAMED, Op.ALTER_CONFIGS),
-    Api(Key.INCREMENTAL_ALTER_CONFIGS, 0, 1, configs.alter_configs, CONTROLLER, NAMED, Op.ALTER_CONFIGS),
+    Api(Key.ALTER_CONFIGS, 0, 2, configs.alter_configs, CONTROLLER, NAMED, Op.ALTER_CONFIGS,
+        precheck=check_stores),
+    Api(Key.INCREMENTAL_ALTER_CONFIGS, 0, 1, configs.alter_configs, CONTROLLER, NAMED, Op.ALTER_CONFIGS,
+        precheck=check_stores),
     Api(Key.LIST_CONFIG_RESOURCES, 0, 1, configs.list_config_resources, ANY, CLUSTER, Op.DESCRIBE_CONFIGS),
     # The cluster
     Api(Key.API_VERSIONS, 0, 4, cluster.api_versions, BROKER),
