@@ -20,7 +20,7 @@ from pathlib import Path
 from tests.compat.places import ROOT
 
 BIN = Path(sys.executable).parent
-WAIT_S = 120
+WAIT_S = 90
 _BRIDGE = "ip link set lo up; ip link add bridge0 up type bridge; ip address add 10.89.0.1/24 dev bridge0"
 
 
