@@ -109,7 +109,11 @@ class Quotas:
             self._resolving = None
 
     def is_exempt(self, api: Api, context: RequestContext, greeting: str | None) -> bool:
-        """Whether a request is from another node. `greeting` is from the beginning of its connection."""
+        """Whether a request is part of a login, or from another node. `greeting` began its connection."""
+        if api.key in (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE):
+            return True
+        if api.key == ApiKey.API_VERSIONS and context.principal == "User:ANONYMOUS":
+            return self._config().security_of(context.listener).uses_sasl
         if greeting is not None and any(
             greeting == greeting_of(broker.incarnation_id) for broker in self._image().brokers.values()
         ):

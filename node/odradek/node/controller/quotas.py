@@ -20,7 +20,7 @@ from odradek.proto.kafka.messages.quotas import (
     DescribeClientQuotasRequest,
     DescribeClientQuotasResponse,
 )
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, collect
 
 USER: Final = "user"
 CLIENT_ID: Final = "client-id"
@@ -74,10 +74,10 @@ def alter(
     rows: dict[QuotaEntity, QuotaRecord] = {}
     for entry in request.entries:
         yield
-        parts = [
-            response.EntityData(entity_type=p.entity_type, entity_name=p.entity_name)
-            for p in entry.entity[:3]
-        ]
+        parts = yield from collect(
+            response.EntityData(entity_type=one.entity_type, entity_name=one.entity_name)
+            for one in entry.entity
+        )
         answer = response.EntryData(entity=parts, error_message=None)
         response.entries.append(answer)
         try:

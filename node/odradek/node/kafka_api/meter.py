@@ -129,7 +129,8 @@ class Meter:
         """The response may have a throttle time already, from `controller_mutation_rate`."""
         key = route.api.key
         if isinstance(outcome, EncodedResponse):
-            if response_class(key).FIELDS[0].name == "throttle_time_ms":
+            first = response_class(key).FIELDS[0]
+            if first.name == "throttle_time_ms" and route.version >= int(first.versions.removesuffix("+")):
                 at = decode_response_header(outcome.data, key, route.version)[1]
                 (told_ms,) = _THROTTLE_TIME.unpack_from(outcome.data, at)
                 if throttle_ms > told_ms:

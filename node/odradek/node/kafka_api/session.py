@@ -15,7 +15,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
-from functools import cached_property, partial
+from functools import partial
 from struct import Struct
 from time import perf_counter_ns
 from typing import Any
@@ -117,7 +117,8 @@ class Session:
     def cost(self, head: memoryview, size: int) -> tuple[int, str]:
         """Requests of other nodes are kinds of their own, so that replication does not wait behind consumers."""
         key = _PREFIX.unpack_from(head)[0]
-        sender = "node" if head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE and self._may_be_node else "client"
+        is_node = head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE and self._may_be_node()
+        sender = "node" if is_node else "client"
         return (size, f"{sender} {key}") if key in _MOSTLY_BYTES else (size * _DECODED_BYTES_PER_BYTE, sender)
 
     def closed(self) -> None:
@@ -135,13 +136,11 @@ class Session:
 
     # -- inside
 
-    @cached_property
     def _may_be_node(self) -> bool:
-        """Nodes of earlier releases have only their client id to show."""
-        connection = self._connection
-        return bool(
-            self._quotas and connection and self._quotas.is_node(self._make_context(connection, CLIENT_ID))
-        )
+        """Nodes of earlier releases do not greet, and have only their client id to show."""
+        if self._quotas is None or self._connection is None:
+            return False
+        return self._quotas.is_node(self._make_context(self._connection, CLIENT_ID))
 
     def _serve(self, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int) -> None:
         self._may_overlap = route.api.key == _PRODUCE
@@ -212,7 +211,7 @@ class Session:
             self._complete,
             self._fail,
             self._connection,
-            header.client_id == CLIENT_ID and self._may_be_node,
+            header.client_id == CLIENT_ID and self._may_be_node(),
         )
         if api.lane is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
             self._routes[key] = route
@@ -334,7 +333,5 @@ def _asks_for_everything(key: int, request: Any) -> bool:
 
 
 def _not_served(key: int) -> str:
-    if key == ApiKey.SASL_HANDSHAKE:
-        return "SASL is not supported: set security.protocol=PLAINTEXT in the client"
     name = ApiKey(key).name if key in list(ApiKey) else "unknown"
     return f"API key {key} ({name}) is not supported"

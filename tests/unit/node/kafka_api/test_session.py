@@ -126,7 +126,6 @@ async def test_an_unsupported_api_versions_is_answered_in_the_layout_of_version_
     [
         (struct.pack(">ihhih", 10, 3, 99, 1, -1), "version 99 of METADATA"),
         (struct.pack(">ihhih", 10, 999, 0, 1, -1), "API key 999"),
-        (struct.pack(">ihhih", 10, 17, 1, 1, -1), "security.protocol=PLAINTEXT"),
         (struct.pack(">ihhi", 8, 3, 0, 1), "too short"),
         (struct.pack(">i", -5), "frame of -5 bytes"),
         (struct.pack(">ihhihi", 14, 2, 1, 1, -1, 2**30), "ends too early"),

@@ -384,3 +384,22 @@ def test_a_socket_that_is_handed_over_leaves_the_listener_after_its_responses(ne
 
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(switch())
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+def test_a_connection_that_is_muted_from_its_start_is_not_read(new_loop):
+    async def flood():
+        async with listening(ConnectionLimits(10, 10, -1, 1000)) as (listener, handlers):
+            open_session = listener.open_session
+            listener.open_session = lambda connection: connection.mute() or open_session(connection)
+            reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
+            writer.write(sent := frame(bytes(996)) * 4000)
+            for _ in range(50):
+                await asyncio.sleep(0)
+            assert not listener.bytes_out and listener.bytes_in <= 1 << 20
+            handlers[0].connection.unmute()
+            assert await reader.readexactly(len(sent)) == sent
+            writer.close()
+
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(flood())

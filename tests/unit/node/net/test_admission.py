@@ -1,0 +1,77 @@
+"""Limits on the number and the rate of connections, in virtual time."""
+
+import pytest
+from tests.unit.node.app.data_path import at, fetch_request
+from tests.unit.node.app.metered import Node, row
+
+from odradek.node.config import NodeConfig
+from odradek.node.net.limits import connection_limits
+from odradek.node.net.listener import NodeConnections
+
+LISTENERS = {
+    "listeners": "A://:1,B://:2,INNER://:3",
+    "listener.security.protocol.map": "A:PLAINTEXT,B:PLAINTEXT,INNER:PLAINTEXT",
+    "inter.broker.listener.name": "INNER",
+    "quota.window.num": "1",
+}
+FETCH = fetch_request([at(0)], max_wait_ms=0)
+
+
+def connect(node, settings, names):
+    config, shared = NodeConfig(LISTENERS | settings), NodeConnections()
+    listeners = {name: node.listen(connection_limits(config, name), shared) for name in names}
+    return [node.connect(listener=listeners[name]) for name in names]
+
+
+@pytest.mark.parametrize(
+    ("setting", "names", "closed"),
+    [
+        ("max.connections", ["A", "B", "A", "B"], [2, 3]),
+        ("max.connections", ["A", "B", "INNER", "A"], [0, 3]),
+        ("max.connections", ["INNER"] * 3 + ["A"], [3]),
+        ("listener.name.a.max.connections", ["A", "B", "B", "B", "A", "A"], [5]),
+        ("listener.name.inner.max.connections", ["INNER"] * 3, [2]),
+    ],
+)
+async def test_two_connections_at_most(setting, names, closed):
+    clients = connect(Node(), {setting: "2"}, names)
+    assert [place for place, client in enumerate(clients) if client.is_closed] == closed
+
+
+def test_a_sole_listener_is_not_protected():
+    config = NodeConfig()
+    assert not connection_limits(config, config.inter_broker_listener_name).is_protected
+
+
+@pytest.mark.parametrize(
+    ("setting", "names", "served_after_ms"),
+    [
+        ("max.connection.creation.rate", ["A", "B", "A", "INNER", "B"], [0, 0, 500, 0, 1000]),
+        ("listener.name.inner.max.connection.creation.rate", ["INNER"] * 3 + ["A"] * 3, [0, 0, 500, 0, 0, 0]),
+    ],
+)
+async def test_connections_above_a_rate_wait(setting, names, served_after_ms):
+    node = Node()
+    clients = connect(node, {setting: "2"}, names)
+    for client in clients:
+        client.send(FETCH)
+    for passed_ms in 0, 500, 1000:
+        await node.pass_time(passed_ms and 500)
+        assert [bool(client.responses) for client in clients] == [ms <= passed_ms for ms in served_after_ms]
+
+
+async def test_a_connection_that_would_wait_too_long_is_closed(caplog):
+    clients = connect(Node(), {"max.connection.creation.rate": "1"}, ["A"] * 13)
+    assert [client.is_closed for client in clients] == [False] * 11 + [True] * 2
+    assert "max.connection.creation.rate" in caplog.text
+
+
+async def test_a_connection_above_the_rate_of_its_address_is_closed_after_the_throttle_time(caplog):
+    node = Node(row({"ip": "10.0.0.1"}, connection_creation_rate=2), quota_window_num="1")
+    clients = [node.connect(host=host) for host in ["10.0.0.1"] * 3 + ["10.0.0.2"]]
+    for client in clients:
+        client.send(FETCH)
+    await node.pass_time(499)
+    assert [len(client.responses) for client in clients] == [1, 1, 0, 1] and not clients[2].is_closed
+    await node.pass_time(2)
+    assert clients[2].is_closed and "connection_creation_rate" in caplog.text
