@@ -12,6 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, TypeVar
 
+from odradek.node.app.audit import Audit
 from odradek.node.app.data_format import DataFormat
 from odradek.node.app.scram_users import ScramUsers
 from odradek.node.app.tokens import Tokens
@@ -39,10 +40,12 @@ class Logins:
         controller: Controller,
         data_format: DataFormat,
         wall_ms: Callable[[], int],
+        audit: Audit | None = None,
     ) -> None:
         """Raises ConfigError."""
         self._config = config()
         self._wall_ms = wall_ms
+        self._audit = audit or Audit(NodeConfig(), wall_ms)
         self.users = ScramUsers(self._config, controller, data_format)
         self.tokens = Tokens(self._config, controller, wall_ms)
         self.listeners: dict[str, Mechanisms] = {}
@@ -56,6 +59,8 @@ class Logins:
         self._token_credentials: Recent[tuple[str, str], scram.Credential] = Recent()
         self._right_passwords: Recent[bytes, str] = Recent()
         """The mechanism, by a keyed digest of a password and the credentials that it was checked against."""
+        self._callers: Recent[tuple[str, str, Login], bool] = Recent()
+        """The audit log has the first call of each, because every call has the header."""
         self._digest_key = secrets.token_bytes(32)
 
     def prepare(self, listener: str) -> None:
@@ -109,8 +114,16 @@ class Logins:
         except LoginError as error:
             await self.fail(listener, mechanism, client_host, error)
             raise
-        self.successes[listener, mechanism] += 1
+        if (listener, client_host, login) in self._callers:
+            self.successes[listener, mechanism] += 1
+        else:
+            self._callers.add((listener, client_host, login), True)
+            self.succeed(listener, mechanism, client_host, login)
         return login
+
+    def succeed(self, listener: str, mechanism: str, client_host: str, login: Login) -> None:
+        self.successes[listener, mechanism] += 1
+        self._audit.login(login.principal, client_host, listener, mechanism, None)
 
     async def fail(self, listener: str, mechanism: str, client_host: str, error: LoginError) -> None:
         """Counts and logs a failed login. Returns when the client may learn of it."""
@@ -120,6 +133,7 @@ class Logins:
         self._refusals.warn(
             f"{listener} {mechanism}", text, client_host, listener, mechanism or "no mechanism", reason
         )
+        self._audit.login(error.user and f"User:{error.user}", client_host, listener, mechanism, reason)
         await asyncio.sleep(self.listeners[listener].failure_delay_s)
 
     async def _begin_scram(self, listener: str, mechanism: scram.Mechanism, message: bytes) -> Step:
@@ -153,7 +167,7 @@ class Logins:
                 return offered.scram[0].name, login
             if mechanism := await self._scram_password(listener, user, password):
                 return mechanism, Login(f"User:{user}")
-        raise LoginError(sasl.WRONG_PASSWORD)
+        raise LoginError(sasl.WRONG_PASSWORD, user=user)
 
     async def _scram_password(self, listener: str, user: str, password: str) -> str | None:
         """The mechanism of the user's credential that has this password."""

@@ -194,7 +194,7 @@ class Gate:
         self._timer.cancel()
         self._connection.principal, self._connection.is_token_login = login.principal, login.is_token
         self._connection.limit_frames(None)
-        self._node.logins.successes[self._listener, self._mechanism] += 1
+        self._node.logins.succeed(self._listener, self._mechanism, self._connection.peer_host, login)
 
     async def _fail(self, error: LoginError) -> None:
         self._state = _State.ENDED
@@ -215,6 +215,3 @@ class Gate:
         except Exception as error:
             log.warning("closing connection of %s: %s", self._connection.peer_host, error)
             self._connection.close()
-
-
-with_login = Gate

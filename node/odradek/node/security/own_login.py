@@ -137,7 +137,7 @@ class _Token:
 
 def _from_provider(security: ListenerSecurity, options: Mapping[str, str]) -> Callable[[], str]:
     """The grant client_credentials (RFC 6749), or a file that has the token. The result blocks, and raises OSError."""
-    from odradek.node.security.provider import Endpoint  # urllib costs 20 ms
+    from odradek.node.security.provider import Endpoint  # loads urllib and cryptography
 
     endpoint = Endpoint(security, _TOKEN_URL, options)
     if endpoint.is_file:

@@ -9,9 +9,12 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import urlsplit
 
-from odradek.node.config import ConfigError
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.security import ListenerSecurity
 from odradek.node.security.sasl import OAUTHBEARER
+from odradek.node.security.stores import read_trusted
 
 _TIMEOUT_MS: Final = 10_000
 _BYTES_MAX: Final = 1024 * 1024
@@ -52,9 +55,12 @@ class Endpoint:
 
 
 def _trust(options: Mapping[str, str]) -> ssl.SSLContext:
+    """The authorities of the system, unless the options name a trust store."""
+    store = NodeConfig({name: text for name, text in options.items() if name.startswith("ssl.truststore.")})
     try:
-        return ssl.create_default_context(
-            cafile=options.get("ssl.truststore.location"), cadata=options.get("ssl.truststore.certificates")
-        )
-    except OSError as error:
-        raise ConfigError(f"the JAAS option ssl.truststore.location cannot be used: {error}") from None
+        trusted = read_trusted(store.security_of("PLAINTEXT"))
+    except ConfigError as error:
+        raise ConfigError(f"the JAAS option {error}") from None
+    return ssl.create_default_context(
+        cadata=b"".join(one.public_bytes(Encoding.DER) for one in trusted) or None
+    )

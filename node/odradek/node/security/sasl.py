@@ -24,11 +24,12 @@ class Login(NamedTuple):
 
 
 class LoginError(Exception):
-    """Its text may be sent to the client. `detail` is for the log of the node alone."""
+    """Its text may be sent to the client. `detail` is for the logs of the node, `user` for the audit log."""
 
-    def __init__(self, text: str, detail: str = "") -> None:
+    def __init__(self, text: str, detail: str = "", user: str = "") -> None:
         super().__init__(text)
         self.detail = detail
+        self.user = user
 
 
 class Step(NamedTuple):
@@ -66,7 +67,7 @@ def plain(message: bytes, passwords: Mapping[str, str]) -> Step:
         raise LoginError(f"Authentication failed: a PLAIN message has 3 parts, not {len(parts)}")
     authorization_id, user, password = parts
     if not is_password(password, passwords.get(user)):
-        raise LoginError(WRONG_PASSWORD)
+        raise LoginError(WRONG_PASSWORD, user=user)
     check_identity(authorization_id, user)
     return Step(b"", Login(f"User:{user}"))
 

@@ -115,7 +115,8 @@ class Server:
             if not hmac.compare_digest(mechanism.hash(client_key), credential.stored_key):
                 raise LoginError(
                     "Authentication failed during authentication due to invalid credentials with SASL"
-                    f" mechanism {mechanism.name}"
+                    f" mechanism {mechanism.name}",
+                    user=self.user,
                 )
             return Step(b"v=" + b64encode(mechanism.sign(credential.server_key, signed)), login)
 

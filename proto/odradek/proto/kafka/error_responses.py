@@ -77,6 +77,13 @@ def error_response_steps(request: Message, error: ErrorCode, message: str | None
     if key == ApiKey.WRITE_TXN_MARKERS:
         for answer, marker in zip(response.markers, _elements(request, "markers"), strict=True):
             answer.producer_id = marker.producer_id
+    if key == ApiKey.ALTER_USER_SCRAM_CREDENTIALS:
+        changes = (*_elements(request, "deletions"), *_elements(request, "upsertions"))
+        users = yield from collect((one.name, None) for one in changes)
+        (result,) = _arrays_with_errors(cls).values()
+        response.results = yield from collect(
+            result(user=user, error_code=error, error_message=message) for user in dict(users)
+        )
     if key in _EACH_TOPIC_ONCE:
         (name,) = _arrays_with_errors(cls)
         topics = yield from collect((repr(one), one) for one in getattr(response, name))

@@ -1,4 +1,4 @@
-"""Delegation tokens: who may create, renew, expire and see one, and how long it lasts.
+"""Delegation tokens: who may ask for one, renew and expire it, and how long it lasts. `app/access_rules` has the ACLs.
 
 Source: KIP-48, KIP-373; the order of the checks in Kafka 4.4.0's KafkaApis and DelegationTokenControlManager.
 """
@@ -11,7 +11,6 @@ import os
 from collections.abc import Callable
 from typing import Any, Final
 
-from odradek.node.app.api import Operation, Resource
 from odradek.node.app.context import RequestContext
 from odradek.node.config.identity import format_uuid, random_uuid
 from odradek.node.controller.image import MetadataImage
@@ -43,7 +42,7 @@ async def create(
     if request.owner_principal_name:
         owner = f"{request.owner_principal_type}:{request.owner_principal_name}"
     token = TokenRecord(owner=owner, requester=context.principal)
-    if error := _refusal(node, context) or _refusal_to_create(node, context, request, owner):
+    if error := _refusal(node, context) or _refusal_to_create(request, owner):
         return CreateDelegationTokenResponse(error_code=error, **_principals(token))
     token.token_id = format_uuid(random_uuid(os.urandom))
     token.renewers = [f"User:{renewer.principal_name}" for renewer in request.renewers]
@@ -89,13 +88,7 @@ def describe(
     owners = set((yield from slices.collect(names)))
     for token in node.image.tokens.values():
         yield
-        if request.owners is not None and owners.isdisjoint(_holders(token)):
-            continue
-        if (
-            context.principal in _holders(token)
-            or node.access.allows(context, Operation.DESCRIBE, Resource.DELEGATION_TOKEN, token.token_id)
-            or node.access.allows(context, Operation.DESCRIBE_TOKENS, Resource.USER, token.owner)
-        ):
+        if request.owners is None or not owners.isdisjoint(_holders(token)):
             described = response.DescribedDelegationToken(
                 issue_timestamp=token.issue_ms,
                 expiry_timestamp=token.expiry_ms,
@@ -116,13 +109,7 @@ def _refusal(node: Services, context: RequestContext) -> ErrorCode:
     return ErrorCode.NONE if node.logins.tokens.are_enabled else ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED
 
 
-def _refusal_to_create(
-    node: Services, context: RequestContext, request: CreateDelegationTokenRequest, owner: str
-) -> ErrorCode:
-    if owner != context.principal and not node.access.allows(
-        context, Operation.CREATE_TOKENS, Resource.USER, owner
-    ):
-        return ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED
+def _refusal_to_create(request: CreateDelegationTokenRequest, owner: str) -> ErrorCode:
     if len(request.renewers) > _RENEWERS_MAX:
         return ErrorCode.INVALID_REQUEST
     if not owner.startswith("User:") or any(one.principal_type != "User" for one in request.renewers):

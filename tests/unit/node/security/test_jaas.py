@@ -1,0 +1,93 @@
+import pytest
+from tests.logins import OAUTH, PLAIN, SCRAM
+
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.security.mechanisms import Mechanisms
+from odradek.node.security.own_login import OwnLogin
+
+SETTING = "listener.name.outside.plain.sasl.jaas.config"
+HANDLER = "listener.name.outside.oauthbearer.sasl.server.callback.handler.class"
+KAFKAS = "org.apache.kafka.common.security.oauthbearer"
+OAUTHBEARER = {"sasl.enabled.mechanisms": "OAUTHBEARER"}
+KEYS = OAUTHBEARER | {"sasl.oauthbearer.jwks.endpoint.url": "file:/nowhere/keys.json"}
+UNSECURED = OAUTHBEARER | {"listener.name.outside.oauthbearer.sasl.jaas.config": f"{OAUTH};"}
+
+
+def config(settings):
+    listener = {"listeners": "OUTSIDE://:9092", "listener.security.protocol.map": "OUTSIDE:SASL_PLAINTEXT"}
+    return NodeConfig(listener | {"sasl.enabled.mechanisms": "PLAIN"} | settings)
+
+
+def passwords(settings, listener="OUTSIDE"):
+    return Mechanisms(config(settings), listener).passwords
+
+
+def test_quotes_escapes_and_comments():
+    text = rf"""{PLAIN} /* user_gone="x" */ user_a="b\"c\\d\101\n" // user_gone="y"
+        "user_x@y.z" = 'p;w // #' user_bare=bare-1_$ user_é="ü";"""
+    assert passwords({SETTING: text}) == {"a": 'b"c\\dA\n', "x@y.z": "p;w // #", "bare": "bare-1_$", "é": "ü"}
+
+
+def test_the_setting_counts_before_the_listeners_section_and_that_before_the_common_one(tmp_path):
+    file = tmp_path / "jaas.conf"
+    common = f'\ufeffKafkaServer {{\r\n {SCRAM} user_no="no";\r\n {PLAIN}\r\n user_a="common";\r\n}};\r\nClient {{ }};'
+    file.write_text(common)
+    settings = {"odradek.sasl.jaas.file": str(file), "sasl.jaas.config": f'{PLAIN} user_a="last";'}
+    assert passwords(settings) == {"a": "common"}
+    file.write_text(f'{common} outside.KafkaServer {{ {PLAIN} user_a="own"; }};')
+    assert passwords(settings) == passwords(settings, "GRPC") == {"a": "own"}
+    assert passwords(settings | {SETTING: f'{PLAIN} user_a="setting";'}) == {"a": "setting"}
+
+
+@pytest.mark.parametrize(
+    ("settings", "words"),
+    [
+        ({SETTING: f'{PLAIN} user_a="hunter2"'}, "expected an option or ; at the end"),
+        ({SETTING: f'{PLAIN} user_a="hunter2;'}, "expected a value in quotes in line 1, column 73"),
+        ({SETTING: f"{PLAIN} user_a=x hunter2;"}, "expected ="),
+        ({SETTING: 'PlainLoginModule hunter2="x";'}, "expected one of required"),
+        ({SETTING: f'{PLAIN} a="hunter2"; {PLAIN};'}, "the end after one login module"),
+        ({SETTING: 'com.example.LdapLoginModule required a="hunter2";'}, "needs a PlainLoginModule"),
+        ({}, SETTING),
+        ({"odradek.sasl.jaas.file": "/nowhere/jaas.conf"}, "cannot read /nowhere/jaas.conf"),
+        ({"sasl.enabled.mechanisms": "GSSAPI"}, "sasl.enabled.mechanisms is GSSAPI"),
+        ({"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-1"}, "Odradek serves PLAIN"),
+        (UNSECURED | {HANDLER: "com.example.Handler"}, f"{HANDLER}=com.example.Handler"),
+        (UNSECURED | {HANDLER: f"{KAFKAS}.OAuthBearerValidatorCallbackHandler"}, "jwks.endpoint.url"),
+        (OAUTHBEARER, "jwks.endpoint.url"),
+        (KEYS, "needs sasl.oauthbearer.expected.audience"),
+        (KEYS | {"sasl.oauthbearer.expected.audience": "a"}, "needs sasl.oauthbearer.expected.issuer"),
+        (
+            KEYS | {f"sasl.oauthbearer.allow.unverified.{x}": "true" for x in ("audience", "issuer")},
+            "cannot read",
+        ),
+        (KEYS | {"sasl.oauthbearer.jwks.endpoint.url": "https://me:hunter2@127.0.0.1/"}, "without a user"),
+    ],
+)
+def test_a_listener_that_cannot_work_says_why_and_quotes_no_password(settings, words):
+    with pytest.raises(ConfigError) as raised:
+        passwords(settings)
+    assert words in str(raised.value)
+    assert "hunter2" not in str(raised.value)
+
+
+def test_gssapi_beside_another_mechanism_and_unsecured_tokens_are_warned_of(caplog):
+    offered = Mechanisms(config(UNSECURED | {"sasl.enabled.mechanisms": "GSSAPI,OAUTHBEARER"}), "OUTSIDE")
+    assert offered.names == ["OAUTHBEARER"]
+    assert "has GSSAPI" in caplog.text
+    assert "without a signature" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("mechanism", "settings", "words"),
+    [
+        ("GSSAPI", {}, "sasl.mechanism.inter.broker.protocol is GSSAPI"),
+        ("PLAIN", {SETTING: f'{PLAIN} user_a="b";'}, "with the username and password of this node"),
+        ("OAUTHBEARER", UNSECURED, "unsecuredLoginStringClaim_sub"),
+        ("OAUTHBEARER", {"sasl.oauthbearer.token.endpoint.url": "http://127.0.0.1/"}, "clientSecret"),
+        ("PLAIN", {"sasl.login.callback.handler.class": "com.example.Vault"}, "cannot load Java classes"),
+    ],
+)
+def test_a_node_that_cannot_log_in_says_why(mechanism, settings, words):
+    with pytest.raises(ConfigError, match=words):
+        OwnLogin(config(settings | {"sasl.mechanism.inter.broker.protocol": mechanism}), "OUTSIDE")
