@@ -96,7 +96,9 @@ def _resource(call: Call, resource: pb.ConfigResource) -> tuple[ResourceType, st
         return ResourceType.BROKER, "", None
     if not (name.isascii() and name.isdigit() and len(name) <= NODE_ID_LENGTH_MAX):
         raise invalid(f"resource.name '{name}': give the id of a node, or an empty name for all nodes")
-    if int(name) not in call.node.image.brokers:
+    node = call.node
+    voters = (voter.node_id for voter in node.config.quorum_voters)
+    if int(name) not in (*node.image.brokers, *node.image.controllers, *voters):
         raise refused(ErrorCode.BROKER_ID_NOT_REGISTERED, f"there is no node {name}", name=name)
     return ResourceType.BROKER, str(int(name)), int(name)
 
