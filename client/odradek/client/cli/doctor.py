@@ -131,7 +131,7 @@ def _print(options: argparse.Namespace, facts: Facts, findings: list[Finding]) -
     if facts.fsync_ms:
         looked_at[-1] += f" (median {sorted(facts.fsync_ms)[len(facts.fsync_ms) // 2]:.2f} ms)"
     bad = sum(one.severity != "note" for one in findings)
-    say(f"{f'Problems: {bad}' if bad else 'No problems'}. Looked at: {', '.join(looked_at)}.")
+    say(f"{f'Problems: {bad}' if bad else 'No problems'}. Looked at: {', '.join(looked_at) or 'TLS'}.")
 
 
 def _looked_at(facts: Facts) -> dict[str, int]:
