@@ -1,0 +1,203 @@
+"""Controllers in the test's process, with Raft's real gRPC behind their listeners."""
+
+import asyncio
+import socket
+
+import pytest
+from tests.compat.servers import HOST, quiet_ports
+from tests.pki import Authority
+
+from odradek.node.broker import Broker
+from odradek.node.config import ConfigError, load_config
+from odradek.node.net.peer import PeerConnection, PeerUnavailableError
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.cluster import DescribeClusterRequest, UnregisterControllerRequest
+from odradek.proto.kafka.messages.metadata import MetadataRequest
+from odradek.proto.kafka.messages.raft import UpdateRaftVoterRequest
+from odradek.raft.grpc_transport import GrpcTransport
+
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
+
+
+class Controllers:
+    def __init__(self, folder):
+        self.folder = folder
+        self.ports = dict(enumerate(quiet_ports(3), 1))
+        self.nodes, self.starts = {}, {}
+
+    def voters(self, *node_ids):
+        return {"controller.quorum.voters": ",".join(f"{one}@{HOST}:{self.ports[one]}" for one in node_ids)}
+
+    def servers(self, *node_ids):
+        return {
+            "controller.quorum.bootstrap.servers": ",".join(f"{HOST}:{self.ports[one]}" for one in node_ids)
+        }
+
+    def launch(self, number, settings, protocol="PLAINTEXT"):
+        own = {
+            "process.roles": "controller",
+            "node.id": number,
+            "controller.listener.names": "CONTROLLER",
+            "listeners": f"CONTROLLER://{HOST}:{self.ports[number]}",
+            "listener.security.protocol.map": f"CONTROLLER:{protocol}",
+            "metadata.log.dir": self.folder / f"metadata{number}",
+            "odradek.coordinator.shards": 1,
+        }
+        assignments = [f"{name}={value}" for name, value in (own | settings).items()]
+        node = Broker(load_config(data=str(self.folder / str(number)), assignments=assignments).config)
+        self.nodes[number], self.starts[number] = node, asyncio.create_task(node.start())
+        return self.starts[number]
+
+    async def ask(self, number, request, version):
+        connection = PeerConnection(memoryview(bytearray(1 << 18)))
+        await asyncio.get_running_loop().create_connection(lambda: connection, HOST, self.ports[number])
+        try:
+            return await connection.request(request, version, 20_000)
+        finally:
+            connection.close()
+
+    async def described(self, number):
+        answer = await self.ask(number, DescribeClusterRequest(endpoint_type=2), 2)
+        return answer.controller_id, {one.broker_id: one.port for one in answer.brokers}
+
+    async def stop(self, number):
+        start, node = self.starts.pop(number), self.nodes.pop(number)
+        start.cancel()
+        await asyncio.wait([start])
+        if not start.cancelled() and start.exception() is None:
+            await node.stop()
+
+
+@pytest.fixture
+async def controllers(tmp_path):
+    controllers = Controllers(tmp_path)
+    yield controllers
+    for number in list(controllers.nodes):
+        await controllers.stop(number)
+
+
+async def until(is_so):
+    async with asyncio.timeout(30):
+        while not is_so():  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+async def test_the_listener_serves_what_controllers_serve(controllers):
+    await controllers.launch(1, controllers.voters(1) | {"max.connections": 0})
+    keys = {one.api_key for one in (await controllers.ask(1, ApiVersionsRequest(), 0)).api_keys}
+    assert {ApiKey.CREATE_TOPICS, ApiKey.DESCRIBE_CONFIGS, ApiKey.BROKER_HEARTBEAT, ApiKey.ENVELOPE} <= keys
+    assert not keys & {ApiKey.METADATA, ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.OPEN_RAFT_STREAM}
+    with pytest.raises(PeerUnavailableError, match="closed by the other node"):
+        await controllers.ask(1, MetadataRequest(), 12)
+    brokers = await controllers.ask(1, DescribeClusterRequest(endpoint_type=1), 2)
+    assert brokers.error_code == ErrorCode.MISMATCHED_ENDPOINT_TYPE
+    assert await controllers.described(1) == (1, {1: controllers.ports[1]})
+
+
+async def test_voters_are_described_before_the_election_and_after(controllers):
+    ports = {number: controllers.ports[number] for number in (1, 2)}
+    first = controllers.launch(1, controllers.voters(1, 2))
+    await until(lambda: controllers.nodes[1]._quorum.groups)
+    assert await controllers.described(1) == (-1, ports)
+    await asyncio.gather(first, controllers.launch(2, controllers.voters(1, 2)))
+    assert await controllers.described(1) == await controllers.described(2) == (1, ports)
+
+
+async def test_an_address_that_is_taken_is_named(controllers):
+    port = controllers.ports[1]
+    with (
+        socket.create_server((HOST, port)),
+        pytest.raises(ConfigError, match=f"cannot listen on {HOST}:{port}"),
+    ):
+        await controllers.launch(1, controllers.voters(1))
+
+
+def secured(authority, protocol, name):
+    """The settings of a node whose principal is User:NAME. Only `node` is a super user."""
+    if protocol == "PLAINTEXT":
+        return AUTHORIZER | {"super.users": "User:ANONYMOUS" if name == "node" else "User:node"}
+    login = f'username="{name}" password="secret" user_node="secret" user_stranger="secret"'
+    return {
+        **authority.node_properties(authority.issue(f"CN={name}")),
+        **AUTHORIZER,
+        "super.users": "User:node",
+        "ssl.client.auth": "required",
+        "ssl.principal.mapping.rules": "RULE:^CN=(.*)$/$1/",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.controller.protocol": "PLAIN",
+        "listener.name.controller.plain.sasl.jaas.config": "org.apache.kafka.common.security.plain.PlainLoginModule"
+        f" required {login};",
+    }
+
+
+@pytest.mark.parametrize("protocol", ["SSL", "SASL_PLAINTEXT", "SASL_SSL"])
+async def test_secured_controllers_found_a_cluster(controllers, tmp_path, protocol):
+    settings = secured(Authority(tmp_path), protocol, "node") | controllers.servers(1, 2)
+    await asyncio.gather(*(controllers.launch(number, settings, protocol) for number in (1, 2)))
+    first, second = (node._services.image for node in controllers.nodes.values())
+    assert first.cluster_id == second.cluster_id != ""
+
+
+@pytest.mark.parametrize("protocol", ["PLAINTEXT", "SSL", "SASL_PLAINTEXT"])
+async def test_both_nodes_say_why_a_stranger_is_refused(controllers, tmp_path, caplog, protocol):
+    authority = Authority(tmp_path)
+    for number, name in ((1, "node"), (2, "stranger")):
+        controllers.launch(number, secured(authority, protocol, name) | controllers.voters(1, 2), protocol)
+
+    def told(words):
+        return any(words in line and "super.users" in line for line in caplog.messages)
+
+    await until(lambda: told(f"connection from {HOST}:") and told("rejects the connection of this node"))
+    assert not any(start.done() for start in controllers.starts.values())
+
+
+async def test_the_port_behind_the_listener_takes_no_node(controllers, caplog):
+    controllers.launch(1, controllers.voters(1, 2))
+    relay = controllers.nodes[1]._quorum.relay
+    await until(lambda: relay.port)
+    found = []
+    direct = GrpcTransport(2, str, {1: (HOST, relay.port)}, print, print, found.append)
+    await direct.start(HOST, 0)
+    try:
+        await until(lambda: "this node: Raft's connections must come through" in caplog.text)
+    finally:
+        await direct.stop()
+    assert not found
+
+
+async def test_an_observer_registers_keeps_its_id_and_is_unregistered(controllers, caplog):
+    async def unregister(node_id):
+        return (await controllers.ask(1, UnregisterControllerRequest(controller_id=node_id), 0)).error_code
+
+    await controllers.launch(1, controllers.voters(1))
+    await controllers.launch(2, controllers.servers(1))
+    assert await controllers.described(1) == (1, {number: controllers.ports[number] for number in (1, 2)})
+    assert "rejec" not in caplog.text
+    for node_id, host, error in (
+        (1, HOST, ErrorCode.DUPLICATE_VOTER),
+        (2, HOST, ErrorCode.DUPLICATE_VOTER),
+        (3, "a,b", ErrorCode.INVALID_REQUEST),
+    ):
+        listener = UpdateRaftVoterRequest.Listener(name="CONTROLLER", host=host, port=controllers.ports[3])
+        request = UpdateRaftVoterRequest(
+            cluster_id=None, voter_id=node_id, voter_directory_id=b"d" * 16, listeners=[listener]
+        )
+        assert (await controllers.ask(1, request, 0)).error_code == error
+    await controllers.stop(2)
+    assert await unregister(1) == ErrorCode.INVALID_REQUEST
+    assert [await unregister(2), await unregister(2)] == [0, ErrorCode.CONTROLLER_ID_NOT_REGISTERED]
+    quorum = controllers.nodes[1]._quorum
+    assert quorum.metadata.membership.members == quorum.peers.addresses.keys() == {1}
+
+
+async def test_controllers_of_other_clusters_are_named(controllers, caplog):
+    same_id = {"odradek.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg"}
+    for number in (1, 2):
+        await controllers.launch(number, controllers.servers(number) | same_id)
+    await controllers.stop(2)
+    await controllers.launch(2, controllers.servers(1, 2))
+    await until(lambda: "where node 1 belongs to another cluster" in caplog.text)
+    with pytest.raises(ConfigError, match="names controllers of cluster MkU3OEVBNTcwNTJENDM2Qg"):
+        await controllers.launch(3, controllers.servers(1) | {"odradek.cluster.id": "AkU3OEVBNTcwNTJENDM2Qg"})
