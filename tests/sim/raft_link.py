@@ -22,6 +22,7 @@ from tests.sim.network import Machine, Network, SimServer
 from odradek.node.ports import Address, Batch, OnAsk
 from odradek.raft.greeting import History
 from odradek.raft.ports import NotAskedError, Relay
+from odradek.storage.disk import DiskError
 
 _ASK_PORT = 9099
 _RECONNECT_US = 200_000
@@ -166,10 +167,19 @@ class RaftLink:
 
         def deliver() -> None:
             link = directory.links.get((address[0], _ASK_PORT))
-            if link is not None:
+            if link is not None and link.greets(self):
                 link.on_batch(batch)
 
         directory.network.send(self.machine, target, deliver)
+
+    def greets(self, sender: RaftLink) -> bool:
+        """A node without a log takes the history of the others, as in `GrpcTransport.on_hello`."""
+        try:
+            if sender.history.ids > self.history.ids and self.history.is_blank():
+                self.history.adopt(sender.history.ids)
+        except DiskError:
+            return False
+        return True
 
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
         """See `RaftTransport.ask`."""

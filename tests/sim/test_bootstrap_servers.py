@@ -67,14 +67,6 @@ def test_fresh_nodes_found_one_cluster_and_emptied_ones_no_second(world, caplog)
     assert world.cluster_ids() == {founded}
 
 
-def test_nodes_whose_lists_differ_do_not_found_a_cluster(world, caplog):
-    world.launch(1, 1, 2)
-    world.launch(2, 1, 2, 3)
-    world.launch(3, 2, 3)
-    world.run(5)
-    assert world.cluster_ids() == {""} and "use the same setting on all" in caplog.text
-
-
 def test_one_node_becomes_three_while_clients_work(world):
     world.invariants.replicas.min_insync = 1
     observer = world.launch(2, 1, 2, **ONE_REPLICA)  # it is there first, and must not found anything

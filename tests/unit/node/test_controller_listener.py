@@ -192,6 +192,24 @@ async def test_an_observer_registers_keeps_its_id_and_is_unregistered(controller
     assert quorum.metadata.membership.members == quorum.peers.addresses.keys() == {1}
 
 
+@pytest.mark.parametrize(
+    ("servers", "settings", "reason"),
+    [
+        ((2, 3), {}, "use the same setting on all"),
+        ((1, 2, 3), {"node.id": 1}, "two of them have the same node.id"),
+    ],
+)
+async def test_nodes_that_disagree_found_no_cluster(
+    controllers, caplog, monkeypatch, servers, settings, reason
+):
+    monkeypatch.setattr("odradek.node.dynamic_quorum._QUIET_S", 0)
+    for number in (1, 2):
+        controllers.launch(number, controllers.servers(1, 2, 3))
+    controllers.launch(3, controllers.servers(*servers) | settings)
+    await until(lambda: reason in caplog.text)
+    assert not any(node._services.image.cluster_id for node in controllers.nodes.values())
+
+
 async def test_controllers_of_other_clusters_are_named(controllers, caplog):
     same_id = {"odradek.cluster.id": "MkU3OEVBNTcwNTJENDM2Qg"}
     for number in (1, 2):

@@ -10,7 +10,6 @@ import socket
 from typing import Final
 
 from odradek.node.config.node_config import NodeConfig
-from odradek.proto.kafka.config_types import ConfigError
 
 EVERYWHERE: Final = ("", "0.0.0.0", "::")
 
@@ -48,8 +47,3 @@ def _is_here(address: str) -> bool:
     except OSError:
         return False
     return True
-
-
-def look_for_other_controllers(config: NodeConfig, *, has_metadata: bool) -> None:
-    if not (config.quorum_voters or has_metadata) and other_controllers(config):
-        raise ConfigError("controller.quorum.bootstrap.servers names other controllers")

@@ -102,11 +102,9 @@ class RaftPeers:
         # A forced node starts even if the others have given it up, and takes no history over.
         transport.history = History(history.ids, history.is_blank) if known.given_up else history
         transport.former_peers = _by_id(known.moved_from)
-        transport.relay = self.relay if self.relay.dialer else None
+        transport.relay = self.relay
         try:
-            await transport.start(
-                *((LOOPBACK, 0) if self.relay.dialer else self._config.controller_listeners[0][1:3])
-            )
+            await transport.start(LOOPBACK, 0)
         except OSError as error:
             raise ConfigError(f"Raft needs a port on {LOOPBACK}: {error}") from None
         self.relay.port = transport.port

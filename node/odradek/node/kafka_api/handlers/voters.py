@@ -34,6 +34,7 @@ from odradek.proto.kafka.messages.raft import (
     UpdateRaftVoterResponse,
 )
 from odradek.proto.kafka.schema import ZERO_UUID
+from odradek.raft.core.status import Status
 
 METADATA_TOPIC: Final = "__cluster_metadata"
 
@@ -78,8 +79,25 @@ async def describe_quorum(
                 for name, host, port in _listeners(node, member.node_id)
             ]
             response.nodes.append(response.Node(node_id=member.node_id, listeners=listeners))
+    partition.observers += _brokers_that_observe(node, status)
     response.topics = [response.TopicData(topic_name=METADATA_TOPIC, partitions=[partition])]
     return response
+
+
+def _brokers_that_observe(node: Services, status: Status) -> list[DescribeQuorumResponse.ReplicaState]:
+    """Brokers without the role controller are no members of the Raft group: they poll its entries."""
+    members = {member.node_id for member in status.members}
+    return [
+        DescribeQuorumResponse.ReplicaState(
+            replica_id=broker_id,
+            replica_directory_id=_directory_id(node, broker_id),
+            log_end_offset=index + 1,
+            last_fetch_timestamp=polled_ms,
+            last_caught_up_timestamp=polled_ms if index >= status.commit_index else -1,
+        )
+        for broker_id, (index, polled_ms) in sorted(node.feed.observers().items())
+        if broker_id not in members
+    ]
 
 
 async def add_raft_voter(

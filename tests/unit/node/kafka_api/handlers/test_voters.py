@@ -59,7 +59,8 @@ async def add(kafka, voter_id, port=9093, **more):
     return await change(kafka, "ADD", voter_id, listeners=listeners, **more)
 
 
-async def test_the_quorum_is_described_with_offsets_and_wall_times(kafka, quorum):
+async def test_the_quorum_is_described_with_offsets_and_wall_times(kafka, quorum, monkeypatch):
+    monkeypatch.setattr(kafka.node.feed, "observers", lambda: {8: (10, 900), 7: (9, 800), 2: (1, 1)})
     response = await describe(kafka, "__cluster_metadata", 0)
     (partition,) = response.topics[0].partitions
     assert pick(partition, "leader_id leader_epoch high_watermark") == (1, 3, 11)
@@ -68,7 +69,11 @@ async def test_the_quorum_is_described_with_offsets_and_wall_times(kafka, quorum
         (2, DIRECTORY, 13, 1040, 1030),
         (3, NO_ID, 8, 1020, -1),
     ]
-    assert pick(partition.observers, fields) == [(4, NO_ID, 1, -1, -1)]
+    assert pick(partition.observers, fields) == [
+        (4, NO_ID, 1, -1, -1),
+        (7, NO_ID, 10, 800, -1),
+        (8, NO_ID, 11, 900, 900),
+    ]
     assert pick(response.nodes, "node_id") == [1, 2, 3]
     assert pick(response.nodes[1].listeners, "name host port") == [("C", "host2", 9093)]
     for name, *indexes in (("t", 0), ("__cluster_metadata", 1), ("__cluster_metadata", 0, 1)):
