@@ -173,7 +173,9 @@ class RaftLink:
         directory.network.send(self.machine, target, deliver)
 
     def greets(self, sender: RaftLink) -> bool:
-        """A node without a log takes the history of the others, as in `GrpcTransport.on_hello`."""
+        """As `GrpcTransport.on_hello`: only peers are heard, and a node without a log takes their history."""
+        if sender.node_id not in self._peers:
+            return False
         try:
             if sender.history.ids > self.history.ids and self.history.is_blank():
                 self.history.adopt(sender.history.ids)

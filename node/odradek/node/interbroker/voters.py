@@ -89,11 +89,16 @@ class VoterChanges:
 
     async def forget(self, node_id: int) -> None:
         """Send nothing more to a node that only learns. Raises ControllerError."""
-        membership = self._metadata.membership
-        try:
-            await self._metadata.change_membership(membership.incoming, membership.learners - {node_id})
-        except RaftError as error:
-            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, str(error)) from None
+
+        def is_forgotten() -> bool:
+            membership = self._metadata.membership
+            if node_id in membership.learners and not membership.is_joint:
+                learners = membership.learners - {node_id}
+                self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+            return node_id not in membership.learners and self._metadata.is_membership_committed
+
+        if not await _until(is_forgotten, CATCH_UP_MS):
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, f"node {node_id} is still an observer")
 
     def _log_failure(self, work: asyncio.Future[None]) -> None:
         if not work.cancelled() and (error := work.exception()) is not None:
