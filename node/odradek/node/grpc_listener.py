@@ -28,13 +28,13 @@ def bind_grpc_listener(
     services: Services,
     between: Callable[[Servicer], Servicer] | None = None,
 ) -> GrpcServer | None:
-    """The server, bound to its port but not started; None without `odradek.grpc.listener`.
+    """The server, bound to its port but not started; None without `odradek.grpc.listener` or the broker role.
 
     `between` gives the servicer to call in the place of one.
 
-    Raises ConfigError where it cannot listen.
+    Raises ConfigError where it cannot listen, or cannot be secured as the settings say.
     """
-    if config.grpc_listener is None:
+    if config.grpc_listener is None or not config.is_broker:
         return None
     for name in (GRPC_LISTENER, GRPC_NODES_LISTENER):
         if any(listener.name == name for listener in config.listeners):
@@ -47,8 +47,10 @@ def bind_grpc_listener(
     host, port = config.grpc_listener
     try:
         server.bind(host, port)
-    except OSError as error:
-        refusal = cannot_listen(format_address(host, port), "--grpc or odradek.grpc.listener", error)
+    except (OSError, ConfigError) as error:
+        refusal = error
+        if isinstance(error, OSError):
+            refusal = cannot_listen(format_address(host, port), "--grpc or odradek.grpc.listener", error)
         if config.grpc_required:
             raise refusal from None
         log.warning("this node starts without gRPC: %s", refusal)
@@ -61,9 +63,10 @@ def grpc_endpoints(config: NodeConfig, server: GrpcServer) -> dict[str, Endpoint
     # Why that host: what `advertised.listeners` names may be for clients alone.
     hosts = {voter.node_id: voter.host for voter in config.quorum_voters}
     nodes = _reachable(config, server, hosts.get(config.node_id, "")), server.port
+    protocol = config.security_of(GRPC_LISTENER).protocol
     return {
-        GRPC_LISTENER: Endpoint(*_advertised(config, server), "PLAINTEXT"),
-        GRPC_NODES_LISTENER: Endpoint(*nodes, "PLAINTEXT"),
+        GRPC_LISTENER: Endpoint(*_advertised(config, server), protocol),
+        GRPC_NODES_LISTENER: Endpoint(*nodes, protocol),
     }
 
 

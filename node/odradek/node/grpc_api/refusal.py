@@ -82,6 +82,10 @@ _STATUS: Final[Mapping[ErrorCode, StatusCode]] = {
     _E.CLUSTER_AUTHORIZATION_FAILED: StatusCode.PERMISSION_DENIED,
     _E.TOPIC_AUTHORIZATION_FAILED: StatusCode.PERMISSION_DENIED,
     _E.GROUP_AUTHORIZATION_FAILED: StatusCode.PERMISSION_DENIED,
+    _E.TRANSACTIONAL_ID_AUTHORIZATION_FAILED: StatusCode.PERMISSION_DENIED,
+    _E.SASL_AUTHENTICATION_FAILED: StatusCode.UNAUTHENTICATED,
+    _E.SECURITY_DISABLED: StatusCode.FAILED_PRECONDITION,
+    _E.UNACCEPTABLE_CREDENTIAL: StatusCode.INVALID_ARGUMENT,
     _E.BROKER_NOT_AVAILABLE: StatusCode.UNAVAILABLE,
     _E.UNSUPPORTED_VERSION: StatusCode.UNIMPLEMENTED,
     _E.REQUEST_TIMED_OUT: StatusCode.DEADLINE_EXCEEDED,
@@ -124,6 +128,10 @@ _SENTENCES: Final[Mapping[ErrorCode, str]] = {
     _E.FENCED_LEADER_EPOCH: "the leader epoch is older than the partition's",
     _E.UNKNOWN_LEADER_EPOCH: "the leader epoch is newer than what this node knows",
     _E.KAFKA_STORAGE_ERROR: "the log directory of the partition is offline",
+    _E.CLUSTER_AUTHORIZATION_FAILED: "the ACLs of the cluster do not allow this",
+    _E.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the topic do not allow this",
+    _E.GROUP_AUTHORIZATION_FAILED: "the ACLs of the group do not allow this",
+    _E.TRANSACTIONAL_ID_AUTHORIZATION_FAILED: "the ACLs of the transactional id do not allow this",
     _E.INVALID_REQUIRED_ACKS: "acks must be ACKS_ALL or ACKS_LEADER",
 }
 

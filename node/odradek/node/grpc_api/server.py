@@ -3,29 +3,30 @@
 Decides nothing about what is asked. Besides the services of `odradek.v1` it offers reflection and `grpc.health.v1`
 (per service, and "" for the node). Invariants: a servicer's bug costs its call (INTERNAL), not the node; when the
 server stops, calls that wait end with UNAVAILABLE before their connections are closed.
-
-Errors: OSError where it cannot listen.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
 import grpc
 import grpc.aio
-from grpc_health.v1 import health, health_pb2, health_pb2_grpc
-from grpc_reflection.v1alpha import reflection
+from grpc_health.v1 import health, health_pb2
 
 from odradek.node.app.cluster import GRPC_LISTENER
 from odradek.node.app.context import RequestContext
+from odradek.node.app.logins import Login
 from odradek.node.config.listeners import format_address
 from odradek.node.grpc_api.large_messages import encode, long_lists
 from odradek.node.grpc_api.methods import Call, Method, Servicer, Shape
-from odradek.node.grpc_api.refusal import DETAILS_KEY, RefusalError, details, refused
+from odradek.node.grpc_api.refusal import DETAILS_KEY, RefusalError, details, invalid, refused
+from odradek.node.grpc_api.security import GrpcSecurity
+from odradek.node.grpc_api.standard_services import standard_servicers
+from odradek.node.grpc_api.throttle import Throttle
 from odradek.node.grpc_api.transfers import Transfers
 from odradek.node.runtime.memory_limit import Claim
 from odradek.node.services import Services
@@ -66,20 +67,27 @@ class GrpcServer:
         return format_address(self.host, self.port)
 
     def bind(self, host: str, port: int) -> None:
-        """Take the port. The server answers after `start`. Raises OSError."""
+        """Take the port. The server answers after `start`. Raises OSError or ConfigError."""
+        self._security = GrpcSecurity(self._node)
         logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
         server = grpc.aio.server(options=self._options(), maximum_concurrent_rpcs=CALLS_MAX)
+        check = grpc.stream_unary_rpc_method_handler(
+            self._check_health,
+            health_pb2.HealthCheckRequest.FromString,
+            health_pb2.HealthCheckResponse.SerializeToString,
+        )
+        served = [grpc.method_handlers_generic_handler(health.SERVICE_NAME, {"Check": check})]
         names = [servicer.service for servicer in self._servicers]
-        for servicer in self._servicers:
-            handlers = {method.name: self._handler(servicer.service, method) for method in servicer.methods}
-            server.add_generic_rpc_handlers(
-                (grpc.method_handlers_generic_handler(servicer.service, handlers),)
-            )
-        health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
-        names += [health.SERVICE_NAME, reflection.SERVICE_NAME]
-        reflection.enable_server_reflection(names, server)
+        for service, methods in (*self._servicers, *standard_servicers(self._health, names)):
+            handlers = {method.name: self._handler(service, method) for method in methods}
+            served.append(grpc.method_handlers_generic_handler(service, handlers))
+        server.add_generic_rpc_handlers(served)
+        address, credentials = format_address(host or "::", port), self._security.credentials
         try:
-            bound = server.add_insecure_port(format_address(host or "::", port))
+            if credentials is None:
+                bound = server.add_insecure_port(address)
+            else:
+                bound = server.add_secure_port(address, credentials)
         except RuntimeError:
             bound = 0
         if bound == 0:
@@ -109,33 +117,29 @@ class GrpcServer:
     # -- calls
 
     def _handler(self, service: str, method: Method) -> Any:
-        make = {
-            Shape.UNARY: grpc.unary_unary_rpc_method_handler,
-            Shape.CLIENT_STREAM: grpc.stream_unary_rpc_method_handler,
-            Shape.BIDIRECTIONAL: grpc.stream_stream_rpc_method_handler,
-        }[method.shape]
+        """gRPC reads the request of a unary handler before it calls it. As a stream, the request stays with the
+        client until the login and the quotas allow it."""
+        is_stream = method.shape is Shape.BIDIRECTIONAL
+        make = grpc.stream_stream_rpc_method_handler if is_stream else grpc.stream_unary_rpc_method_handler
         return make(partial(self._serve, service, method))
 
-    async def _serve(self, service: str, method: Method, request: Any, context: Any) -> Any:
+    async def _check_health(self, _requests: Any, context: Any) -> Any:
+        """Needs no login. Where strangers are not served, their request is not read: they get the node's status."""
+        request = grpc.aio.EOF if self._security.needs_login else await context.read()
+        return await self._health.Check(request or health_pb2.HealthCheckRequest(), context)
+
+    async def _serve(self, service: str, method: Method, _requests: Any, context: Any) -> Any:
         """The boundary of a call: its response, or a status."""
         task = asyncio.current_task()
         assert task is not None
         self._calls.add(task)
-        call, transfers = self._call(context), self._transfers
+        call = None
         try:
-            if method.shape is Shape.UNARY:
-                given = await transfers.receive(method, request, call.claim)
-            else:
-                given = _Stream(transfers, method, call, context)
-            response = await method.call(call, given)
-            if response is None:  # the method has written its responses
-                return None
-            if type(response) is not bytes:
-                response = (
-                    await run(encode(response)) if long_lists(response) else response.SerializeToString()
-                )
-            transfers.hold(call, response, call.claim)
-            return response
+            call, login = await self._call(context)
+            stream = _Stream(self._transfers, method, call, context)
+            if login.expires_ms is None or method.shape is Shape.UNARY:
+                return await stream.serve()
+            return await _until_expiry(stream.serve(), login.expires_ms - self._node.wall_ms())
         except RefusalError as refusal:
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
@@ -150,27 +154,30 @@ class GrpcServer:
             await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, message))
         finally:
             self._calls.discard(task)
-            if call.claim.size:  # gRPC sends the response later in this task
+            if call is not None and call.claim.size:  # gRPC sends the response later in this task
                 task.add_done_callback(lambda _: call.claim.release())
-            else:
+            elif call is not None:
                 call.claim.release()
 
-    def _call(self, context: Any) -> Call:
+    async def _call(self, context: Any) -> tuple[Call, Login]:
         metadata = dict(context.invocation_metadata() or ())
         peer = context.peer()
+        client_host = _host_of(peer)
+        login = await self._security.identify(context, metadata, client_host)
         host, port = self._own_address()
         client = RequestContext(
             client_id=metadata.get(CLIENT_ID_KEY),
-            principal="User:ANONYMOUS",
+            principal=login.principal,
             listener=GRPC_LISTENER,
             local_host=host,
             local_port=port,
             connection_id=peer,
-            client_host=_host_of(peer),
+            client_host=client_host,
+            is_token_login=login.is_token,
         )
         remaining_s = context.time_remaining()
         deadline_s = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
-        return Call(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata)
+        return Call(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata), login
 
     def _options(self) -> list[tuple[str, Any]]:
         return [
@@ -195,24 +202,58 @@ class _Stream:
         self._method = method
         self._call = call
         self._context = context
+        self._throttle = Throttle(call, method.name)
+
+    async def serve(self) -> bytes | None:
+        """The response. None if the method has written its responses."""
+        await self._throttle.begin()
+        return await self._throttle.timed(self._respond())
+
+    async def _respond(self) -> bytes | None:
+        given = await self.read() if self._method.shape is Shape.UNARY else self
+        if given is None:
+            raise invalid("the call ended before its request")
+        response = await self._method.call(self._call, given)
+        if response is None:
+            return None
+        if type(response) is not bytes:
+            response = await run(encode(response)) if long_lists(response) else response.SerializeToString()
+        data: bytes = response
+        self._transfers.hold(self._call, data, self._call.claim)
+        self._throttle.on_response(len(data))
+        return data
 
     async def read(self) -> Any | None:
         self._call.claim.release()
+        await self._throttle.before_request()
         data = await self._context.read()
-        return (
-            None
-            if data is grpc.aio.EOF
-            else await self._transfers.receive(self._method, data, self._call.claim)
-        )
+        if data is grpc.aio.EOF:
+            return None
+        request = await self._transfers.receive(self._method, data, self._call.claim)
+        await self._throttle.on_request(request, len(data))
+        return request
 
     async def write(self, response: Any) -> None:
         claim = Claim(self._call.node.memory)
         try:
             response = response.SerializeToString()  # which frees the message
             self._transfers.hold(self._call, response, claim)
+            self._throttle.on_response(len(response))
             await self._context.write(response)
         finally:
             claim.release()
+        del response
+        await self._throttle.before_response()
+
+
+async def _until_expiry(serving: Awaitable[bytes | None], left_ms: int) -> bytes | None:
+    try:
+        async with asyncio.timeout(left_ms / 1000) as expiry:
+            return await serving
+    except TimeoutError:
+        if not expiry.expired():
+            raise
+    raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, "the login has expired: open a new stream")
 
 
 async def _abort(task: asyncio.Task[Any], context: Any, refusal: RefusalError) -> None:

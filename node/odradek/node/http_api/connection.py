@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from http import HTTPStatus
 from typing import Final, NamedTuple, cast
 
@@ -29,11 +29,17 @@ log = logging.getLogger(__name__)
 
 
 class Request(NamedTuple):
-    """`method` is GET or HEAD; `path` is without the query."""
+    """`method` is GET or HEAD; `path` is without the query. `certificate` is the client's, in DER."""
 
     method: str
     path: str
     accept: str
+    authorization: str | None
+    peer_host: str
+    certificate: bytes | None
+
+    def __repr__(self) -> str:
+        return f"{self.method} {self.path}"
 
 
 class Response(NamedTuple):
@@ -43,6 +49,7 @@ class Response(NamedTuple):
     content_type: str
     chunks: list[bytes]
     claim: Claim | None = None
+    headers: Sequence[tuple[str, str]] = ()
 
 
 def plain(status: HTTPStatus, text: str) -> Response:
@@ -70,11 +77,14 @@ class HttpConnection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._writable = asyncio.Event()
         self._writable.set()
+        self.peer_host = ""
+        self.certificate: bytes | None = None
 
     # -- asyncio's side
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        self.peer_host = (transport.get_extra_info("peername") or ("",))[0]
         if not self._on_open(self):
             self._transport.abort()
             return
@@ -154,15 +164,19 @@ class HttpConnection(asyncio.Protocol):
         """The task boundary of a request: a bug in what answers it costs a 500 and a line in the log."""
         method = request.method.decode("latin-1")
         if method in ("GET", "HEAD"):
+            headers = _header(request, b"accept"), _header(request, b"authorization") or None
+            asked = Request(method, _path(request), *headers, self.peer_host, self.certificate)
             try:
-                response = await self._respond(Request(method, _path(request), _header(request, b"accept")))
+                response = await self._respond(asked)
             except Exception:
                 log.exception("bug: HTTP request %s %s failed", method, _path(request))
                 response = plain(
                     HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: the log of the node has the details\n"
                 )
         else:
-            response = plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n")
+            response = plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n")._replace(
+                headers=[("allow", "GET, HEAD")]
+            )
         try:
             await self._send(response, with_body=method != "HEAD")
         except asyncio.CancelledError:
@@ -237,9 +251,8 @@ def _head(response: Response, *, close: bool = False) -> h11.Response:
         ("content-type", response.content_type),
         ("content-length", str(sum(map(len, response.chunks)))),
         ("cache-control", "no-store"),
+        *response.headers,
     ]
-    if response.status is HTTPStatus.METHOD_NOT_ALLOWED:
-        headers.append(("allow", "GET, HEAD"))
     if close:
         headers.append(("connection", "close"))
     return h11.Response(status_code=int(response.status), headers=headers, reason=response.status.phrase)

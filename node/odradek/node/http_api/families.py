@@ -13,6 +13,8 @@ from typing import Final
 
 from prometheus_client import PLATFORM_COLLECTOR, PROCESS_COLLECTOR, Metric
 
+from odradek.node.app.quotas import Quota
+from odradek.node.config.security import GRPC_LISTENER
 from odradek.node.http_api.groups import write_groups
 from odradek.node.http_api.partitions import PartitionFamilies
 from odradek.node.http_api.sources import Sources
@@ -31,7 +33,17 @@ except metadata.PackageNotFoundError:
 
 def write_all(page: Page, sources: Sources) -> Iterator[None]:
     """Fill the page in short steps. The event loop may run between them."""
-    for write in (_process, _requests, _replication, _listeners, _memory, _log_dirs, _compaction, _raft):
+    for write in (
+        _process,
+        _requests,
+        _replication,
+        _listeners,
+        _security,
+        _memory,
+        _log_dirs,
+        _compaction,
+        _raft,
+    ):
         write(page, sources)
         yield
     yield from _traffic(page, sources)
@@ -115,6 +127,30 @@ def _listeners(page: Page, sources: Sources) -> None:
         refused.add(listener.refused, series)
         received.add(listener.bytes_in, series)
         sent.add(listener.bytes_out, series)
+
+
+def _security(page: Page, sources: Sources) -> None:
+    node = sources.node
+    logins = page.counter("odradek_logins", "Successful logins")
+    failures = page.counter("odradek_failed_logins", "Refused logins")
+    for family, counts in (logins, node.logins.successes), (failures, node.logins.failures):
+        for (listener, mechanism), count in counts.items():
+            family.add(count, labels(listener=listener, mechanism=mechanism))
+    handshakes = page.counter("odradek_tls_failed_handshakes", "TLS handshakes that failed")
+    expiry = page.gauge(
+        "odradek_tls_certificate_expiry_timestamp_seconds", "When the certificate of a listener expires"
+    )
+    for listener, tls in list(node.certificates.loaded.items()):
+        if listener != GRPC_LISTENER:  # gRPC does not report its handshakes
+            handshakes.add(node.certificates.failed_handshakes[listener], labels(listener=listener))
+        if tls.expires_ms:
+            expiry.add(tls.expires_ms // 1000, labels(listener=listener))
+    denials = page.counter("odradek_denials", "Operations that the ACLs denied")
+    for resource, count in node.access.denials.items():
+        denials.add(count, labels(resource_type=resource))
+    throttled = page.counter("odradek_throttle_seconds", "Throttle time that clients got")
+    for quota in Quota:
+        throttled.add(node.quotas.throttled_ms[quota] / 1000, labels(quota=quota.value))
 
 
 def _memory(page: Page, sources: Sources) -> None:

@@ -1,8 +1,7 @@
 """The HTTP listener of a node: `/metrics`, and `/healthz/live` and `/healthz/ready` for what starts and stops nodes.
 
 Decides which path answers what. A node that is not ready says why, one reason a line; it listens from before it
-joins, so that joining can be watched. Nothing here changes anything, and nothing here is secret, but there is neither
-encryption nor a password: bind it where only operators reach it.
+joins, so that joining can be watched. The health checks need no login.
 """
 
 from __future__ import annotations
@@ -18,6 +17,7 @@ from weakref import WeakValueDictionary
 from odradek.node.config.listeners import cannot_listen, format_address
 from odradek.node.http_api.connection import HttpConnection, Request, Response, plain
 from odradek.node.http_api.families import write_all
+from odradek.node.http_api.security import HttpSecurity
 from odradek.node.http_api.sources import Sources
 from odradek.node.http_api.text import Page
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
@@ -66,7 +66,9 @@ class _Scrape:
 
 class HttpServer:
     def __init__(self, sources: Sources) -> None:
+        """Raises ConfigError."""
         self._sources = sources
+        self._security = HttpSecurity(sources.node)
         self._scrapes: WeakValueDictionary[str, _Scrape] = WeakValueDictionary()
         self._page_bytes = 0
         self._scraping = asyncio.Lock()
@@ -79,7 +81,9 @@ class HttpServer:
         """Answer at `host:port` from now on; an empty host is every address. Raises ConfigError."""
         try:
             self._server = await asyncio.get_running_loop().create_server(
-                lambda: HttpConnection(self._respond, self._admit, self._connections.discard),
+                lambda: self._security.wrap(
+                    HttpConnection(self._respond, self._admit, self._connections.discard)
+                ),
                 host or None,
                 port,
                 reuse_address=True,
@@ -114,11 +118,11 @@ class HttpServer:
     async def _respond(self, request: Request) -> Response:
         match request.path:
             case "/metrics":
-                return await self.scrape(request.accept)
+                return await self._security.refusal(request) or await self.scrape(request.accept)
             case "/healthz/live":
-                return _health(self._sources.why_not_alive())
+                return self._health(self._sources.why_not_alive())
             case "/healthz/ready":
-                return _health(self._sources.why_not_ready())
+                return self._health(self._sources.why_not_ready())
             case _:
                 return plain(
                     HTTPStatus.NOT_FOUND,
@@ -149,8 +153,9 @@ class HttpServer:
         claim.hold(self._page_bytes)
         return Response(HTTPStatus.OK, page.content_type, chunks, claim)
 
-
-def _health(problems: Sequence[str]) -> Response:
-    if problems:
-        return plain(HTTPStatus.SERVICE_UNAVAILABLE, "".join(f"{problem}\n" for problem in problems))
-    return plain(HTTPStatus.OK, "ok\n")
+    def _health(self, problems: Sequence[str]) -> Response:
+        if self._security.knows_clients:  # the details may name paths and other nodes
+            problems = [problem.partition(": ")[0] for problem in problems]
+        if problems:
+            return plain(HTTPStatus.SERVICE_UNAVAILABLE, "".join(f"{problem}\n" for problem in problems))
+        return plain(HTTPStatus.OK, "ok\n")

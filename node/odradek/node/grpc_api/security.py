@@ -1,0 +1,105 @@
+"""TLS of the gRPC listener, and who makes a call.
+
+gRPC does the handshakes itself, and its Python API has few options. Where it cannot follow a setting, the listener
+becomes stricter or does not start.
+"""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final
+
+import grpc
+
+from odradek.node.app.logins import Login, LoginError
+from odradek.node.config import ConfigError
+from odradek.node.config.security import GRPC_LISTENER
+from odradek.node.grpc_api.refusal import refused
+from odradek.node.services import Services
+from odradek.proto.kafka.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from odradek.node.security.contexts import Tls
+
+AUTHORIZATION_KEY: Final = "authorization"
+_ANONYMOUS: Final = Login("User:ANONYMOUS")
+_OWN: Final = "listener.name.grpc."
+
+log = logging.getLogger(__name__)
+
+
+class GrpcSecurity:
+    """Raises ConfigError."""
+
+    def __init__(self, node: Services) -> None:
+        self._node = node
+        self._security = node.config.security_of(GRPC_LISTENER)
+        self._requires_certificate = False
+        self.needs_login = self._security.uses_sasl
+        self.credentials = self._credentials() if self._security.uses_tls else None
+        if self.needs_login:
+            node.logins.prepare(GRPC_LISTENER)
+
+    async def identify(self, context: Any, metadata: Mapping[str, Any], client_host: str) -> Login:
+        """`context` is gRPC's. Raises RefusalError."""
+        try:
+            login = _ANONYMOUS if self.credentials is None else self._by_handshake(context.auth_context())
+            if self.needs_login:
+                header = metadata.get(AUTHORIZATION_KEY)
+                return await self._node.logins.by_header(GRPC_LISTENER, header, client_host)
+        except LoginError as error:
+            raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, str(error)) from None
+        return login
+
+    def _by_handshake(self, facts: Mapping[str, list[bytes]]) -> Login:
+        tls = self._node.certificates.of(GRPC_LISTENER)
+        least, most = tls.server_context.minimum_version, tls.server_context.maximum_version
+        if least == most and facts.get("ssl_tls_version") != [least.name.replace("_", ".").encode()]:
+            raise LoginError(f"this listener accepts only {least.name.replace('_', '.')}")
+        pem = facts.get("x509_pem_cert")
+        if not pem and (self._requires_certificate or tls.client_auth == "required"):
+            raise LoginError("this listener requires a client certificate")
+        return _by_certificate(tls, pem[0]) if pem and not self.needs_login else _ANONYMOUS
+
+    def _credentials(self) -> grpc.ServerCredentials:
+        certificates = self._node.certificates
+        tls = certificates.of(GRPC_LISTENER)
+        if self._security.value("ssl.cipher.suites"):
+            raise ConfigError(
+                f"gRPC cannot follow {self._security.name_of('ssl.cipher.suites')}. To accept its own suites"
+                f" (AES-GCM and ChaCha20, with ECDHE), set {_OWN}ssl.cipher.suites to the empty value"
+            )
+        # With a login, an optional certificate decides nothing.
+        is_optional = tls.client_auth == "requested" and not self.needs_login
+        if is_optional:
+            log.warning(
+                "gRPC cannot make a client certificate optional, so the gRPC listener requires one:"
+                " %sssl.client.auth=none admits all clients as User:ANONYMOUS",
+                _OWN,
+            )
+        self._requires_certificate = is_optional or tls.client_auth == "required"
+
+        def if_replaced() -> grpc.ServerCertificateConfiguration | None:
+            """A thread of gRPC calls this before each handshake."""
+            nonlocal tls
+            before, tls = tls, certificates.of(GRPC_LISTENER)
+            return None if tls is before else _configuration(tls)
+
+        return grpc.dynamic_ssl_server_credentials(
+            _configuration(tls), if_replaced, self._requires_certificate
+        )
+
+
+def _configuration(tls: Tls) -> grpc.ServerCertificateConfiguration:
+    return grpc.ssl_server_certificate_configuration([(tls.key_pem, tls.chain_pem)], tls.trusted_pem or None)
+
+
+@lru_cache(maxsize=1024)
+def _by_certificate(tls: Tls, pem: bytes) -> Login:
+    try:
+        return Login(tls.principal(ssl.PEM_cert_to_DER_cert(pem.decode())))
+    except ValueError as error:
+        raise LoginError(f"the client certificate gives no principal: {error}") from None
