@@ -27,6 +27,9 @@ _BYTES: Final = {
     "Consume": Quota.FETCH,
 }
 """By method."""
+_CHARGE_EVERY_S: Final = 0.01
+_PAUSE_S_MAX: Final = 1.0
+"""A quota may be raised while a call waits."""
 
 
 class Throttle:
@@ -63,32 +66,40 @@ class Throttle:
         if self._bytes is Quota.FETCH:
             self._quotas.charge(self._client, Quota.FETCH, size)
 
+    def timed(self, work: Awaitable[Any]) -> Awaitable[Any]:
+        """Charges the time that `work` runs, without the time that it waits."""
+        return self._timed(work) if self._quotas.is_used else work
+
     @types.coroutine
-    def timed(self, work: Awaitable[Any]) -> Generator[Any, Any, Any]:
-        """Awaits `work`, and charges the time that it runs, without the time that it waits."""
-        steps, error = work.__await__(), None
-        while True:
-            began_s = perf_counter()
-            try:
-                awaited = steps.send(None) if error is None else steps.throw(error)
-            except StopIteration as end:
-                return end.value
-            finally:
-                error = None
-                self._quotas.charge(self._client, Quota.REQUEST, perf_counter() - began_s)
-            try:
-                yield awaited
-            except BaseException as thrown:
-                error = thrown
+    def _timed(self, work: Awaitable[Any]) -> Generator[Any, Any, Any]:
+        steps, error, busy_s = work.__await__(), None, 0.0
+        try:
+            while True:
+                began_s = perf_counter()
+                try:
+                    awaited = steps.send(None) if error is None else steps.throw(error)
+                except StopIteration as end:
+                    return end.value
+                finally:
+                    error, busy_s = None, busy_s + perf_counter() - began_s
+                if busy_s >= _CHARGE_EVERY_S:
+                    self._quotas.charge(self._client, Quota.REQUEST, busy_s)
+                    busy_s = 0.0
+                try:
+                    yield awaited
+                except BaseException as thrown:
+                    error = thrown
+        finally:
+            self._quotas.charge(self._client, Quota.REQUEST, busy_s)
 
     async def _wait_for(self, quota: Quota) -> None:
         call = self._call
-        # A loop, because other calls of the client go on meanwhile.
-        while delay_ms := self._quotas.charge(self._client, quota, 0):
-            if call.deadline_s is not None and call.now_s() + delay_ms / 1000 >= call.deadline_s:
+        while self._quotas.is_used and (delay_ms := self._quotas.delay_ms(self._client, quota)):
+            if call.deadline_s is not None and call.now_s() + delay_ms / 1000 >= call.give_up_s:
                 message = f"the client is over its quota {quota.value} for the next {delay_ms} ms"
                 reason = ErrorCode.THROTTLING_QUOTA_EXCEEDED.name
                 raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, reason, message, retry_delay_ms=delay_ms)
-            await asyncio.sleep(delay_ms / 1000)
+            pause_s = min(delay_ms / 1000, _PAUSE_S_MAX)
+            await asyncio.sleep(pause_s)
             if call.deadline_s is None:
-                call.give_up_s += delay_ms / 1000
+                call.give_up_s += pause_s

@@ -24,7 +24,7 @@ from grpc import StatusCode
 from odradek.node.grpc_api.methods import RESPONSE_COPIES, Call, Method
 from odradek.node.grpc_api.refusal import RefusalError, invalid, refused
 from odradek.node.net.tcp_progress import is_sending
-from odradek.node.runtime.memory_limit import SMALL_BYTES, STALL_S, Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import Steps, finish, run, spawn
 
@@ -95,7 +95,8 @@ class Transfers:
                 yield
         if closed:
             self._memory.stalls += closed
-            log.warning("memory is short: closed %d gRPC connections whose clients do not read", closed)
+            text = "memory is short: closed %d gRPC connections whose clients have not read for %s"
+            log.warning(text, closed, "odradek.connections.max.stall.ms")
 
     def _close_if_among(self, descriptor: int, peers: set[tuple[str, int]]) -> bool:
         if not stat.S_ISSOCK(os.fstat(descriptor).st_mode):
@@ -104,7 +105,7 @@ class Transfers:
         with socket.fromfd(descriptor, socket.AF_INET6, socket.SOCK_STREAM) as one:
             own, peer = one.getsockname(), one.getpeername()
             is_among = isinstance(own, tuple) and own[1] == self._port and (_plain(peer[0]), peer[1]) in peers
-            if not is_among or is_sending(one, STALL_S):
+            if not is_among or is_sending(one, self._memory.stall_s):
                 return False
             one.shutdown(socket.SHUT_RDWR)
             return True

@@ -12,6 +12,8 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from tests.apis.grpc_api import Refused
 from tests.unit.node.grpc_api.cluster import until
 
+from odradek.node.app.quotas import Quotas
+from odradek.node.config import load_config
 from odradek.node.grpc_api.methods import Method, Servicer, Shape
 from odradek.node.grpc_api.refusal import refused
 from odradek.node.grpc_api.server import GrpcServer
@@ -30,7 +32,8 @@ class Served:
             Method("Large", self.large, Shape.UNARY, bytes),
         ]
         self.memory = MemoryLimit(1_000_000)
-        node = SimpleNamespace(config=SimpleNamespace(socket_request_max_bytes=300_000), memory=self.memory)
+        config = load_config(data="unused", assignments=["socket.request.max.bytes=300000"]).config
+        node = SimpleNamespace(config=config, memory=self.memory, quotas=Quotas(None, None, None))
         self.server = GrpcServer(node, [Servicer(SERVICE, methods)], lambda: ("a-host", 50051))
 
     async def unary(self, call, request):
