@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Final
 
+from odradek.client.admin_security import SecurityAdmin
 from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, Connection, Method
 from odradek.client.descriptions import (
     Cluster,
@@ -53,7 +54,7 @@ from odradek.v1 import transaction_service_pb2 as transaction_pb
 PAGE_SIZE: Final = 500
 
 
-class Admin:
+class Admin(SecurityAdmin):
     """A connection for administration: `async with Admin("host:port,host:port") as admin`.
 
     `timeout_ms` limits each call with all its retries. Belongs to one event loop."""

@@ -213,6 +213,36 @@ class LogDir(NamedTuple):
     error: OdradekError | None = None
 
 
+class User(NamedTuple):
+    name: str
+    mechanisms: tuple[str, ...]
+
+
+class Acl(NamedTuple):
+    """`Acl("User:alice", "write", "topic", "orders")`. Operations and resource types are Kafka's, in lower case."""
+
+    principal: str
+    operation: str
+    resource_type: str
+    resource_name: str
+    prefixed: bool = False
+    deny: bool = False
+    host: str = "*"
+
+
+class QuotaEntity(NamedTuple):
+    """A user, a client id, both, or an address. "" is the default of its kind."""
+
+    user: str | None = None
+    client_id: str | None = None
+    ip: str | None = None
+
+
+class Quota(NamedTuple):
+    entity: QuotaEntity
+    values: Mapping[str, float]
+
+
 def value_of(cls: Callable[..., ValueT], message: Any, **given: Any) -> ValueT:
     """`cls` with the fields of the same names in `message`, save those given. Lists become tuples."""
     values = {}

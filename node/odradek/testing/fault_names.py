@@ -23,6 +23,7 @@ _SERVICES: Final = (
     "config_service",
     "group_service",
     "cluster_service",
+    "security_service",
 )
 _PACKAGE: Final = "odradek.v1."
 

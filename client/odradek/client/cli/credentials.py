@@ -97,22 +97,30 @@ def security_of(settings: Settings, *, may_ask: bool = True) -> Security | None:
         _read_secret(path)
         chosen["token"] = partial(_read_secret, path)  # its issuer may replace it while the command runs
     if chosen.get("username") and "password" not in chosen:
-        missing = f"user {chosen['username']} needs a password: set ODRADEK_PASSWORD or --password-file"
-        if not may_ask:
-            raise exits.usage(missing)
-        chosen["password"] = ask_password(f"Password of {chosen['username']}: ", missing)
+        if not (may_ask and (os.isatty(0) or sys.stderr.isatty())):
+            raise exits.usage(
+                f"{chosen['username']} needs a password: set ODRADEK_PASSWORD or --password-file"
+            )
+        chosen["password"] = ask_password(f"Password of {chosen['username']}: ")
     try:
         return Security(**chosen)
     except ValueError as error:
         raise exits.usage(str(error)) from None
 
 
-def ask_password(prompt: str, without_terminal: str) -> str:
+def ask_password(prompt: str) -> str:
+    """On the terminal, without an echo."""
+    import signal
     from getpass import getpass
 
-    if not sys.stderr.isatty():
-        raise exits.usage(without_terminal)
-    return getpass(prompt)
+    # asyncio's own handler would end the command only after the line.
+    on_interrupt = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        return getpass(prompt)
+    except EOFError:
+        raise exits.usage("no password was typed") from None
+    finally:
+        signal.signal(signal.SIGINT, on_interrupt)
 
 
 def _read_secret(path: str) -> str:

@@ -13,6 +13,7 @@ from odradek.node.grpc_api import (
     large_messages,
     log_service,
     record_service,
+    security_service,
     topic_service,
     transaction_service,
 )
@@ -23,6 +24,7 @@ from odradek.node.grpc_api.methods import Method, Servicer, Shape
 def servicers() -> list[Servicer]:
     return [
         _servicer(record_service, record_service.MESSAGE_BYTES_MAX),
+        _servicer(security_service, security_service.MESSAGE_BYTES_MAX),
         *map(
             _servicer,
             (log_service, transaction_service, topic_service, config_service, group_service, cluster_service),

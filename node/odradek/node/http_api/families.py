@@ -205,6 +205,8 @@ def _compaction(page: Page, sources: Sources) -> None:
 
 
 def _raft(page: Page, sources: Sources) -> None:
+    if not sources.node.config.is_controller:
+        return
     prefix = "odradek_raft_"
     leads = page.gauge(prefix + "is_leader", "1 if this node leads the Raft group")
     leader = page.gauge(prefix + "leader", "Node id of the leader of the Raft group, -1 if it is not known")

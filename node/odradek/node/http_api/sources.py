@@ -4,7 +4,7 @@ They are read on the loop, also before the node has joined its cluster and while
 
 A node is ready when it has joined its cluster, was not fenced at the last heartbeat, and the controller has confirmed a
 heartbeat within a session: the same conditions allow it to acknowledge records. A node that waits for a quorum is
-alive, because a restart would not help.
+alive, because a restart would not help. A node that is only a controller is ready while it knows the active one.
 """
 
 from __future__ import annotations
@@ -44,6 +44,9 @@ class Sources:
             )
         elif not self.is_joined():
             problems.append("the node has not joined its cluster yet, or is leaving it")
+        elif not self.node.config.is_broker:
+            if self.node.controller.active_controller_id is None:
+                problems.append("the quorum has no active controller")
         elif not self.node.lease.is_held():
             problems.append("no active controller has confirmed a heartbeat within broker.session.timeout.ms")
         return problems

@@ -124,8 +124,8 @@ async def test_requests_wait_for_memory_and_too_many_are_refused(served):
     await until(lambda: not served.memory.used_bytes)
 
 
-async def test_only_the_client_that_does_not_read_is_disconnected(served, monkeypatch, caplog):
-    monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", 0.02)
+async def test_only_the_client_that_does_not_read_is_disconnected(served, caplog):
+    served.memory.stall_s = 0.02
     healthy = served.channel.stream_unary(f"/{SERVICE}/Stream")()
     served.release.set()
     # Without the probe, the client's window stays at 64 KiB.

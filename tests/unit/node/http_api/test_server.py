@@ -151,7 +151,7 @@ async def test_a_page_counts_as_memory_until_its_stalled_reader_is_cut_off(
         yield
 
     monkeypatch.setattr("odradek.node.http_api.server.write_all", write_all)
-    monkeypatch.setattr("odradek.node.runtime.memory_limit.STALL_S", 0.02)
+    node.memory.stall_s = 0.02
     node.memory.limit_bytes = 1_000_000
     await connect(request("/metrics"))
     await until(lambda: node.memory.stalls and not node.memory.used_bytes and not server._connections)
