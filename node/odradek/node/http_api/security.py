@@ -69,11 +69,11 @@ class HttpSecurity:
             except ValueError as error:
                 return plain(HTTPStatus.FORBIDDEN, f"the client certificate gives no principal: {error}\n")
         client = RequestContext(None, principal, HTTP_LISTENER, "", 0, "", request.peer_host)
-        if node.access.allows(client, Operation.DESCRIBE, Resource.CLUSTER):
-            return None
-        return plain(HTTPStatus.FORBIDDEN, f"{principal} needs the permission Describe on the cluster\n")
+        denied = node.access.refusal(
+            client, f"{request.method} {request.path}", Operation.DESCRIBE, Resource.CLUSTER
+        )
+        return None if denied is None else plain(HTTPStatus.FORBIDDEN, f"{denied.message}\n")
 
     def _challenges(self) -> list[tuple[str, str]]:
-        mechanisms = self._security.value("sasl.enabled.mechanisms")
-        assert isinstance(mechanisms, tuple)
+        mechanisms = self._node.logins.listeners[HTTP_LISTENER].names
         return sorted({_BEARER if name == "OAUTHBEARER" else _BASIC for name in mechanisms})

@@ -1,0 +1,161 @@
+"""The secured gRPC listener, as plain grpcio sees it."""
+
+import os
+from contextlib import asynccontextmanager
+
+import grpc.aio
+import pytest
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
+from tests.apis.grpc_api import Refused
+from tests.pki import Authority
+from tests.secured import basic, secured, token
+from tests.unit.node.grpc_api.cluster import until
+
+from odradek.node.config import ConfigError
+from odradek.node.grpc_api.services import servicers
+from odradek.testing import Broker
+from odradek.v1 import record_service_pb2 as pb
+from odradek.v1 import record_service_pb2_grpc
+
+
+@pytest.fixture
+def ca(tmp_path):
+    return Authority(tmp_path)
+
+
+@asynccontextmanager
+async def channel_to(broker, ca, identity=None):
+    pair = () if identity is None else (identity.key_pem().encode(), identity.chain_pem.encode())
+    credentials = grpc.ssl_channel_credentials(ca.pem.encode(), *pair)
+    options = [("grpc.use_local_subchannel_pool", 1), ("grpc.max_send_message_length", -1)]
+    async with grpc.aio.secure_channel(broker.grpc_servers, credentials, options) as channel:
+        yield channel
+
+
+async def outcome(call):
+    try:
+        await call
+    except grpc.aio.AioRpcError as error:
+        return str(Refused.of(error))
+    return "OK"
+
+
+async def publish(channel, *metadata, value=b"v"):
+    request = pb.PublishRequest(topic="t", records=[{"value": value}])
+    return await outcome(
+        record_service_pb2_grpc.RecordServiceStub(channel).Publish(request, metadata=metadata)
+    )
+
+
+async def test_every_method_but_the_health_check_needs_a_login(ca):
+    paths = [f"/{service}/{method.name}" for service, methods in servicers() for method in methods]
+    paths += [
+        "/grpc.health.v1.Health/Watch",
+        "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+    ]
+    async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:
+        for path in paths:
+            said = await outcome(channel.unary_unary(path)(b"", metadata=[("odradek-forwarded", "1")]))
+            assert said.startswith("UNAUTHENTICATED SASL_AUTHENTICATION_FAILED"), path
+        status = await health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest())
+        assert status.status == status.SERVING
+        reflect = reflection_pb2_grpc.ServerReflectionStub(channel).ServerReflectionInfo
+        asked = reflection_pb2.ServerReflectionRequest(list_services="")
+        async for answer in reflect([asked], metadata=[("authorization", basic("alice"))]):
+            assert "odradek.v1.SecurityService" in str(answer)
+        (endpoints,) = (one.endpoints for one in broker._node._services.image.live_brokers)
+        assert endpoints["GRPC"][2] == "SASL_SSL"
+
+
+async def test_the_login_of_each_call_is_its_principal(ca):
+    async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:
+        for header, said in [
+            (basic("root"), "OK"),
+            (basic("alice"), "PERMISSION_DENIED TOPIC_AUTHORIZATION_FAILED"),
+            (basic("root", "wrong"), "UNAUTHENTICATED"),
+            (f"Bearer {token('root')}", "OK"),
+            (f"Bearer {token('alice')}", "PERMISSION_DENIED"),
+            ("Bearer nonsense", "UNAUTHENTICATED"),
+        ]:
+            assert (await publish(channel, ("authorization", header), ("odradek-forwarded", "1"))).startswith(
+                said
+            )
+        assert len(await broker.records("t")) == 2
+
+
+async def test_the_request_of_a_stranger_is_not_read(ca):
+    """A request that was read would be refused for its size."""
+    settings = secured(ca) | {"socket.request.max.bytes": 100_000}
+    async with Broker(settings=settings) as broker, channel_to(broker, ca) as channel:
+        assert (await publish(channel, value=bytes(200_000))).startswith("UNAUTHENTICATED")
+        assert await outcome(channel.unary_unary("/grpc.health.v1.Health/Check")(bytes(200_000))) == "OK"
+        said = await publish(channel, ("authorization", basic("root")), value=bytes(200_000))
+        assert said.startswith("RESOURCE_EXHAUSTED")
+
+
+async def test_a_stream_ends_when_its_login_expires(ca):
+    async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:
+        await broker.create_topic("t")
+        node, metadata = broker._node._services, [("authorization", f"Bearer {token('root', 100)}")]
+        now_ms = node.wall_ms() + 99_700
+        node.wall_ms = lambda: now_ms
+        stream = record_service_pb2_grpc.RecordServiceStub(channel).Consume(metadata=metadata)
+        await stream.write(pb.ConsumeRequest(subscribe={"topics": ["t"]}, credit=1))
+
+        async def read():
+            while await stream.read():
+                pass
+
+        assert "UNAUTHENTICATED SASL_AUTHENTICATION_FAILED: the login has expired" in await outcome(read())
+
+
+@pytest.mark.parametrize("client_auth", ["required", "requested"])
+async def test_a_certificate_gives_the_principal(ca, tmp_path, client_auth, caplog):
+    settings = secured(ca, "SSL") | {
+        "ssl.client.auth": client_auth,
+        "ssl.principal.mapping.rules": "RULE:^CN=(.*),O=Ours$/$1/L",
+    }
+    async with Broker(settings=settings) as broker:
+        for identity, said in [
+            (ca.issue("CN=Root,O=Ours"), "OK"),
+            (ca.issue("CN=alice,O=Ours"), "PERMISSION_DENIED"),
+            (ca.issue("CN=root,O=Theirs"), "UNAUTHENTICATED"),
+            (ca.issue("CN=root,O=Ours", days=-1), "UNAVAILABLE"),
+            (Authority(tmp_path / "other").issue("CN=root,O=Ours"), "UNAVAILABLE"),
+            (None, "UNAVAILABLE"),
+        ]:
+            async with channel_to(broker, ca, identity) as channel:
+                assert (await publish(channel)).startswith(said)
+    assert ("gRPC cannot make a client certificate optional" in caplog.text) == (client_auth == "requested")
+
+
+async def test_certificates_are_replaced_while_connections_go_on(ca, tmp_path):
+    settings, new_ca = secured(ca, "SSL"), Authority(tmp_path / "new")
+    async with Broker(settings=settings) as broker, channel_to(broker, ca) as old:
+        assert await publish(old) == "OK"
+        certificates = broker._node._services.certificates
+        before = certificates.of("GRPC")
+        os.replace(new_ca.issue("CN=node").pem_file(), settings["ssl.keystore.location"])
+        certificates.on_config()
+        await until(lambda: certificates.of("GRPC") is not before)
+        async with channel_to(broker, new_ca) as new, channel_to(broker, ca) as late:
+            assert [await publish(one) for one in (old, new)] == ["OK", "OK"]
+            assert (await publish(late)).startswith("UNAVAILABLE")
+
+
+@pytest.mark.parametrize(("version", "said"), [("TLSv1.3", "OK"), ("TLSv1.2", "accepts only TLSv1.2")])
+async def test_calls_over_a_version_of_tls_that_is_not_enabled_are_refused(ca, version, said):
+    settings = secured(ca, "SSL") | {"ssl.enabled.protocols": version}
+    async with Broker(settings=settings) as broker, channel_to(broker, ca) as channel:
+        assert said in await publish(channel)
+
+
+async def test_cipher_suites_that_grpc_cannot_follow_keep_it_closed(ca, caplog):
+    settings = secured(ca, "SSL") | {"ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"}
+    with pytest.raises(ConfigError, match=r"gRPC cannot follow ssl\.cipher\.suites"):
+        await Broker(settings=settings).start()
+    async with Broker(settings=settings | {"odradek.grpc.required": False}) as broker:
+        assert broker._node.grpc_address is None and "starts without gRPC" in caplog.text
+    async with Broker(settings=settings | {"listener.name.grpc.ssl.cipher.suites": ""}) as broker:
+        assert broker._node.grpc_address
