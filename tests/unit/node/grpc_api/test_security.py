@@ -12,7 +12,6 @@ from tests.pki import Authority
 from tests.secured import basic, secured, token
 from tests.unit.node.grpc_api.cluster import until
 
-from odradek.node.config import ConfigError
 from odradek.node.grpc_api.services import servicers
 from odradek.testing import Broker
 from odradek.v1 import record_service_pb2 as pb
@@ -153,7 +152,7 @@ async def test_calls_over_a_version_of_tls_that_is_not_enabled_are_refused(ca, v
 
 async def test_cipher_suites_that_grpc_cannot_follow_keep_it_closed(ca, caplog):
     settings = secured(ca, "SSL") | {"ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"}
-    with pytest.raises(ConfigError, match=r"gRPC cannot follow ssl\.cipher\.suites"):
+    with pytest.raises(ValueError, match=r"gRPC cannot follow ssl\.cipher\.suites"):
         await Broker(settings=settings).start()
     async with Broker(settings=settings | {"odradek.grpc.required": False}) as broker:
         assert broker._node.grpc_address is None and "starts without gRPC" in caplog.text

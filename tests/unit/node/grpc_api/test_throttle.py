@@ -82,7 +82,7 @@ async def test_a_consume_stream_pauses_after_an_excess(broker):
 
     async def read():
         async for response in stream:
-            offsets.extend(record.offset for record in response.records.records)
+            offsets.extend(one.offset for part in response.records.partitions for one in part.records)
 
     await stream.write(pb.ConsumeRequest(subscribe={"topics": ["t"]}, credit=100))
     reading = asyncio.create_task(read())

@@ -47,13 +47,14 @@ async def test_metrics_need_a_login_and_a_permission_and_count_the_refusals(ca):
         with pytest.raises(OSError):
             await get(broker, None)
         _, page, _ = await get(broker, context, authorization=basic("root"))
+    expires_s = identity.certificate.not_valid_after_utc.timestamp()
     values = dict(line.rsplit(" ", 1) for line in page.splitlines())
     for series, value in {
         'odradek_logins_total{listener="HTTP",mechanism="PLAIN"}': 2,
         'odradek_failed_logins_total{listener="HTTP",mechanism="PLAIN"}': 1,
         'odradek_denials_total{resource_type="CLUSTER"}': 1,
         'odradek_tls_failed_handshakes_total{listener="HTTP"}': 1,
-        'odradek_tls_certificate_expiry_timestamp_seconds{listener="HTTP"}': identity.certificate.not_valid_after_utc.timestamp(),
+        'odradek_tls_certificate_expiry_timestamp_seconds{listener="HTTP"}': expires_s,
         'odradek_throttle_seconds_total{quota="producer_byte_rate"}': 0,
     }.items():
         assert float(values[series]) == value, series
