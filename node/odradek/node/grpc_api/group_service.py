@@ -9,6 +9,7 @@ import asyncio
 from contextlib import suppress
 from typing import Any, Final
 
+from odradek.node.app.fronts import front_of
 from odradek.node.app.own_requests import drained
 from odradek.node.coordinator.group.consumer_protocol import MalformedAssignmentError, decode_assignment
 from odradek.node.coordinator.group.subscription import CONSUMER_PROTOCOL_TYPE
@@ -56,7 +57,7 @@ async def list_groups(call: Call, request: pb.ListGroupsRequest) -> pb.ListGroup
     states = [name for name, number in _STATES.items() if number in request.states]
     if call.is_forwarded:
         return await _groups_at(call, call.node.node_id, states, paging)
-    leaders = call.node.coordinators.leaders()
+    leaders = call.node.calls.fronts.by_shard()
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
     nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
     parts = await asyncio.gather(*(_groups_at(call, node, states, paging) for node in nodes))
@@ -112,7 +113,7 @@ async def get_group(call: Call, request: pb.GetGroupRequest) -> pb.GetGroupRespo
     response = await call.ask(asked)
     (described,) = response.groups
     check(described.error_code, group_id=request.group_id)
-    coordinator_id = call.node.calls.owner(asked)
+    coordinator_id = front_of(call.node.image, call.node.calls.owner(asked))
     group = pb.Group(
         group_id=request.group_id,
         state=_STATES.get(described.group_state),

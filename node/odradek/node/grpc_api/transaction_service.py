@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
+from odradek.node.app.fronts import front_of
 from odradek.node.app.own_requests import drained
 from odradek.node.app.transactions import Member, TransactionCalls, TransactionError
 from odradek.node.controller.topics import CONSUMER_OFFSETS
@@ -85,7 +86,7 @@ async def list_transactions(call: Call, request: pb.ListTransactionsRequest) -> 
     paging = Paging("transactions", sorted(set(request.states)), request.page_size, request.page_token)
     states = [name for name, number in _STATES.items() if number in request.states]
     found: dict[str, pb.TransactionDescription] = {}
-    leaders = call.node.coordinators.leaders()
+    leaders = call.node.calls.fronts.by_shard()
     missing = set(range(len(leaders)))
 
     async def ask(node: int) -> bool:
@@ -153,7 +154,7 @@ async def _describe(call: Call, name: str) -> tuple[Any, int | None]:
     asked = DescribeTransactionsRequest(transactional_ids=[name])
     (described,) = (await call.ask(asked)).transaction_states
     check(described.error_code, transactional_id=name)
-    return described, call.node.calls.owner(asked)
+    return described, front_of(call.node.image, call.node.calls.owner(asked))
 
 
 def _description(described: Any, coordinator_id: int | None) -> pb.TransactionDescription:

@@ -3,6 +3,9 @@
 The lag of a partition comes from the leader of the partition: it knows the high watermark, and its replica of the
 coordinator shard knows what is committed. So no node needs another one, and each lag is reported once. The leader of
 the group's shard reports the members.
+
+A node that is only a broker has no shards. For the partitions that it leads, the leader of the shard reports the
+committed offset, and nobody the lag.
 """
 
 from __future__ import annotations
@@ -33,14 +36,25 @@ def write_groups(
     lag_sums = page.family(Metric(prefix + "lag_sum", f"Sum of the lag {led_here}", "unknown"))
     per_partition = node.config.http_metrics_partitions
 
-    def write_topic(series: str, topic: str, committed: Mapping[int, CommittedOffset]) -> Iterator[None]:
+    voters = (
+        node.quorum.metadata.membership.members if node.config.is_controller and node.quorum.groups else ()
+    )
+
+    def write_topic(
+        series: str, topic: str, committed: Mapping[int, CommittedOffset], is_coordinator: bool
+    ) -> Iterator[None]:
         seen = total = total_lag = 0
         known = node.image.topic(topic)
         ids = (known.topic_id, ZERO_UUID) if known else ()  # not that of a deleted topic with this name
         for partition, commit in committed.items():
             yield
             high_watermark = high_watermarks.get((topic, partition))
-            if high_watermark is None or commit.topic_id not in ids:
+            if commit.topic_id not in ids:
+                continue
+            if high_watermark is None:
+                place = node.image.partition(topic, partition) if is_coordinator and per_partition else None
+                if place is not None and place.leader >= 0 and place.leader not in voters:
+                    offsets.add(commit.offset, f'{series},partition="{partition}"')
                 continue
             # A high watermark from a checkpoint may be older than the commit.
             lag = max(0, high_watermark - commit.offset)
@@ -60,7 +74,9 @@ def write_groups(
         machine = shard.machine(GroupShard)
         for group_id in list(machine.stored.groups):
             for topic, committed in machine.committed_offsets(group_id).items():
-                yield from write_topic(labels(consumergroup=group_id, topic=topic), topic, committed)
+                yield from write_topic(
+                    labels(consumergroup=group_id, topic=topic), topic, committed, shard.is_leading
+                )
             yield
         for group_id in list(machine.groups):
             if (live := machine.groups.get(group_id)) is not None:
