@@ -113,7 +113,7 @@ class Calls:
         self._catch_up = catch_up
         self._is_broker = config.is_broker
         self._has_authorizer = bool(config.value("authorizer.class.name"))
-        self.fronts = Fronts(controller, coordinators, self.call)
+        self._fronts = Fronts(controller, coordinators, self.call)
         self.apis: dict[int | None, Api] = {int(api.key): api for api in table}
         self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
         """By API key: from the arrival of a request on a socket to its response."""
@@ -248,8 +248,13 @@ class Calls:
         if api.owner is Owner.CONTROLLER:
             return self._as_controller(api, context, request, version)
         is_of_shards = api.owner is Owner.COORDINATOR or api.key in LISTINGS
-        if is_of_shards and not context.is_node and self.fronts.are_needed and self._is_fronted(api, request):
-            return self.fronts.pass_on(context, request, version)
+        if (
+            is_of_shards
+            and not context.is_node
+            and self._fronts.are_needed
+            and self._is_fronted(api, request)
+        ):
+            return self._fronts.pass_on(context, request, version)
         answer = api.handler(self._node, context, request, version)
         return answer_of(answer) if isinstance(answer, GeneratorType) else answer
 

@@ -62,9 +62,6 @@ class Fronts:
         leaders = self._coordinators.leaders()
         return any(told is not None if one is None else one not in brokers for one in leaders)
 
-    def by_shard(self) -> list[int | None]:
-        return [front_of(self._controller.image, one) for one in self._coordinators.leaders()]
-
     async def pass_on(self, context: RequestContext, request: Any, version: int) -> Any:
         """The response of the coordinators that own the keys of the request."""
         context, key = replace(context, is_node=True), request.INFO.key

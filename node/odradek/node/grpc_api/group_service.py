@@ -57,7 +57,7 @@ async def list_groups(call: Call, request: pb.ListGroupsRequest) -> pb.ListGroup
     states = [name for name, number in _STATES.items() if number in request.states]
     if call.is_forwarded:
         return await _groups_at(call, call.node.node_id, states, paging)
-    leaders = call.node.calls.fronts.by_shard()
+    leaders = [front_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
     nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
     parts = await asyncio.gather(*(_groups_at(call, node, states, paging) for node in nodes))

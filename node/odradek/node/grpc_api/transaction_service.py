@@ -86,7 +86,7 @@ async def list_transactions(call: Call, request: pb.ListTransactionsRequest) -> 
     paging = Paging("transactions", sorted(set(request.states)), request.page_size, request.page_token)
     states = [name for name, number in _STATES.items() if number in request.states]
     found: dict[str, pb.TransactionDescription] = {}
-    leaders = call.node.calls.fronts.by_shard()
+    leaders = [front_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     missing = set(range(len(leaders)))
 
     async def ask(node: int) -> bool:
