@@ -90,7 +90,7 @@ def kafkajs() -> Path:
     target = _BUILT / "node"
     target.mkdir(parents=True, exist_ok=True)
     changed = False
-    for name in ("package.json", "package-lock.json", "main.js"):
+    for name in ("package.json", "package-lock.json", "main.js", "logins.js"):
         source = (_SOURCES / "node" / name).read_text()
         changed |= not (target / name).exists() or (target / name).read_text() != source
         (target / name).write_text(source)
