@@ -36,9 +36,19 @@ class Call:
     `deadline_s` is the client's, if it has one. The node stops waiting for others earlier, at `give_up_s`.
     `is_forwarded`: the client is a node of a release that forwards gRPC calls.
     `claim` has the memory of the current request, and in the end that of the response. The server releases it.
+    A method that streams records sets `on_throttle`, and learns when its client is over a quota, and when no longer.
     """
 
-    __slots__ = ("claim", "context", "deadline_s", "give_up_s", "is_forwarded", "node", "now_s")
+    __slots__ = (
+        "claim",
+        "context",
+        "deadline_s",
+        "give_up_s",
+        "is_forwarded",
+        "node",
+        "now_s",
+        "on_throttle",
+    )
 
     def __init__(
         self,
@@ -53,6 +63,7 @@ class Call:
         self.context = context
         self.deadline_s = deadline_s
         self.is_forwarded = is_forwarded
+        self.on_throttle: Callable[[bool], None] | None = None
         self.now_s = asyncio.get_running_loop().time
         timeout_s = self.timeout_ms() / 1000
         self.give_up_s = self.now_s() + timeout_s - min(ANSWER_S_MAX, ANSWER_PART * timeout_s)

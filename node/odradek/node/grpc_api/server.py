@@ -242,8 +242,6 @@ class _Stream:
             await self._context.write(response)
         finally:
             claim.release()
-        del response
-        await self._throttle.before_response()
 
 
 async def _until_expiry(serving: Awaitable[bytes | None], left_ms: int) -> bytes | None:

@@ -1,7 +1,7 @@
 """Holds gRPC calls to the quotas of their client.
 
 A call is charged when its work is done. As on a Kafka connection, the node then does not read the client's next
-request until the throttle time is over. A Consume stream pauses after its responses instead.
+request until the throttle time is over. A Consume stream gets no records meanwhile.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ class Throttle:
         self._quotas = call.node.quotas
         self._client = call.context
         self._bytes = _BYTES.get(method)
+        self._is_holding_back = False
 
     async def begin(self) -> None:
         if self._bytes is Quota.FETCH:
@@ -51,10 +52,6 @@ class Throttle:
         if self._bytes is Quota.PRODUCE:
             await self._wait_for(Quota.PRODUCE)
 
-    async def before_response(self) -> None:
-        await self._wait_for(Quota.REQUEST)
-        await self.begin()
-
     async def on_request(self, request: Any, size: int) -> None:
         if self._bytes is Quota.PRODUCE:
             self._quotas.charge(self._client, Quota.PRODUCE, size)
@@ -65,6 +62,17 @@ class Throttle:
     def on_response(self, size: int) -> None:
         if self._bytes is Quota.FETCH:
             self._quotas.charge(self._client, Quota.FETCH, size)
+            if self._quotas.is_used and not self._is_holding_back:
+                self._hold_back()
+
+    def _hold_back(self) -> None:
+        if (on_throttle := self._call.on_throttle) is None:
+            return
+        delay_ms = max(self._quotas.delay_ms(self._client, one) for one in (Quota.FETCH, Quota.REQUEST))
+        self._is_holding_back = delay_ms > 0
+        on_throttle(self._is_holding_back)
+        if delay_ms:
+            asyncio.get_running_loop().call_later(min(delay_ms / 1000, _PAUSE_S_MAX), self._hold_back)
 
     def timed(self, work: Awaitable[Any]) -> Awaitable[Any]:
         """Charges the time that `work` runs, without the time that it waits."""

@@ -76,19 +76,22 @@ async def test_a_stream_of_records_is_read_at_the_rate_of_its_quota(broker):
     assert (await stream).record_count == 3
 
 
-async def test_a_consume_stream_pauses_after_an_excess(broker):
+async def test_a_consume_stream_gets_no_records_after_an_excess_but_other_answers(broker):
     await limit(broker, Quota.FETCH, 500)
-    stream, offsets = broker.service.Consume(metadata=GREEDY), []
+    stream, offsets, events = broker.service.Consume(metadata=GREEDY), [], []
 
     async def read():
         async for response in stream:
+            events.append(response.WhichOneof("event"))
             offsets.extend(one.offset for part in response.records.partitions for one in part.records)
 
-    await stream.write(pb.ConsumeRequest(subscribe={"topics": ["t"]}, credit=100))
+    await stream.write(pb.ConsumeRequest(subscribe={"topics": ["t"], "group_id": "g"}, credit=100))
     reading = asyncio.create_task(read())
     await until(lambda: offsets)
     for _ in range(3):
         await broker.service.Publish(PUBLISH)
+    await stream.write(pb.ConsumeRequest(commit={"offsets": [at("t", offset=1)]}))
+    await until(lambda: "committed" in events)
     assert offsets == [0]
     await limit(broker, Quota.FETCH, None)
     await until(lambda: len(offsets) == 4)

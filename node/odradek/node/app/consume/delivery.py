@@ -67,10 +67,12 @@ class Delivery:
         self._reader = Reader()
         self._dropping: asyncio.TimerHandle | None = None
         self._message_bytes = 0
+        self.is_throttled = False
+        """The client is over a quota, which counts as having no credit."""
 
     @property
     def has_credit(self) -> bool:
-        return self._credit > 0 and self._credit_bytes > 0
+        return self._credit > 0 and self._credit_bytes > 0 and not self.is_throttled
 
     @property
     def _divisor(self) -> int:
