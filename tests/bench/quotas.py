@@ -41,9 +41,8 @@ def offences(server):
     produce = wire.request(wire.PRODUCE, 3, 0, wire.produce_body({written: [0]}, BATCH, acks=1), OFFENDER)
     fetch = wire.request(wire.FETCH, 4, 0, wire.fetch_body(read, 0, 0), OFFENDER)
     partitions = wire.array([struct.pack(">iq", index, wire.LATEST) for index in range(50)])
-    body = struct.pack(">i", -1) + wire.array([wire.string(read) + partitions])
-    # Version 2 is the first with a throttle time, and adds the isolation level.
-    list_offsets = wire.request(wire.LIST_OFFSETS, 2, 0, body[:4] + b"\0" + body[4:], OFFENDER)
+    body = struct.pack(">ib", -1, 0) + wire.array([wire.string(read) + partitions])
+    list_offsets = wire.request(wire.LIST_OFFSETS, 2, 0, body, OFFENDER)
     with server.connect() as connection:
         wire.create_topics(connection, {bystander.TOPIC: 1})
         for _ in range(64):
@@ -54,41 +53,39 @@ def offences(server):
                 connection.send(list_offsets)
                 connection.receive()
         percent = 100 * (server.cpu_seconds() - began) / 3000
-    return {
-        "produce": Offence("producer_byte_rate", 1e6, produce, 1e7 / len(produce), len(produce)),
-        "fetch": Offence("consumer_byte_rate", 1e6, fetch, 1e7 / 2**20, 0),
-        "request": Offence("request_percentage", 2, list_offsets, 20 / percent, percent),
-    }
+    return [
+        Offence("producer_byte_rate", 1e6, produce, 1e7 / len(produce), len(produce)),
+        Offence("consumer_byte_rate", 1e6, fetch, 1e7 / 2**20, 0),
+        Offence("request_percentage", 2, list_offsets, 20 / percent, percent),
+    ]
 
 
-def _offend(port, offence, pipe):
+def _offend(port, offence, ready, used):
     """Ignores the throttle time, so that the broker has to enforce it."""
-    connection, used, due = wire.Connection(HOST, port, 60), 0, time.monotonic()
-    pipe.send("ready")
-    while not pipe.poll(max(0, due - time.monotonic())):
+    connection, due = wire.Connection(HOST, port, 60), time.monotonic()
+    ready.set()
+    while True:
         connection.send(offence.frame)
         size = len(connection.receive())
-        used += offence.size or size
+        used.value += offence.size or size
         due += (1 if offence.size else size / 2**20) / offence.per_s
         due = max(due, time.monotonic() - 0.1)  # it does not make up for its pauses
-    pipe.send(used)
+        time.sleep(max(0, due - time.monotonic()))
 
 
 @contextmanager
 def offending(server, offence, rates):
     """Appends the rate that it achieved to `rates`, in multiples of the quota."""
-    near, far = multiprocessing.Pipe()
-    process = multiprocessing.get_context("spawn").Process(
-        target=_offend, args=(server.port, offence, far), daemon=True
-    )
+    spawn = multiprocessing.get_context("spawn")
+    ready, used = spawn.Event(), spawn.RawValue("d")
+    process = spawn.Process(target=_offend, args=(server.port, offence, ready, used), daemon=True)
     process.start()
-    far.close()
-    near.recv()
+    assert ready.wait(30), "the offender did not connect"
     began = time.monotonic()
     yield
-    near.send("stop")
-    used = near.recv()
-    rates.append(used / (time.monotonic() - began) / offence.limit)
+    assert process.is_alive(), "the offender failed"
+    rates.append(used.value / (time.monotonic() - began) / offence.limit)
+    process.kill()  # it may be in a long pause
     process.join()
 
 
@@ -130,7 +127,7 @@ def main():
         shutil.rmtree(FOLDER, ignore_errors=True)
         with Server(flavour, FOLDER) as server:
             server.start(120)
-            for offence in offences(server).values():
+            for offence in offences(server):
                 rows.append([f"`{offence.quota}`", flavour.name, *measure(server, offence, options)])
                 say(f"{' | '.join(rows[-1])}\n")
     shutil.rmtree(FOLDER, ignore_errors=True)

@@ -61,7 +61,7 @@ class Meter:
         if Quota.REQUEST in buckets:
             throttle_ms = buckets[Quota.REQUEST].throttle_ms(now_ms)
         of_bytes = Quota.PRODUCE if key == ApiKey.PRODUCE else Quota.FETCH if key == ApiKey.FETCH else None
-        if of_bytes in buckets:
+        if of_bytes is not None and of_bytes in buckets:
             if of_bytes is Quota.PRODUCE:
                 buckets[of_bytes].take(len(frame), now_ms)
             if (bytes_ms := buckets[of_bytes].throttle_ms(now_ms)) > throttle_ms:
@@ -123,7 +123,7 @@ class Meter:
         elif (bucket := self._fetched_from) is not None:
             most = max(1, int(bucket.available(now_ms)), int(bucket.rate * _FETCHED_S_MIN))
             wait_ms, min_bytes, max_bytes = _FETCH_LIMITS.unpack_from(frame, at)
-            _FETCH_LIMITS.pack_into(frame, at, wait_ms, min(min_bytes, most), min(max_bytes, most))
+            _FETCH_LIMITS.pack_into(frame, at, wait_ms, min_bytes, min(max_bytes, most))
 
     def _stamp(self, route: SessionRoute, throttle_ms: int, outcome: Any) -> Outcome:
         """The response may have a throttle time already, from `controller_mutation_rate`."""

@@ -117,14 +117,15 @@ async def test_only_a_connection_that_knows_an_incarnation_id_is_exempt(greeting
 
 
 class Consumer:
-    """Reads partition 0 in a fetch session, and asks again at once."""
+    """Reads partition 0 in a fetch session. A polite one waits for the throttle time itself, so it comes late."""
 
-    def __init__(self, node):
+    def __init__(self, node, is_polite):
+        self.is_polite = is_polite
         self.client, self.offset, self.sizes = node.connect(), 0, []
         self.client.send(fetch_request([at(0)], (0, 0)))
 
     def poll(self):
-        if len(self.client.responses) == len(self.sizes):
+        if len(self.client.responses) == len(self.sizes) or (self.is_polite and not self.client.is_read):
             return
         response, before = self.client.responses[-1], self.offset
         assert not response.error_code and response.session_id
@@ -143,7 +144,7 @@ async def consume(rate, count, seconds, step_ms):
     for _ in range(500):
         node.world.produce(("t", 0, batch(1, bytes(930))))
     node.world.flush()
-    consumers = [Consumer(node) for _ in range(count)]
+    consumers = [Consumer(node, is_polite=number > 0) for number in range(count)]
     for _ in range(seconds * 1000 // step_ms):
         await node.pass_time(step_ms)
         for consumer in consumers:
@@ -162,16 +163,6 @@ async def test_consumers_whose_shared_quota_is_below_one_batch_all_progress():
     consumers = await consume(100, 3, 300, 1000)
     assert 26 <= sum(consumer.offset for consumer in consumers) <= 33
     assert min(consumer.offset for consumer in consumers) >= 6
-
-
-async def test_a_consumer_does_not_wait_for_more_bytes_than_it_may_get():
-    node = Node(row(ANYBODY, consumer_byte_rate=2000))
-    for _ in range(9):
-        node.world.produce(("t", 0, batch(1, bytes(930))))
-    node.world.flush()
-    client = node.connect()
-    client.send(fetch_request([at(0)], min_bytes=100_000, max_wait_ms=10**6))
-    assert client.throttles == [0]
 
 
 @pytest.mark.parametrize("kind", ["function", "long work", "coroutine"])
