@@ -329,7 +329,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
                         received = received[_PIECE_BYTES:]
                     elif filled and not incoming.pending:
                         break  # cheaper than SSLWantReadError
-                    count = cast(int, read(size - filled, buffer[filled:]))  # type: ignore[arg-type]
+                    count = cast(int, read(size - filled, buffer[filled:]))
                     if not count:
                         self._has_close_notify = True
                         break
