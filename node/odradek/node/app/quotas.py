@@ -112,14 +112,19 @@ class Quotas:
         """Whether a request is part of a login, or from another node. `greeting` began its connection."""
         if api.key in (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE):
             return True
-        if api.key == ApiKey.API_VERSIONS and context.principal == "User:ANONYMOUS":
-            return self._config().security_of(context.listener).uses_sasl
+        is_anonymous = api.key == ApiKey.API_VERSIONS and context.principal == "User:ANONYMOUS"
+        if is_anonymous and self._config().security_of(context.listener).uses_sasl:
+            return True
         if greeting is not None and any(
             greeting == greeting_of(broker.incarnation_id) for broker in self._image().brokers.values()
         ):
             return True
-        # A node that is only a controller has no incarnation id.
-        return (api.is_inter_broker or api.key == ApiKey.WRITE_TXN_MARKERS) and self.is_node(context)
+        # A controller has no incarnation id, and a broker calls controllers before it has registered its own.
+        return (
+            api.is_inter_broker
+            or api.key == ApiKey.WRITE_TXN_MARKERS
+            or context.listener in self._config().controller_listener_names
+        ) and self.is_node(context)
 
     def buckets_of(self, context: RequestContext) -> Mapping[Quota, Bucket]:
         if not self.is_used or context.is_node:

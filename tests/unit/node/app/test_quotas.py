@@ -8,6 +8,7 @@ from tests.unit.node.app.data_path import CONTEXT
 from tests.unit.node.app.metered import Node, row
 
 from odradek.node.app.quotas import Quota
+from odradek.proto.kafka.api import ApiKey
 
 LEVELS = [
     {"user": "alice", "client-id": "a"},
@@ -48,6 +49,19 @@ async def test_a_client_without_an_id_has_the_default_and_a_node_has_none():
     quotas = Node(row({"client-id": None}, producer_byte_rate=1)).quotas
     assert quotas.charge(client(client_id=None), Quota.PRODUCE, 2) == 1000
     assert not quotas.charge(replace(client(), is_node=True), Quota.PRODUCE, 2)
+
+
+@pytest.mark.parametrize("is_node", [True, False])
+async def test_without_a_greeting_only_requests_that_a_client_has_no_use_for_are_exempt(is_node):
+    node = Node(controller_listener_names="CONTROLLER")
+    node.quotas.is_node = lambda context: is_node
+
+    def exempt(key, listener="PLAINTEXT"):
+        return node.quotas.is_exempt(node.routes[key].api, replace(CONTEXT, listener=listener), None)
+
+    assert not exempt(ApiKey.FETCH) and not exempt(ApiKey.DESCRIBE_QUORUM)
+    assert exempt(ApiKey.WRITE_TXN_MARKERS) == exempt(ApiKey.ENVELOPE) == is_node
+    assert exempt(ApiKey.DESCRIBE_QUORUM, "CONTROLLER") == is_node
 
 
 async def test_a_debt_outlives_changes_and_is_paid_at_the_new_rate():

@@ -2,6 +2,7 @@
 
 import pytest
 
+from odradek.node.controller.operations import ControllerError
 from odradek.proto.kafka.errors import ErrorCode
 
 RATE = "producer_byte_rate"
@@ -65,6 +66,15 @@ async def test_each_invalid_entry_fails_alone(kafka):
     for words, (error, message) in zip(invalid, results, strict=True):
         assert error == ErrorCode.INVALID_REQUEST and words in message
     assert valid == (0, None) and await describe(kafka) == {("bob",): {RATE: 1}}
+
+
+async def test_a_request_that_fails_as_a_whole_names_its_entities(kafka):
+    async def refuse():
+        raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, "no majority")
+
+    kafka.node.data_format.require_tables = refuse
+    (one,) = (await kafka.ask("ALTER_CLIENT_QUOTAS", entries=[entry(USER, (RATE, 1))])).entries
+    assert one.error_code and [(part.entity_type, part.entity_name) for part in one.entity] == USER
 
 
 async def test_filters(kafka):
