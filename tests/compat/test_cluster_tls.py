@@ -24,7 +24,6 @@ class Secured:
         self.bootstrap = ",".join(f"{HOST}:{port}" for port in self.ports.values())
         shared = {
             "listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL",
-            "inter.broker.listener.name": "SSL",
             "ssl.client.auth": "required",
         }
         self.cluster = Cluster(cluster_flavour(), folder, count, shared | self.ca.node_properties())
@@ -33,7 +32,7 @@ class Secured:
                 name: f"{node.properties[name]},SSL://{HOST}:{self.ports[number]}"
                 for name in ("listeners", "advertised.listeners")
             }
-            node.configure(lists | properties)
+            node.configure(lists | {"inter.broker.listener.name": "SSL"} | properties)
         self.client = self.ca.librdkafka_properties(self.ca.issue("CN=alice"))
 
     def certificate_of(self, node):

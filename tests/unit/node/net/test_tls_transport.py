@@ -5,6 +5,7 @@ import random
 import socket
 import ssl
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 import uvloop
@@ -246,5 +247,17 @@ def test_a_damaged_record_ends_the_connection(run):
         socket.socket.sendall(await node.client(), b"\x17\x03\x03\x00\x20" + bytes(32))
         assert await node.failures_at_the_end() == 0
         assert "bad record mac" in str(node.receiver.error)
+
+    run(scenario)
+
+
+def test_a_suite_of_tls_13_that_is_not_listed_is_refused_after_the_handshake(run, caplog):
+    async def scenario(node):
+        await node.listen()
+        loaded = node.certificates.loaded  # a client in Python cannot choose the suite
+        loaded["SSL"] = replace(loaded["SSL"], cipher_suites=frozenset({"TLS_AES_128_GCM_SHA256"}))
+        await node.client()
+        assert await node.failures_at_the_end() == 1
+        assert "TLS_AES_256_GCM_SHA384 is not in ssl.cipher.suites" in caplog.text
 
     run(scenario)

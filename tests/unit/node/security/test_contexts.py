@@ -128,3 +128,17 @@ def test_without_a_trust_store_the_system_s_authorities_count(ca, monkeypatch):
     assert handshake(tls.server_context, tls.client_context).version()
     assert tls.trusted_pem.decode() == ca.pem
     assert "PRIVATE" not in repr(tls)
+
+
+def test_a_broker_needs_no_key_to_connect_to_controllers(ca):
+    settings = {
+        "process.roles": "broker",
+        "node.id": "2",
+        "listeners": "PLAINTEXT://localhost:9092",
+        "controller.listener.names": "SSL",
+        "controller.quorum.voters": "1@localhost:9093",
+        "ssl.keystore.location": "",
+    }
+    tls = loaded(ca, settings, "SSL")
+    assert not tls.chain_pem
+    assert handshake(loaded(ca, {}).server_context, tls.client_context).version()
