@@ -246,9 +246,9 @@ def test_kafka_configs_manages_users(secured):
 
 
 def test_kafka_delegation_tokens(secured):
-    token_id, hmac = secured.new_token("--owner-principal", "User:bob", "--renewer-principal", "User:carol")
+    token_id, hmac = secured.new_token("--owner-principal", "User:bob", "--renewer-principal", "User:alice")
     described = secured.tokens("--describe", "--owner-principal", "User:bob")
-    assert re.search(rf"{token_id} .* User:bob +User:alice +\[User:carol\]", described)
+    assert re.search(rf"{token_id} .* User:bob +User:alice +\[User:alice\]", described)
     assert "New expiry date" in secured.tokens("--renew", "--renew-time-period", "-1", "--hmac", hmac)
     secured.tokens("--expire", "--expiry-time-period", "-1", "--hmac", hmac)
     assert token_id not in secured.tokens("--describe")

@@ -40,12 +40,12 @@ class Logins:
         controller: Controller,
         data_format: DataFormat,
         wall_ms: Callable[[], int],
-        audit: Audit | None = None,
+        audit: Audit,
     ) -> None:
         """Raises ConfigError."""
         self._config = config()
         self._wall_ms = wall_ms
-        self._audit = audit or Audit(NodeConfig(), wall_ms)
+        self._audit = audit
         self.users = ScramUsers(self._config, controller, data_format)
         self.tokens = Tokens(self._config, controller, wall_ms)
         self.listeners: dict[str, Mechanisms] = {}
@@ -92,7 +92,7 @@ class Logins:
         try:
             login = await self._by_bearer(listener, token)
         except LoginError as error:
-            return oauth.refusal(error)
+            return Step(str(error).encode(), error)
         sasl.check_identity(authorization_id, login.principal.removeprefix("User:"))
         return Step(b"", login)
 

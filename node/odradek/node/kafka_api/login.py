@@ -67,6 +67,7 @@ class Gate:
         self._state = _State.NEW
         self._mechanism = self._asked = ""
         self._next: Callable[[bytes], Step] | None = None
+        self._refusal = ""  # of a login that has failed, and waits for the client to acknowledge that
         self._login: Login | None = None
         self._lifetime_ms = 0
         self._expires_at = math.inf
@@ -74,7 +75,7 @@ class Gate:
         self._held: memoryview | None = None
         self._raw_step: asyncio.Task[None] | None = None
         self._timer = self._loop.call_later(LOGIN_S_MAX, connection.close)
-        self._routes = dict(served)
+        self._served, self._routes = served, dict(served)
         for key, call in (
             (ApiKey.SASL_HANDSHAKE, self._handshake),
             (ApiKey.SASL_AUTHENTICATE, self._authenticate),
@@ -117,7 +118,7 @@ class Gate:
         self._state, self._held = _State.ENDED, None
         self._timer.cancel()
         self._session.closed()
-        self._routes.clear()  # they refer to the gate
+        self._routes.update(self._served)  # the gate's own routes are a reference cycle
 
     # -- requests
 
@@ -170,13 +171,18 @@ class Gate:
 
     async def _step(self, message: bytes) -> bytes:
         """The reply. Raises LoginError."""
+        if self._refusal:
+            raise LoginError(self._refusal)
         if self._asked != self._mechanism:
             raise LoginError(f"Authentication failed: the connection has logged in with {self._mechanism}")
         if self._next is None:
             reply, then = await self._node.logins.begin(self._listener, self._mechanism, message)
         else:
             reply, then = self._next(message)
-        if not isinstance(then, Login):
+        if isinstance(then, LoginError):
+            self._refusal = str(then)
+            await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, then)
+        elif not isinstance(then, Login):
             self._next = then
         elif self._state is not _State.ENDED:
             self._admit(then)
@@ -198,7 +204,8 @@ class Gate:
 
     async def _fail(self, error: LoginError) -> None:
         self._state = _State.ENDED
-        await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, error)
+        if not self._refusal:
+            await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, error)
 
     def _decided(self, response: Message | None) -> Message | None:
         """The connection goes on, or is closed, when the session has written the response."""

@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from odradek.node.config import ConfigError
-from odradek.node.security.sasl import Login, LoginError, Step, text_of
+from odradek.node.security.sasl import Login, LoginError, text_of
 
 _TOKEN_BYTES_MAX: Final = 64 * 1024
 _TIME_S_MAX: Final = 2**53
-_FIRST: Final = r"(?s)[ny],(?:a=([^,]*))?,\x01(?:[^\x01]*\x01)*?auth=(?i:bearer) +([^\x01]+)\x01.*"
+_FIRST: Final = r"(?s)[ny],(?:a=([^,]*))?,\x01(?:[^\x01]*\x01)*?auth=(?i:bearer) ++([^\x01]+)\x01.*"
 
 
 def invalid(detail: str, status: str = "invalid_token") -> LoginError:
@@ -32,15 +32,6 @@ def parse_first(message: bytes) -> tuple[str, str]:
             "Authentication failed: the message does not have the form that OAUTHBEARER requires"
         )
     return found[1] or "", found[2]
-
-
-def refusal(error: LoginError) -> Step:
-    """The client gets the error as a challenge. The login fails when it has acknowledged that."""
-
-    def fail(message: bytes) -> Step:
-        raise error
-
-    return Step(str(error).encode(), fail)
 
 
 def unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]]:

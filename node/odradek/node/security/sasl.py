@@ -36,8 +36,8 @@ class Step(NamedTuple):
     """What a server makes of one message of the client."""
 
     reply: bytes
-    then: Login | Callable[[bytes], Step]
-    """The result, or what takes the next message."""
+    then: Login | LoginError | Callable[[bytes], Step]
+    """The result, or what takes the next message. A failure ends the login when the client has acknowledged it."""
 
 
 class Recent(dict[K, V]):

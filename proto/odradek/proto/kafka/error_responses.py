@@ -42,6 +42,7 @@ _KEYS: Final = (
     ("transactional_id",),
     ("resource_type",),
     ("resource_name",),
+    ("entity",),
     ("allow_replication_factor_change",),
 )
 """Fields that a response repeats, each with the names that it has in different messages."""

@@ -273,7 +273,11 @@ async def test_a_wrong_bearer_token_gets_a_challenge_and_then_the_error(node, pr
     client = await node.connect()
     challenge = await client.begin("OAUTHBEARER", oauth.first_message(provider.token(aud="x")))
     assert (challenge.error_code, challenge.auth_bytes) == (E.NONE, b'{"status":"invalid_token"}')
-    assert (await client.send(b"\x01")).error_code == E.SASL_AUTHENTICATION_FAILED
+    assert node.logins.failures.total() == 1
+    assert (
+        await client.send(oauth.first_message(provider.token()))
+    ).error_code == E.SASL_AUTHENTICATION_FAILED
+    assert (await client.read(), node.logins.failures.total()) == (None, 1)
 
 
 # -- SCRAM users

@@ -88,7 +88,7 @@ def describe(
     owners = set((yield from slices.collect(names)))
     for token in node.image.tokens.values():
         yield
-        if request.owners is None or not owners.isdisjoint(_holders(token)):
+        if request.owners is None or not owners.isdisjoint((token.owner, token.requester, *token.renewers)):
             described = response.DescribedDelegationToken(
                 issue_timestamp=token.issue_ms,
                 expiry_timestamp=token.expiry_ms,
@@ -127,7 +127,7 @@ async def _set_expiry(
         now_ms = node.wall_ms()
         if token is None:
             return Result([], (ErrorCode.DELEGATION_TOKEN_NOT_FOUND, 0))
-        if context.principal not in _holders(token):
+        if context.principal not in (token.owner, *token.renewers):
             return Result([], (ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH, 0))
         if until_ms is None:
             return Result([TokenRecord(token_id=token.token_id, is_removed=True)], (ErrorCode.NONE, now_ms))
@@ -153,10 +153,6 @@ def _after(node: Services, asked_ms: int, limit: str, now_ms: int) -> int:
     """The end of a period that a client asks for. The setting `limit` is its default, too."""
     limit_ms = int(str(node.config.value(limit)))
     return min(now_ms + (min(asked_ms, limit_ms) if asked_ms > 0 else limit_ms), _TIME_MS_MAX)
-
-
-def _holders(token: TokenRecord) -> tuple[str, ...]:
-    return token.owner, token.requester, *token.renewers
 
 
 def _principals(token: TokenRecord) -> dict[str, Any]:
