@@ -285,7 +285,7 @@ class _Seam:
 
 
 _CONTEXT: Final = RequestContext(
-    "odradek.testing", "User:ANONYMOUS", "PLAINTEXT", HOST, 0, "odradek.testing", HOST
+    "odradek.testing", "User:ANONYMOUS", "PLAINTEXT", HOST, 0, "odradek.testing", HOST, is_node=True
 )
 
 

@@ -89,6 +89,7 @@ async def serve(call: Call, stream: Stream) -> None:
         publish,
     )
     consumer.grant(first.credit, first.credit_bytes)
+    call.on_throttle = consumer.throttle
     # Why a task of its own: what the reader asks for counts also while it is being written to.
     reading = asyncio.get_running_loop().create_task(_read(call, stream, consumer))
     try:
@@ -99,6 +100,7 @@ async def serve(call: Call, stream: Stream) -> None:
         raise refused(error.error, error.message) from None
     finally:
         reading.cancel()
+        call.on_throttle = None
 
 
 class _WrongRequestError(ConsumeError):

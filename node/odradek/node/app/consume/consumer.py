@@ -114,6 +114,11 @@ class Consumer:
         self._delivery.grant(credit, credit_bytes)
         self.wake()
 
+    def throttle(self, is_throttled: bool) -> None:
+        """A throttled client gets no records. Commits and rebalances go on."""
+        self._delivery.is_throttled = is_throttled
+        self.wake()
+
     def release(self, generation: int) -> None:
         """The answer to `Revoking`: the rebalance need not wait any longer."""
         if self.membership is not None and self.membership.generation == generation:
