@@ -20,7 +20,7 @@ from tests.compat.servers import Server
 
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
-from odradek.proto.kafka.primitives import EncodeError
+from odradek.proto.kafka.primitives import EncodeError, uvarint
 from odradek.proto.kafka.schema import Field, Struct, resolve
 
 STRINGS = ["", "topic", "fuzz", "group", "range", "x" * 300, "no spaces", "ключ", "\0", "127.0.0.1", "1"]
@@ -137,3 +137,34 @@ def test_random_frames(target: Server) -> None:
     if not on_kafka():
         assert target.resident_bytes() - before < 64 << 20
         assert not tracebacks(target), "\n".join(tracebacks(target))
+
+
+def _tagged_fields(count: int) -> bytes:
+    tags = uvarint(count) + b"".join(uvarint(tag) + b"\0" for tag in range(count))
+    return bytes.fromhex("0010 0003 00000001 ffff") + tags + b"\0"  # ListGroups
+
+
+def _elements(count: int) -> bytes:
+    topic = b"\0\1t" + count.to_bytes(4) + bytes(4 * count)
+    return bytes.fromhex("0023 0001 00000001 ffff 00000001") + topic  # DescribeLogDirs
+
+
+def _string(length: int) -> bytes:
+    return (
+        bytes.fromhex("000a 0003 00000001 ffff 00") + uvarint(length + 1) + b"g" * length + bytes(2)
+    )  # FindCoordinator
+
+
+@pytest.mark.parametrize(
+    ("frame_of", "most"), [(_tagged_fields, 10_000), (_elements, 1_000_000), (_string, 32_767)]
+)
+def test_a_request_beyond_a_limit_closes_its_connection(target: Server, frame_of: Any, most: int) -> None:
+    def ask(count: int) -> bytes:
+        with target.connect() as connection:
+            frame = frame_of(count)
+            connection.send(len(frame).to_bytes(4) + frame)
+            return connection.receive()
+
+    with pytest.raises(wire.Closed):
+        ask(most + 1)
+    assert ask(most)

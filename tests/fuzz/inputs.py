@@ -8,6 +8,7 @@ from collections import defaultdict
 from contextlib import suppress
 from functools import cache
 
+from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 from tests.sim.clocks import EPOCH_MS
 
 from odradek.node.config.definitions import UpdateMode, broker_definition, broker_names
@@ -60,6 +61,12 @@ _ODD_STRINGS = [
     "x" * 32_767,
 ]
 _ODD_STRINGS += ["__consumer_offsets", "__transaction_state", "__cluster_metadata", "-1", "1e999", "9" * 5000]
+
+_POINT = {"as_double": 1.0, "attributes": [{"key": "topic", "value": {"string_value": "orders"}}]}
+_METRICS = [
+    {"name": "a.b", "gauge": {"data_points": [_POINT]}},
+    {"name": "c", "sum": {"data_points": [_POINT]}},
+]
 
 #: Values by field name, or by its last word, that a handler accepts.
 _USUAL = {
@@ -123,6 +130,10 @@ _USUAL = {
     "mechanism": [1, 2, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"],
     "iterations": [4096],
     "salted_password": [bytes(32), bytes(64)],
+    "metrics": [
+        MetricsData(resource_metrics=[{"scope_metrics": [{"metrics": _METRICS}]}]).SerializeToString()
+    ],
+    "compression_type": [0],
     "metadata": [b"\0\3" + encode_to_bytes(ConsumerProtocolSubscription(topics=TOPICS), 3)],
     "assignment": [b"\0\0" + encode_to_bytes(ConsumerProtocolAssignment(), 0)],
 }
