@@ -133,7 +133,7 @@ class Gate:
         else:
             if is_again:
                 self._timer = self._loop.call_later(LOGIN_S_MAX, self._connection.close)
-            self._asked, self._next = request.mechanism, None
+            self._asked = request.mechanism
             self._mechanism = self._mechanism or request.mechanism
             self._state = _State.REQUESTS if version else _State.RAW
         return self._decided(response)
@@ -146,7 +146,7 @@ class Gate:
         response = SaslAuthenticateResponse(error_message=None)
         try:
             response.auth_bytes = await self._step(bytes(request.auth_bytes))
-            response.session_lifetime_ms = self._lifetime_ms if self._state is _State.LOGGED_IN else 0
+            response.session_lifetime_ms = 0 if self._next else self._lifetime_ms
         except LoginError as error:
             response.error_code, response.error_message = ErrorCode.SASL_AUTHENTICATION_FAILED, str(error)
             await self._fail(error)
@@ -196,7 +196,7 @@ class Gate:
             limits_ms.append(max(login.expires_ms - self._node.wall_ms(), 1))
         self._lifetime_ms = min((limit for limit in limits_ms if limit > 0), default=0)
         self._expires_at = self._loop.time() + self._lifetime_ms / 1000
-        self._state, self._login = _State.LOGGED_IN, login
+        self._state, self._login, self._next = _State.LOGGED_IN, login, None
         self._timer.cancel()
         self._connection.principal, self._connection.is_token_login = login.principal, login.is_token
         self._connection.limit_frames(None)

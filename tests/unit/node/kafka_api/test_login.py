@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from tests.logins import MECHANISMS, OAUTH, PASSWORDS, PLAIN, SCRAM, Provider, basic, every_mechanism
+from tests.unit.node.kafka_api.sasl_client import Client, frame, plain
 
 from odradek.node.app.scram_users import ScramUsers
 from odradek.node.config import NodeConfig
@@ -17,10 +18,7 @@ from odradek.node.kafka_api import login
 from odradek.node.net.peer import Dialer, PeerNotReachedError, Peers
 from odradek.node.security import oauth, scram
 from odradek.node.security.sasl import LoginError
-from odradek.proto.kafka.api import response_class
-from odradek.proto.kafka.codec import decode_steps
 from odradek.proto.kafka.errors import ErrorCode as E
-from odradek.proto.kafka.headers import RequestHeader, decode_response_header, request_frame_steps
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.messages.delegation_tokens import CreateDelegationTokenRequest as Create
 from odradek.proto.kafka.messages.delegation_tokens import DescribeDelegationTokenRequest as Describe
@@ -30,64 +28,12 @@ from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest as Alter
 from odradek.proto.kafka.messages.scram import DescribeUserScramCredentialsRequest as DescribeUsers
-from odradek.proto.slices import finish
 from odradek.testing import Broker
 
 SASL = {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT"}
 SHA256, SHA512 = scram.MECHANISMS.values()
 METADATA = MetadataRequest(topics=[])
 REAUTH = {"connections.max.reauth.ms": 60_000}
-
-
-def frame(request, version):
-    return b"".join(finish(request_frame_steps(RequestHeader(request.INFO.key, version, 7, "test"), request)))
-
-
-def plain(user, password=None):
-    return f"\0{user}\0{password or (PASSWORDS['PLAIN'] if user == 'alice' else f'{user}-secret')}".encode()
-
-
-class Client:
-    def __init__(self, reader, writer):
-        self.reader, self.writer = reader, writer
-
-    async def read(self):
-        """None if the node has closed the connection."""
-        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionResetError):
-            async with asyncio.timeout(20):
-                return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4)))
-
-    async def response(self, request, version=1):
-        data, key = await self.read(), request.INFO.key
-        if data is not None:
-            position = decode_response_header(data, key, version)[1]
-            return finish(decode_steps(response_class(key), version, memoryview(data), position))
-        return None
-
-    async def ask(self, request, version=1):
-        self.writer.write(frame(request, version))
-        return await self.response(request, version)
-
-    async def raw(self, message):
-        self.writer.write(len(message).to_bytes(4) + message)
-        return await self.read()
-
-    async def send(self, message):
-        return await self.ask(SaslAuthenticateRequest(auth_bytes=message))
-
-    async def begin(self, mechanism, message):
-        assert (await self.ask(SaslHandshakeRequest(mechanism=mechanism))).error_code == E.NONE
-        return await self.send(message)
-
-    async def scram(self, user, password, mechanism=SHA256, more=""):
-        client = scram.Client(mechanism, user, f"nonce{more}")
-        client._nonce = "nonce"
-        self.challenge = challenge = bytes((await self.begin(mechanism.name, client.first)).auth_bytes)
-        proof, _ = client.final(challenge, mechanism.stretch(password, *client.salt_of(challenge)))
-        return await self.send(proof)
-
-    async def token(self, token):
-        return await self.scram(token.token_id, b64encode(token.hmac).decode(), more=",tokenauth=true")
 
 
 @pytest.fixture(scope="module")
@@ -494,10 +440,10 @@ async def test_a_node_logs_in_and_a_refusal_names_the_settings(node, provider, m
 
 async def test_a_pooled_connection_is_replaced_before_its_session_expires(start):
     unsecured = {"sasl.oauthbearer.jwks.endpoint.url": "", "sasl.jaas.config": f"{OAUTH};"}
-    node = await start(unsecured | {"connections.max.reauth.ms": 400})
+    node = await start(unsecured | {"connections.max.reauth.ms": 1000})
     with contextlib.closing(
         peers_of(node, "OAUTHBEARER", f"{OAUTH} unsecuredLoginStringClaim_sub=node")
     ) as peers:
         await peers.request(1, METADATA, 1, 9000)
-        await asyncio.sleep(0.41)
+        await asyncio.sleep(1.01)
         assert (await peers.request(1, METADATA, 1, 9000)).brokers
