@@ -74,7 +74,7 @@ class Compose:
     def start(self, name: str) -> subprocess.Popen:
         service, host, own = self.services[name], self._host.pid, self.folder / f"{name}.layers"
         own.mkdir(exist_ok=True)
-        steps = [f"hostname {name}", f"mount -t tmpfs layers {own}"]
+        steps = [f"hostname {service.get('hostname', '0123456789ab')}", f"mount -t tmpfs layers {own}"]
         for number, path in enumerate(("/etc", "/var/lib")):
             upper, work = f"{own}/upper{number}", f"{own}/work{number}"
             steps += [f"mkdir {upper} {work}"]

@@ -46,7 +46,8 @@ def doctor(cluster: Compose, *options: str) -> list[tuple[str, str]]:
     done = cluster.on_host("odradek", "doctor", "--watch", "0", "-o", "json", *options)
     assert done.stdout, done.stderr
     found = json.loads(done.stdout)["findings"]
-    return [(one["check"], one["subject"]) for one in found if one["check"] != "disk"]
+    assert all(one["severity"] == "note" for one in found if one["check"] == "listener")
+    return [(one["check"], one["subject"]) for one in found if one["check"] not in ("disk", "listener")]
 
 
 def test_the_secured_cluster(tmp_path):
@@ -89,8 +90,9 @@ def test_the_cluster_with_separate_roles(tmp_path):
 def isolated(protocol: str, folder: Path, of_brokers: dict[str, str], *, is_dynamic: bool = False) -> Compose:
     """Only the brokers have a security protocol map, and only they have secrets."""
     controllers = {number: f"controller-{number}:9093" for number in (1, 2, 3)}
-    common = {"CLUSTER_ID": "b2RyYWRlay1jb21wb3NlNA", "KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER"}
+    common = {"KAFKA_CONTROLLER_LISTENER_NAMES": "CONTROLLER"}
     if is_dynamic:
+        common["CLUSTER_ID"] = "b2RyYWRlay1jb21wb3NlNA"
         common["KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS"] = ",".join(controllers.values())
     else:
         common["KAFKA_CONTROLLER_QUORUM_VOTERS"] = ",".join(f"{n}@{at}" for n, at in controllers.items())
@@ -101,8 +103,11 @@ def isolated(protocol: str, folder: Path, of_brokers: dict[str, str], *, is_dyna
             "KAFKA_NODE_ID": number,
             "KAFKA_PROCESS_ROLES": "controller",
             "KAFKA_LISTENERS": "CONTROLLER://:9093",
-            "STORAGE_FORMAT_ARGS": f"--initial-controllers {first}" if is_dynamic else "",
+            "KAFKA_INTER_BROKER_LISTENER_NAME": "PLAINTEXT",
         }
+        if is_dynamic:
+            controller["STORAGE_FORMAT_ARGS"] = f"--initial-controllers {first}"
+            controller["KAFKA_ADVERTISED_LISTENERS"] = f"CONTROLLER://{controllers[number]}"
         broker = {
             "KAFKA_NODE_ID": number + 3,
             "KAFKA_PROCESS_ROLES": "broker",

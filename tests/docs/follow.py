@@ -1,8 +1,8 @@
 """Follows a page of the documentation as a reader would: `python -m tests.docs.follow docs/cli.md`.
 
 The commands run as they stand, in a copy of the checkout, and with the ports that they name: on Linux the program gives
-itself a network of its own, so that they are free. README.md is followed to its end, other pages to their second
-heading.
+itself a network of its own, so that they are free. README.md and docs/security.md are followed to their end, other
+pages to their second heading.
 
 * `sh`: bash runs the block, and every command has to succeed. A block that ends with the start of nodes leaves them
   running until the next start.
@@ -135,7 +135,7 @@ class Reader:
 
 
 def follow(page: Path, reader: Reader) -> None:
-    found = list(blocks(page.read_text(encoding="utf-8"), whole=page.name == "README.md"))
+    found = list(blocks(page.read_text(encoding="utf-8"), whole=page.name in ("README.md", "security.md")))
     commands = [block.text for block in found if block.language == "sh"]
     if not commands:
         raise AssertionError(f"{page.name} has no command where its reader begins")

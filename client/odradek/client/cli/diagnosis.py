@@ -258,6 +258,7 @@ _WHY_NOT_DIALED: Final = {
 def _listeners(facts: Facts) -> Iterator[Finding]:
     dead = {node.node_id for node in facts.nodes if not node.alive}
     is_local = _is_loopback(facts.server.rpartition(":")[0])
+    reached = {one.node_id for one in facts.listeners if one.failure is None and one.name != "GRPC"}
     users = Counter((one.host, one.port) for one in facts.listeners if one.node_id not in dead)
     for one in facts.listeners:
         address = f"{one.host}:{one.port}"
@@ -275,6 +276,12 @@ def _listeners(facts: Facts) -> Iterator[Finding]:
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}, and another node does too: clients reach only one of them.",
                 f"Set {setting} of each node to its own address.",
+            )  # fmt: skip
+        elif one.failure == "unresolved" and is_local and one.node_id in reached and one.name != "GRPC":
+            yield Finding(
+                "note", "listener", subject,
+                f"Node {one.node_id} advertises {address}, a name that is unknown here. Another listener answers.",
+                "Fine if this listener is for a network of containers.",
             )  # fmt: skip
         elif one.failure is not None and one.node_id not in dead:
             why, advice = _WHY_NOT_DIALED.get(

@@ -56,6 +56,12 @@ def test_a_node_that_is_down_is_not_also_an_address_that_cannot_be_dialed():
     assert (found.severity, found.subject) == ("warning", "node 2")
 
 
+@pytest.mark.parametrize(("server", "severity"), [("localhost:1", "note"), ("10.0.0.1:1", "critical")])
+def test_a_name_of_a_container_network_beside_a_listener_for_the_host(server, severity):
+    listeners = (DialedListener(1, "IN", "kafka", 1, "unresolved"), DialedListener(1, "OUT", "10.0.0.1", 2))
+    assert _only(_with(listeners=listeners, server=server)).severity == severity
+
+
 @pytest.mark.parametrize(
     ("host", "failure", "said"),
     [
