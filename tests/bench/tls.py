@@ -17,9 +17,9 @@ from statistics import median
 from confluent_kafka import Consumer, Producer, TopicPartition
 from tests.bench.machine import facts, touch_memory
 from tests.compat import confluent, wire
-from tests.compat.clusters import Cluster, OdradekFromFile, make_topic, until
-from tests.compat.servers import HOST, ApacheKafka, Flavour, Server, free_port
-from tests.pki import Authority
+from tests.compat.clusters import OdradekFromFile, make_topic, until
+from tests.compat.servers import ApacheKafka, Flavour, Server
+from tests.compat.tls_cluster import TlsCluster
 
 RECORD = os.urandom(50_000)
 BROKERS = {"odradek": OdradekFromFile(), "kafka": ApacheKafka("1g")}
@@ -64,21 +64,10 @@ def turn(server: Server, settings: dict, topic: str, records: int) -> dict[str, 
 
 def measure(flavour: Flavour, folder: Path, records: int, turns: int) -> dict[tuple[str, str], list[float]]:
     """By load and protocol."""
-    ca, secure = Authority(folder), f"{HOST}:{free_port()}"
-    with Cluster(flavour, folder, 1, ca.node_properties() | {"log.segment.delete.delay.ms": "0"}) as cluster:
-        server = cluster.nodes[1]
-        server.configure(
-            {
-                name: f"{server.properties[name]},SSL://{secure}"
-                for name in ("listeners", "advertised.listeners")
-            }
-            | {"listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL"}
-        )
+    with TlsCluster(flavour, folder, 1, {"log.segment.delete.delay.ms": "0"}) as cluster:
         cluster.start()
-        clients = {
-            "plain": {"bootstrap.servers": server.bootstrap},
-            "tls": {"bootstrap.servers": secure} | ca.librdkafka_properties(),
-        }
+        server = cluster.nodes[1]
+        clients = {"plain": {"bootstrap.servers": server.bootstrap}, "tls": cluster.librdkafka}
         found = defaultdict(list)
         for number in range(turns + 1):
             for protocol, settings in clients.items():

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 from tests.compat.clusters import until
-from tests.compat.test_cluster_tls import Secured
+from tests.compat.conftest import cluster_flavour
+from tests.compat.tls_cluster import TlsCluster
 from tests.compat.toolchains import kafka_tool, needed, run
 from tests.pki import PASSWORD, Authority
 
@@ -84,15 +85,15 @@ def test_an_rsa_key_in_jks_with_a_password_of_its_own(tmp_path):
 
 
 def test_kafka_configs_replaces_a_key_store(tmp_path):
-    secured = Secured(tmp_path, 1, {})
-    client = secured.ca.node_properties(secured.ca.issue("CN=admin")) | {"security.protocol": "SSL"}
+    cluster = TlsCluster(cluster_flavour(), tmp_path, 1, {"ssl.client.auth": "required"})
+    client = cluster.ca.node_properties(cluster.ca.issue("CN=admin")) | {"security.protocol": "SSL"}
     (tmp_path / "client").write_text("".join(f"{name}={value}\n" for name, value in client.items()))
-    new = secured.ca.issue("CN=node")
-    with secured.cluster as cluster:
+    new = cluster.ca.issue("CN=node")
+    with cluster:
         cluster.start()
         kafka_tool(
-            *("org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", secured.bootstrap),
+            *("org.apache.kafka.tools.ConfigCommand", "--bootstrap-server", cluster.tls_bootstrap),
             *("--command-config", str(tmp_path / "client"), "--alter", "--broker", "1"),
             *("--add-config", f"listener.name.ssl.ssl.keystore.location={new.pem_file()}"),
         )
-        until(lambda: secured.certificate_of(1) == new.der, 20, "the new certificate")
+        until(lambda: cluster.certificate_of(1) == new.der, 20, "the new certificate")
