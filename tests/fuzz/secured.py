@@ -178,10 +178,11 @@ class Logins(SecuredNode):
             ("OAUTHBEARER", _bearer(_signed(first, second))),
         ]:
             with suppress(LoginError):
-                _, then = await logins.begin(LISTENER, mechanism, message)
-                if not isinstance(then, Login):
-                    then(second)
-                    raise AssertionError(f"{mechanism} has accepted a proof that cannot be right")
-                assert then.principal.encode().startswith(b"User:")
+                reply, then = await logins.begin(LISTENER, mechanism, message)
+                if callable(then):
+                    _, then = then(second.replace(b"r=nonce", reply.partition(b",")[0]))
+                    assert isinstance(then, LoginError), "a proof is accepted that cannot be right"
+                elif isinstance(then, Login):
+                    assert then.principal.encode().startswith(b"User:")
         with suppress(LoginError):
             await logins.by_header(LISTENER, first.decode("latin-1"), "10.0.0.2")
