@@ -136,6 +136,7 @@ class Connection:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._timers: list[asyncio.TimerHandle] = []
         self._unreachable: dict[str, str] = {}
+        self._answered: set[str] = set()
 
     async def __aenter__(self) -> Connection:
         return self
@@ -181,6 +182,7 @@ class Connection:
         return "".join(f"; no answer from {address}: {why}" for address, why in self._unreachable.items())
 
     def on_answer(self, address: str) -> None:
+        self._answered.add(address)
         self._unreachable.pop(address, None)
 
     async def on_failure(self, address: str, failed: FailedCall) -> OdradekError:
@@ -188,8 +190,11 @@ class Connection:
         error = from_rpc(failed)
         is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(failed.details() or "")
         if is_suspect and (why := await self._security.why_refused(address)):
-            self.avoid(address)
-            return AuthenticationError("TLS_FAILED", f"{address}: {why}", status="UNAUTHENTICATED")
+            error.message = f"{address}: {why}"
+            # Where TLS has worked, the fault may pass: a proxy has lost its node, or a certificate is being renewed.
+            if address not in self._answered:
+                self.avoid(address)
+                return AuthenticationError("TLS_FAILED", error.message, status="UNAUTHENTICATED")
         # These reasons are gRPC's own. A node gives one of Kafka's.
         if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
             # A deadline says less than an earlier reason, and may be only the last millisecond of a caller's.

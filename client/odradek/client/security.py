@@ -100,7 +100,7 @@ class Security:
                 )
                 with closing(writer):
                     if not self.tls:
-                        return "the node expects TLS, but this client sent plain text"
+                        return "the node expects TLS, but this client sent plain text (see tls and tls_ca)"
                     return None if await _is_greeted(reader) else self._certificate_refused()
         except ssl.SSLCertVerificationError as error:
             setting = "tls_server_name" if "mismatch" in error.verify_message else "tls_ca"
@@ -109,7 +109,7 @@ class Security:
             if not self.tls or isinstance(error, ssl.SSLEOFError):
                 return None
             if error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
-                return "the node expects plain text, but this client uses TLS"
+                return "the node expects plain text, but this client uses TLS (see tls)"
             return f"the TLS handshake failed: {error.reason}"
         except (OSError, ValueError):
             return None
@@ -171,6 +171,7 @@ def _read_pem(path: str | os.PathLike[str]) -> bytes:
 
 def _new_context(*, verifies: bool) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as gRPC does
     context.set_alpn_protocols(["h2"])
     if not verifies:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

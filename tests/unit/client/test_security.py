@@ -6,7 +6,16 @@ import pytest
 from tests.pki import Authority
 from tests.secured import login, secured, token
 
-from odradek.client import AccessDeniedError, Admin, AuthenticationError, Consumer, Producer, Security, sync
+from odradek.client import (
+    AccessDeniedError,
+    Admin,
+    AuthenticationError,
+    Consumer,
+    NodeUnavailableError,
+    Producer,
+    Security,
+    sync,
+)
 from odradek.client.descriptions import Acl
 from odradek.client.patterns import Cluster
 from odradek.testing import Broker
@@ -120,6 +129,18 @@ async def test_a_producer_goes_on_when_its_user_is_back(ca):
                 await admin.set_user("bob", "b")
                 assert (await producer.publish("t", b"v")).offset == offset
                 await admin.delete_user("bob")
+
+
+async def test_a_fault_of_tls_at_an_address_that_has_answered_is_retried(ca, tmp_path):
+    async with Broker(settings=secured(ca, "SSL")) as broker:
+        servers, security = broker.grpc_servers, Security(tls_ca=ca.file)
+        async with Admin(servers, security=security, timeout_ms=2000) as admin:
+            await admin.get_cluster()
+            await broker.stop()
+            untrusted = secured(Authority(tmp_path / "other"), "SSL")
+            async with Broker(settings=untrusted, grpc_port=int(servers.rpartition(":")[2])):
+                with pytest.raises(NodeUnavailableError, match="not trusted"):
+                    await admin.get_cluster()
 
 
 def test_wrong_arguments_are_named_and_secrets_are_not(ca):

@@ -69,6 +69,8 @@ def settings_of(options: argparse.Namespace, environ: Mapping[str, str], of_prof
     for source in (variables, flags):
         given = {name: value for name, value in source.items() if value not in (None, "")}
         void = {other for name in given for other in _REPLACES.get(name, ())}
+        if given.get("tls") is False:
+            void |= {name for name in settings if name.startswith("tls_")}
         settings = {name: value for name, value in settings.items() if name not in void} | given
     return settings
 

@@ -82,8 +82,8 @@ class GrpcSecurity:
             )
         self._requires_certificate = is_optional or tls.client_auth == "required"
 
-        def if_replaced() -> grpc.ServerCertificateConfiguration | None:
-            """A thread of gRPC calls this before each handshake."""
+        def if_replaced() -> Any:
+            """A thread of gRPC calls this before each handshake. None keeps the certificates."""
             nonlocal tls
             before, tls = tls, certificates.of(GRPC_LISTENER)
             return None if tls is before else _configuration(tls)

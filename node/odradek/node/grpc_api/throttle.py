@@ -10,7 +10,7 @@ import asyncio
 import types
 from collections.abc import Awaitable, Generator
 from time import perf_counter
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from grpc import StatusCode
 
@@ -30,6 +30,8 @@ _BYTES: Final = {
 _CHARGE_EVERY_S: Final = 0.01
 _PAUSE_S_MAX: Final = 1.0
 """A quota may be raised while a call waits."""
+
+T = TypeVar("T")
 
 
 class Throttle:
@@ -74,7 +76,7 @@ class Throttle:
         if delay_ms:
             asyncio.get_running_loop().call_later(min(delay_ms / 1000, _PAUSE_S_MAX), self._hold_back)
 
-    def timed(self, work: Awaitable[Any]) -> Awaitable[Any]:
+    def timed(self, work: Awaitable[T]) -> Awaitable[T]:
         """Charges the time that `work` runs, without the time that it waits."""
         return self._timed(work) if self._quotas.is_used else work
 

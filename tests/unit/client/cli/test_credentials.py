@@ -41,12 +41,17 @@ def test_a_flag_counts_before_a_variable_and_that_before_the_profile():
         "ODRADEK_TLS_CA": "b",
         "ODRADEK_PASSWORD": "b",
         "ODRADEK_USERNAME": "",
-        "ODRADEK_TLS": "False",
+        "ODRADEK_TLS": "True",
     }
-    both = {"tls": False, "tls_ca": "b", "tls_server_name": "a"}
+    both = {"tls": True, "tls_ca": "b", "tls_server_name": "a"}
     assert settings_of(argparse.Namespace(), variables, profile) == both | {"username": "a", "password": "b"}
     flags = argparse.Namespace(tls_ca="c", token_file="c")
     assert settings_of(flags, variables, profile) == both | vars(flags)
+    assert set(settings_of(argparse.Namespace(tls=False), variables, profile)) == {
+        "tls",
+        "username",
+        "password",
+    }
 
 
 def test_each_refusal_has_one_line_and_an_exit_code(odradek, ca, tmp_path, monkeypatch):
