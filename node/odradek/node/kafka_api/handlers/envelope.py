@@ -16,7 +16,7 @@ from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.services import Services
 from odradek.proto import slices
 from odradek.proto.durations import SUM
-from odradek.proto.kafka.api import request_class
+from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.error_responses import with_errors
 from odradek.proto.kafka.errors import ErrorCode
@@ -79,7 +79,8 @@ def _decode(node: Services, frame: bytes) -> Steps[tuple[RequestHeader, Message]
     if not api.min_version <= version <= api.max_version:
         message = f"version {version} of {api.key.name} is not supported, only {api.min_version} to {api.max_version}"
         raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
-    return header, (yield from decode_steps(request_class(key), version, memoryview(frame), position))
+    body = bytearray(frame) if key == ApiKey.PRODUCE else frame  # the log sets the offsets in place
+    return header, (yield from decode_steps(request_class(key), version, memoryview(body), position))
 
 
 def _encode(header: RequestHeader, response: Message) -> Steps[memoryview]:
