@@ -72,7 +72,8 @@ class Check:
 
     def split(self, asked: str, answered: str, refusal_of: Callable[[Any], Refusal | None]) -> Steps[None]:
         """Take the refused elements out of an array of the request, and put their errors into one of the response."""
-        allowed, errors = [], []
+        allowed = []
+        errors: list[Any] = []
         for element in getattr(self.request, asked):
             if (refusal := refusal_of(element)) is None:
                 allowed.append(element)
@@ -115,11 +116,11 @@ class Check:
             return answer
         if not (answer is None or isinstance(answer, (Message, CloseConnection))):
             return self._amended_later(answer)
+        amendments, self.amendments = self.amendments, []  # they refer to this object
         if getattr(self.request, "acks", None) == 0:
             return CloseConnection("it is not authorized, and a producer with acks=0 gets no response")
-        for amend in reversed(self.amendments) if isinstance(answer, Message) else ():
+        for amend in reversed(amendments) if isinstance(answer, Message) else ():
             yield from amend(answer)
-        self.amendments.clear()  # they refer to this object
         return answer
 
     async def _amended_later(self, answer: Any) -> Any:

@@ -132,13 +132,14 @@ def _offset_fetch(check: Check) -> Steps[None]:
     )
     yield from clause(check)
     request = check.request
+    listed = set((yield from collect(one.group_id if one.topics is None else None for one in request.groups)))
 
     def amend(response: Any) -> Steps[None]:
-        pairs = zip(request.groups, response.groups, strict=True) if is_batched else [(request, response)]
-        for asked, group in pairs:
-            if asked.topics is None:
+        for group in response.groups if is_batched else [response]:
+            is_listing = group.group_id in listed if is_batched else request.topics is None
+            if is_listing:
                 group.topics = yield from check.visible(group.topics, TOPIC, "name")
-            for topic in () if asked.topics is None else group.topics:
+            for topic in () if is_listing else group.topics:
                 is_unknown_id = check.version >= 10 and not topic.name
                 if not is_unknown_id and check.refusal(Op.DESCRIBE, TOPIC, topic.name):
                     topic.partitions = yield from collect(
@@ -150,8 +151,7 @@ def _offset_fetch(check: Check) -> Steps[None]:
                 yield
             yield
 
-    if check.response is None:
-        check.amendments.append(amend)
+    check.amendments.append(amend)
 
 
 # -- topics and configs

@@ -111,7 +111,7 @@ class Audit:
                     results[place] if len(results) == len(elements) else response
                 )
                 failed = yield from with_errors(result, _ERRORS)
-                codes = {getattr(one, error_field(type(one)), 0) for one in (response, *failed)} & _ERRORS
+                codes = {getattr(one, error_field(one.__class__), 0) for one in (response, *failed)} & _ERRORS
                 errors = sorted(ErrorCode(code).name for code in codes)
                 asked = shared | {field: _plain(element)} if field else shared
                 self._write(
@@ -181,7 +181,8 @@ def _plain(value: Any, without: tuple[str, ...] = ()) -> Any:
     if not isinstance(value, Struct):
         is_text = isinstance(value, str) or (isinstance(value, float) and value - value != 0)  # NaN, infinity
         return _clipped(str(value)) if is_text else value
-    plain, is_acl = {}, hasattr(value, "permission_type")
+    plain: dict[str, Any] = {}
+    is_acl = hasattr(value, "permission_type")
     for field in value.FIELDS:
         name, part = field.name, getattr(value, field.name)
         if field.kind == "uuid":

@@ -5,7 +5,7 @@ Source: Kafka 4.4's AclControlManager, ResourcePatternFilter and AccessControlEn
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from ipaddress import IPv6Network, ip_network
 from typing import Final, NamedTuple
 
@@ -109,7 +109,11 @@ class Filter(NamedTuple):
 def find(image: MetadataImage, wanted: Filter) -> Steps[list[Acl]]:
     """The ACLs of one pattern are neighbours in the result."""
     found = []
-    for row in image.acls.values():
+    rows: Iterable[AclsRecord] = image.acls.values()
+    if wanted.resource_type != ANY and wanted.pattern_type in (LITERAL, PREFIXED) and wanted.name is not None:
+        only = image.acls.get((wanted.resource_type, wanted.pattern_type, wanted.name))
+        rows = [] if only is None else [only]
+    for row in rows:
         for count, entry in enumerate(row.entries if wanted.has_pattern(row) else (), 1):
             if wanted.has_entry(entry):
                 found.append(_acl(row, entry))
@@ -126,14 +130,14 @@ def create(image: MetadataImage, acls: Sequence[Acl]) -> Steps[Result[None]]:
 
 def delete(image: MetadataImage, filters: Sequence[Filter]) -> Steps[Result[list[list[Acl]] | None]]:
     """The ACLs that each filter matches. None, and no change, if they are too many."""
-    matches, doomed = [], set()
+    matches, doomed = [], []
     for wanted in filters:
         matches.append((yield from find(image, wanted)))
-        doomed.update(matches[-1][: CHANGES_MAX + 1])
+        doomed += matches[-1]
         if len(doomed) > CHANGES_MAX:
             return Result([], None)
         yield
-    return Result((yield from _changed_rows(image, sorted(doomed), is_removal=True)), matches)
+    return Result((yield from _changed_rows(image, doomed, is_removal=True)), matches)
 
 
 def _changed_rows(image: MetadataImage, acls: Sequence[Acl], *, is_removal: bool) -> Steps[list[AclsRecord]]:

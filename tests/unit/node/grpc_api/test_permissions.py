@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 from google.protobuf.json_format import ParseDict
 from grpc import StatusCode
+from tests.unit.node.grpc_api import cluster
 from tests.unit.node.kafka_api.handlers.conftest import CONTEXT, Kafka
 from tests.unit.node.kafka_api.handlers.permissions import AUTHORIZER, batch, grant, revoke
 
@@ -210,3 +211,26 @@ async def test_a_pattern_follows_the_acls_and_a_stream_ends_when_it_loses_one(no
         assert await assigned(stream) == ["t", "u"]
         await revoke(node, "alice")
         assert (await ended).reason == "TOPIC_AUTHORIZATION_FAILED"
+
+
+async def test_the_node_that_carries_a_request_out_decides_for_the_client_of_another(monkeypatch):
+    monkeypatch.setattr(cluster, "SETTINGS", cluster.SETTINGS | AUTHORIZER)
+    async with cluster.Cluster() as three:
+        nodes = [client.node for client in three.clients.values()]
+        await call(nodes[0], {}, "CreateTopic", {"name": "t", "replication_factor": 3})
+        active = next(node for node in nodes if node.controller.is_active)
+        user = await grant(active, "alice", "ALL TOPIC t", READ_G)
+        await three.everywhere(lambda node: len(node.image.acls) == 2)
+        for node in nodes:
+            for name, fields in (
+                ("Publish", PUBLISH),
+                ("Consume", {"credit": 1, "subscribe": {"topics": ["t"]} | G}),
+            ):
+                assert not isinstance(await call(node, user, name, fields), RefusalError), name
+            for name, fields in [
+                ("DeleteGroup", G),
+                ("ListLogDirs", {"node_id": 1}),
+                ("CreateTopic", {"name": "u"}),
+                ("InitTransactions", X),
+            ]:
+                assert DENIED in str(await call(node, user, name, fields)), name

@@ -2,6 +2,8 @@
 
 import asyncio
 import itertools
+import os
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -27,6 +29,8 @@ from odradek.node.kafka_api.table import TABLE
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
+from odradek.testing.kafka_faults import KafkaFaults
 
 APIS = {api.key.name: api for api in TABLE}
 HIDDEN = ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -39,7 +43,12 @@ ALL_BUT_NODE = [f"ALL {resource} *" for resource in ("TOPIC", "GROUP", "TRANSACT
 @pytest.fixture
 async def kafka(start):
     kafka = await start(
-        AUTHORIZER | {"delegation.token.secret.key": "key", "max.incremental.fetch.session.cache.slots": "9"}
+        AUTHORIZER
+        | {
+            "odradek.audit.log": os.devnull,
+            "delegation.token.secret.key": "key",
+            "max.incremental.fetch.session.cache.slots": "9",
+        }
     )
     kafka.topic_id = await kafka.create("t")
     return kafka
@@ -289,6 +298,30 @@ async def test_one_denied_topic_keeps_all_out_of_a_transaction(kafka):
     results = (await ask(kafka, user, "ADD_PARTITIONS_TO_TXN", fields, 3)).results_by_topic_v3_and_below
     errors = [(one.name, one.results_by_partition[0].partition_error_code) for one in results]
     assert errors == [("u", HIDDEN), ("t", ErrorCode.OPERATION_NOT_ATTEMPTED)]
+
+
+@pytest.mark.parametrize(
+    "row",
+    [next(row for row in ROWS if row.api == api.key.name) for api in TABLE if api.lane],
+    ids=lambda row: row.api,
+)
+async def test_a_lane_follows_the_acls(start, row, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)  # it drops the lanes
+    kafka = await start(AUTHORIZER | {"super.users": ""})
+    key, version = ApiKey[row.api], APIS[row.api].max_version
+    request = in_version(request_class(key), row.fields, version, await kafka.create("t"))
+    reader, writer = await asyncio.open_connection(*kafka.broker.bootstrap_servers.split(":"))
+
+    async def denials():
+        writer.writelines(encode_request_frame(RequestHeader(key, version, 1, "client"), request))
+        frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+        return denials_in(decode(response_class(key), version, bytearray(frame), 5))
+
+    with closing(writer):
+        await grant(kafka.node, "ANONYMOUS", row.needs)
+        assert not await denials() and not await denials()  # the first request opens the log
+        await revoke(kafka.node, "ANONYMOUS")
+        assert await denials()
 
 
 # -- fetch sessions
