@@ -80,6 +80,13 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
             "taggedVersions": "0+",
             "tag": 10_000,
         },
+        {
+            "name": "CoordinatorSettings",
+            "type": "[]string",
+            "versions": "0+",
+            "taggedVersions": "0+",
+            "tag": 10_001,
+        },
     ],
     "BrokerRegistrationResponse": [
         {

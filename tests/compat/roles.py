@@ -17,7 +17,9 @@ class Isolated(Cluster):
         if by_bootstrap:
             self.common["controller.quorum.bootstrap.servers"] = ",".join(addresses.values())
         else:
-            self.common["controller.quorum.voters"] = ",".join(f"{node}@{at}" for node, at in addresses.items())
+            self.common["controller.quorum.voters"] = ",".join(
+                f"{node}@{at}" for node, at in addresses.items()
+            )
         for node, port in self.controller_ports.items():
             self._add(node, "controller", "CONTROLLER", port)
         for node in range(1, brokers + 1):

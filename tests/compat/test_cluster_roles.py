@@ -54,6 +54,26 @@ def test_groups_and_transactions_outlive_the_active_controller_and_a_broker(tmp_
         member.close()
 
 
+def test_the_settings_of_a_broker_count_for_its_groups_and_new_topics(tmp_path):
+    with Isolated(tmp_path, brokers=1, controllers=1) as cluster:
+        cluster.nodes[1].configure(
+            {
+                "group.min.session.timeout.ms": "500",
+                "group.initial.rebalance.delay.ms": "0",
+                "num.partitions": "5",
+            }
+        )
+        cluster.start()
+        writer = confluent.producer(cluster)
+        writer.produce("t", b"one")
+        assert writer.flush(60) == 0
+        assert len(cluster.view(["t"]).topics["t"]) == 5
+        member = confluent.consumer(cluster, "g", session_timeout_ms=3_000, heartbeat_interval_ms=500)
+        member.subscribe(["t"])
+        assert confluent.poll(member, 1)[0].value() == b"one"
+        member.close()
+
+
 @pytest.mark.long
 def test_one_controller_and_one_broker_become_three_of_each_under_load(tmp_path):
     with Isolated(tmp_path, brokers=1) as cluster:

@@ -22,7 +22,7 @@ from odradek.node.config.identity import (
     Identity,
     claim_directories,
 )
-from odradek.node.config.known_voters import read_known_voters
+from odradek.node.config.known_voters import KnownVoters, read_known_voters
 from odradek.node.config.listeners import cannot_listen
 from odradek.node.controller_listener import ControllerListeners
 from odradek.node.dynamic_quorum import DynamicQuorum
@@ -115,21 +115,7 @@ class Broker:
         )
         self._maintenance = Maintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_alarm)
         self._log_dirs.schedule.on_deadline = self._maintenance.announce
-        self._quorum = (
-            None
-            if known is None
-            else Quorum(
-                config,
-                self._ports,
-                self._disk,
-                self._cluster_id,
-                self._fail,
-                self._on_peer_lost,
-                self._on_ask,
-                known,
-                lambda former: warn_of_stranded_partitions(self._services.image, former),
-            )
-        )
+        self._quorum = None if known is None else self._new_quorum(known)
         self._services = Services(config, self._log_dirs, self._ports, self._new_alarm, self._quorum, TABLE)
         self._log_dirs.find = self._services.replicas.find_log
         self._cleaner = Cleaner(
@@ -149,6 +135,19 @@ class Broker:
         self._between = between
         if between is not None:
             self._routes = {key: between.route(route) for key, route in self._routes.items()}
+
+    def _new_quorum(self, known: KnownVoters) -> Quorum:
+        return Quorum(
+            self._config,
+            self._ports,
+            self._disk,
+            self._cluster_id,
+            self._fail,
+            self._on_peer_lost,
+            self._on_ask,
+            known,
+            lambda former: warn_of_stranded_partitions(self._services.image, former),
+        )
 
     # -- life
 
@@ -225,7 +224,6 @@ class Broker:
     async def _open_metadata(self, identity: Identity) -> None:
         services = self._services
         if services.remote_quorum is not None:
-            services.controller_dialer.prepare()
             services.remote_quorum.start(self._on_ask, self._fail)
         if self._quorum is None:
             return

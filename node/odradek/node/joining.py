@@ -18,6 +18,7 @@ from odradek.node.config.identity import METADATA_FOLDER, Identity, format_uuid,
 from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.image import BrokerImage, Endpoint, MetadataImage
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
+from odradek.node.coordinator.config import settings_to_register
 from odradek.node.interbroker.lifecycle import Lifecycle, RegistrationRefusedError
 from odradek.node.interbroker.registration import registration_request
 from odradek.node.net.listener import Listener
@@ -87,6 +88,7 @@ async def register_broker(
         endpoints=endpoints,
         rack=config.rack,
         directories=tuple(identity.directory_ids.values()),
+        coordinator_settings=settings_to_register(config),
     )
     shortened = topics_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
 

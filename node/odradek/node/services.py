@@ -68,18 +68,6 @@ ALTER_PARTITION_TIMEOUT_S = 2
 NewAlarm = Callable[[Callable[[int], int | None]], Alarm]
 
 
-def group_config(config: NodeConfig) -> GroupConfig:
-    return GroupConfig(
-        min_session_timeout_ms=config.group_min_session_timeout_ms,
-        max_session_timeout_ms=config.group_max_session_timeout_ms,
-        max_size=config.group_max_size,
-        initial_rebalance_delay_ms=config.group_initial_rebalance_delay_ms,
-        offset_metadata_max_bytes=config.offset_metadata_max_bytes,
-        offsets_retention_ms=config.offsets_retention_minutes * 60_000,
-        offsets_retention_check_interval_ms=config.offsets_retention_check_interval_ms,
-    )
-
-
 class Services:
     def __init__(
         self,
@@ -111,56 +99,12 @@ class Services:
         """The cache of the Metadata handler, by topic id and listener."""
         self._loop = asyncio.get_running_loop()
         self._effective = EffectiveConfigs(config)
-        settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
         self.certificates = Certificates(lambda: self.node_config)
         self.access = Access(config, lambda: self.image, ports.wall_ms)
         self.quotas = Quotas(
             lambda: self.node_config, lambda: self.image, self.monotonic_ms, self.access.is_node
         )
-        self.dialer = Dialer(config, listener, self.certificates)
-        self._peers = Peers(
-            BrokerEndpoints(listener, self.broker), self.dialer, greeting=greeting_of(self.incarnation_id)
-        )
-        self.controller_dialer = Dialer(
-            config, (*config.controller_listener_names, listener)[0], self.certificates
-        )
-        voters: dict[int, Address] = {}
-        to_voters = Peers(voters.get, self.controller_dialer) if quorum is None else None
-        controllers = ControllerRequests(self._ask, self._voter_address, self._peers)
-        self.controller = Controller(
-            config.node_id, self._effective, ports.random, new_alarm, settings, controllers
-        )
-        self.coordinators = CoordinatorRuntime(
-            config.node_id,
-            config.coordinator_shards,
-            lambda: [
-                GroupShard(group_config(config), member_ids(ports.random)),
-                TransactionShard(config.transactional_id_expiration_ms, self._send_markers),
-            ],
-            self._loop,
-            ports.wall_ms,
-        )
-        self.feed = Feed(self.controller, ports.wall_ms)
-        if config.controller_listeners:
-            self.controller.machine.on_entry = self.feed.on_entry
-            self.controller.on_leadership_change = self.coordinators.on_leadership_change = self.feed.wake
-        self.remote_quorum = (
-            None
-            if to_voters is None
-            else RemoteQuorum(config, voters, to_voters, self.controller, self.coordinators, self.hurry)
-        )
-        self.calls = Calls(
-            table,
-            self,
-            self.controller,
-            self.coordinators,
-            self._peers,
-            to_voters or controllers,
-            self.current,
-            config,
-            self.access,
-        )
-        self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
+        self._make_call_path(config, ports, new_alarm, table)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.calls)
         self.auto_topics = AutoTopics(self.calls, lambda: self.node_config.auto_create_topics_enable)
         self.producer_id_block = ProducerIdBlock(
@@ -180,6 +124,60 @@ class Services:
         self.consume = ConsumeService()
         self.controller.subscribe(self._on_image)
         self.controller.subscribe(self.quotas.on_image)
+
+    def _make_call_path(
+        self, config: NodeConfig, ports: NodePorts, new_alarm: NewAlarm, table: Iterable[Api]
+    ) -> None:
+        """The controller, the coordinators, and the ways to those of other nodes."""
+        settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
+        self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
+        self.dialer = Dialer(config, listener, self.certificates)
+        self._peers = Peers(
+            BrokerEndpoints(listener, self.broker), self.dialer, greeting=greeting_of(self.incarnation_id)
+        )
+        to_voters: ControllerRequests | Peers
+        to_voters = probe = ControllerRequests(
+            self._ask, lambda one: self.quorum.address_of(one), self._peers
+        )
+        self.controller = Controller(
+            config.node_id, self._effective, ports.random, new_alarm, settings, probe
+        )
+        limits = self.group_config = GroupConfig()
+        limits.follow(config, self.image)
+        self.coordinators = CoordinatorRuntime(
+            config.node_id,
+            config.coordinator_shards,
+            lambda: [
+                GroupShard(limits, member_ids(ports.random)),
+                TransactionShard(limits, self._send_markers),
+            ],
+            self._loop,
+            ports.wall_ms,
+        )
+        self.feed = Feed(self.controller, ports.wall_ms)
+        if config.controller_listeners:
+            self.controller.machine.on_entry = self.feed.on_entry
+            self.controller.on_leadership_change = self.coordinators.on_leadership_change = self.feed.wake
+        self.remote_quorum: RemoteQuorum | None = None
+        if not config.is_controller:
+            dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
+            dialer.prepare()
+            voters: dict[int, Address] = {}
+            to_voters = Peers(voters.get, dialer)
+            self.remote_quorum = RemoteQuorum(
+                config, voters, to_voters, self.controller, self.coordinators, self.hurry
+            )
+        self.calls = Calls(
+            table,
+            self,
+            self.controller,
+            self.coordinators,
+            self._peers,
+            to_voters,
+            self.current,
+            config,
+            self.access,
+        )
 
     def _make_data_path(
         self, config: NodeConfig, log_dirs: LogDirs, ports: NodePorts, new_alarm: NewAlarm
@@ -240,9 +238,6 @@ class Services:
     async def current(self) -> None:
         """Return when this node has applied all metadata that was committed before the call."""
         await (self.remote_quorum or self.quorum).current()
-
-    def _voter_address(self, node_id: int) -> Address | None:
-        return self.quorum.address_of(node_id)
 
     def _ask(self, node_id: int, frame: bytes, timeout_ms: int) -> Awaitable[bytes]:
         return (self.feed if self.feed.is_observed_by(node_id) else self.quorum).ask(
@@ -339,6 +334,8 @@ class Services:
         if len(self.consume) and (delta.changed_topics or delta.deleted_topics):
             topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
             self.consume.on_image({topic.name for topic in topics})
+        if delta.changed_brokers:
+            self.group_config.follow(self.config, image)
         self.coordinators.on_image(delta, image)
         if delta.deleted_topics:
             slices.spawn(self._forget_described(delta.deleted_topics))

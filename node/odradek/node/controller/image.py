@@ -77,6 +77,8 @@ class BrokerImage:
     directories: tuple[bytes, ...] = ()
     lease_ms: int = 0
     unwritable: tuple[bytes, ...] = ()
+    coordinator_settings: tuple[str, ...] = ()
+    """See `coordinator/config`."""
 
     @property
     def is_active(self) -> bool:

@@ -89,6 +89,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
     directories: list[bytes] = array(uuid, "0+")
     lease_ms: int = int32("0+", tag=0)
     unwritable: list[bytes] = array(uuid, "0+", tag=1)
+    coordinator_settings: list[str] = array(string, "0+", tag=2)
 
     @classmethod
     def of(cls, broker: BrokerImage) -> Self:
@@ -111,6 +112,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             directories=list(broker.directories),
             lease_ms=broker.lease_ms,
             unwritable=list(broker.unwritable),
+            coordinator_settings=list(broker.coordinator_settings),
         )
 
     def image(self, index: int) -> BrokerImage:
@@ -129,6 +131,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             directories=tuple(self.directories),
             lease_ms=self.lease_ms,
             unwritable=tuple(self.unwritable),
+            coordinator_settings=tuple(self.coordinator_settings),
         )
 
 

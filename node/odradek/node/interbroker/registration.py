@@ -31,4 +31,5 @@ def registration_request(
         log_dirs=list(broker.directories),
         previous_broker_epoch=broker.epoch,
         shortened_topics=list(shortened_topics),
+        coordinator_settings=list(broker.coordinator_settings),
     )

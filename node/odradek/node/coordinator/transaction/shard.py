@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from itertools import chain, starmap
 from typing import Any, Final, NamedTuple
 
+from odradek.node.coordinator.config import GroupConfig
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.records import encode_pieces
 from odradek.node.coordinator.result import Instant, Result, Token
@@ -81,8 +82,8 @@ class TransactionShard(Machine):
 
     RECORD_TYPES = (TransactionRecord, TransactionTombstone)
 
-    def __init__(self, expiration_ms: int, send_markers: Callable[[str, Transaction], None]) -> None:
-        self._expiration_ms = expiration_ms
+    def __init__(self, config: GroupConfig, send_markers: Callable[[str, Transaction], None]) -> None:
+        self._config = config
         self._send_markers = send_markers
         self.stored: dict[str, Transaction] = {}
         self._new_live_half()
@@ -163,7 +164,9 @@ class TransactionShard(Machine):
         self._open.pop(transactional_id, None)
         self._timers.cancel((_TIMEOUT, transactional_id))
         if transaction is not UNKNOWN and not transaction.is_prepared:
-            left_ms = self._expiration_ms - max(0, now.wall_ms - transaction.update_ms)
+            left_ms = self._config.transactional_id_expiration_ms - max(
+                0, now.wall_ms - transaction.update_ms
+            )
             self._timers.set((_EXPIRY, transactional_id), max(now_ms + left_ms, not_before_ms))
 
     # Commands

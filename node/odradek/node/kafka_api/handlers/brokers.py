@@ -144,6 +144,7 @@ def _registration(request: BrokerRegistrationRequest) -> Registration:
         endpoints=endpoints,
         rack=request.rack,
         directories=tuple(request.log_dirs),
+        coordinator_settings=tuple(request.coordinator_settings),
     )
     features = {
         feature.name: (feature.min_supported_version, feature.max_supported_version)

@@ -86,6 +86,7 @@ class BrokerRegistrationRequest(Message, key=62, versions="0-4", flexible="0+"):
     log_dirs: list[bytes] = array(uuid, "2+")
     previous_broker_epoch: int = int64("3+", default=-1)
     shortened_topics: list[bytes] = array(uuid, "0+", tag=10000)
+    coordinator_settings: list[str] = array(string, "0+", tag=10001)
 
     class Listener(Struct):
         name: str = string("0+")

@@ -5,6 +5,7 @@ import itertools
 import pytest
 
 from odradek.node.controller.image import EMPTY_IMAGE
+from odradek.node.coordinator.config import GroupConfig
 from odradek.node.coordinator.records import encode_entry, replay_entry
 from odradek.node.coordinator.result import Instant
 from odradek.node.coordinator.transaction.shard import COMPLETE_MS, PARKED_MS_MAX, TransactionShard
@@ -35,7 +36,10 @@ class World:
         self.producer = self.init().transaction.producer
 
     def _new_shard(self):
-        return TransactionShard(EXPIRATION_MS, lambda *marked: self.marked.append(marked))
+        return TransactionShard(
+            GroupConfig(transactional_id_expiration_ms=EXPIRATION_MS),
+            lambda *marked: self.marked.append(marked),
+        )
 
     def now(self):
         return Instant(self.now_ms, self.wall_ms + self.now_ms, EMPTY_IMAGE)
