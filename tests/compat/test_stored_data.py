@@ -1,8 +1,8 @@
 """Data that an earlier release has stored opens whole: records, topics, offsets of groups, producers.
 
 `stored/format-N.tar.xz` is the data directory of a node, written by the last release with data format N. That node was
-stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop. A
-change of the format adds the file of the one before.
+stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop, that of
+format 3 after a transaction that committed the same offsets again. A change of the format adds the file of the one before.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import TopicPartition
+from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 from tests.compat import confluent
 from tests.compat.clusters import until
 from tests.compat.compacted import configure, put, read_table
@@ -78,8 +79,25 @@ def test_a_transaction_continues_the_records_and_offsets_of_an_earlier_release(
         assert [place.offset for place in committed] == [12, 23]
 
 
+@pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
+def test_a_user_is_added_to_the_metadata_of_an_earlier_release(archive: Path, tmp_path: Path) -> None:
+    with tarfile.open(archive) as stored:
+        stored.extractall(tmp_path / "data", filter="data")
+    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
+        node.start()
+        admin, scram = confluent.admin(node), ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
+        upsertion = UserScramCredentialUpsertion("alice", scram, b"secret", b"salt")
+        admin.alter_user_scram_credentials([upsertion])["alice"].result(30)
+        node.kill()
+        node.start()
+        admin = confluent.admin(node)
+        assert list(admin.describe_user_scram_credentials().result(30)) == ["alice"]
+        check(node)
+
+
 def check(node: Server) -> None:
     topics = confluent.admin(node).list_topics(timeout=30).topics
+    topics.pop("__transaction_state", None)
     assert {name: len(topic.partitions) for name, topic in topics.items()} == {
         "__consumer_offsets": 8,
         "orders": 2,

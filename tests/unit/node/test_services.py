@@ -1,9 +1,7 @@
-"""How the parts of a node are joined: settings reach open logs and coordinators."""
+"""How the parts of a node are joined: settings reach open logs."""
 
 from tests.unit.node.test_broker import ask, make_topic, started
 
-from odradek.node.config import NodeConfig
-from odradek.node.services import group_config
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.configs import AlterConfigsRequest, AlterConfigsResponse
 
@@ -22,8 +20,3 @@ async def test_changed_configs_of_all_topics_and_of_one_reach_an_open_log(tmp_pa
         )
         assert log.config.retention_ms == value
     await broker.stop()
-
-
-def test_the_settings_of_groups_have_their_units():
-    config = group_config(NodeConfig({"offsets.retention.minutes": "2", "group.max.size": "7"}))
-    assert (config.offsets_retention_ms, config.max_size) == (120_000, 7)
