@@ -32,6 +32,18 @@ _PEM_BLOCK: Final = r"(?s)-----BEGIN\s*([A-Z0-9 ]+)-----(.*?)-----END"
 _PKCS12_START: Final = rb"(?s)\x30.{1,5}\x02\x01\x03\x30"
 
 
+class _Store(NamedTuple):
+    """The names of its settings."""
+
+    type: str
+    location: str
+    password: str
+
+
+_KEY_STORE: Final = _Store("ssl.keystore.type", "ssl.keystore.location", "ssl.keystore.password")
+_TRUST_STORE: Final = _Store("ssl.truststore.type", "ssl.truststore.location", "ssl.truststore.password")
+
+
 class Identity(NamedTuple):
     key: PrivateKeyTypes
     chain: list[x509.Certificate]
@@ -50,11 +62,11 @@ def read_identity(security: ListenerSecurity) -> Identity | None:
     if not security.text("ssl.keystore.location"):
         return None
     with _reading(security, "ssl.keystore.location"):
-        data = _read(security, "keystore")
+        data = _read(security, _KEY_STORE)
         if data.startswith(jks.MAGIC):
             return _jks_identity(security, data)
         if re.match(_PKCS12_START, data):
-            return _identity(*_open_pkcs12(security, "keystore", data))
+            return _identity(*_open_pkcs12(security, _KEY_STORE, data))
         text = _pem_text(data)
         return _identity(_pem_key(security, text), _pem_certificates(text))
 
@@ -68,12 +80,12 @@ def read_trusted(security: ListenerSecurity) -> list[x509.Certificate]:
     if not security.text("ssl.truststore.location"):
         return []
     with _reading(security, "ssl.truststore.location"):
-        data = _read(security, "truststore")
+        data = _read(security, _TRUST_STORE)
         if data.startswith(jks.MAGIC):
-            entries = _open_jks(security, "truststore", data)
+            entries = _open_jks(security, _TRUST_STORE, data)
             trusted = [x509.load_der_x509_certificate(one) for entry in entries for one in entry.chain[:1]]
         elif re.match(_PKCS12_START, data):
-            _, trusted = _open_pkcs12(security, "truststore", data)
+            _, trusted = _open_pkcs12(security, _TRUST_STORE, data)
         else:
             trusted = _pem_certificates(_pem_text(data))
         if not trusted:
@@ -99,10 +111,10 @@ def _reading(security: ListenerSecurity, setting: str) -> Iterator[None]:
         raise ConfigError(f"{name} cannot be used: {error}") from None
 
 
-def _read(security: ListenerSecurity, store: str) -> bytes:
-    if (kind := security.text(f"ssl.{store}.type")).upper() not in _TYPES:
-        raise ValueError(f"{security.name_of(f'ssl.{store}.type')} is {kind}, not one of {', '.join(_TYPES)}")
-    with open(security.text(f"ssl.{store}.location"), "rb") as file:
+def _read(security: ListenerSecurity, store: _Store) -> bytes:
+    if (kind := security.text(store.type)).upper() not in _TYPES:
+        raise ValueError(f"{security.name_of(store.type)} is {kind}, not one of {', '.join(_TYPES)}")
+    with open(security.text(store.location), "rb") as file:
         data = file.read(_FILE_BYTES_MAX + 1)
     if not 0 < len(data) <= _FILE_BYTES_MAX:
         raise ValueError(f"the file has more than {_FILE_BYTES_MAX} bytes" if data else "the file is empty")
@@ -134,15 +146,15 @@ def _identity(key: PrivateKeyTypes | None, certificates: list[x509.Certificate])
     return Identity(key, chain)
 
 
-def _open_jks(security: ListenerSecurity, store: str, data: bytes) -> list[jks.Entry]:
-    password = security.text(f"ssl.{store}.password")
+def _open_jks(security: ListenerSecurity, store: _Store, data: bytes) -> list[jks.Entry]:
+    password = security.text(store.password)
     if password and not jks.has_password(data, password):  # as in Java, it only guards against changes
-        raise _wrong_password(security, f"ssl.{store}.password", "the file")
+        raise _wrong_password(security, store.password, "the file")
     return jks.entries(data)
 
 
 def _jks_identity(security: ListenerSecurity, data: bytes) -> Identity:
-    entry = next((one for one in _open_jks(security, "keystore", data) if one.protected_key), None)
+    entry = next((one for one in _open_jks(security, _KEY_STORE, data) if one.protected_key), None)
     if entry is None:
         raise ValueError("it has no private key")
     setting = _key_password_setting(security)
@@ -154,13 +166,14 @@ def _jks_identity(security: ListenerSecurity, data: bytes) -> Identity:
 
 
 def _open_pkcs12(
-    security: ListenerSecurity, store: str, data: bytes
+    security: ListenerSecurity, store: _Store, data: bytes
 ) -> tuple[PrivateKeyTypes | None, list[x509.Certificate]]:
-    setting = f"ssl.{store}.password"
     try:
-        key, own, others = pkcs12.load_key_and_certificates(data, security.text(setting).encode() or None)
+        key, own, others = pkcs12.load_key_and_certificates(
+            data, security.text(store.password).encode() or None
+        )
     except ValueError:
-        raise _wrong_password(security, setting, "the file") from None
+        raise _wrong_password(security, store.password, "the file") from None
     return key, [own, *others] if own else others
 
 
