@@ -1,8 +1,9 @@
 """Data that an earlier release has stored opens whole: records, topics, offsets of groups, producers.
 
 `stored/format-N.tar.xz` is the data directory of a node, written by the last release with data format N. That node was
-stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop, that of
-format 3 after a transaction that committed the same offsets again. A change of the format adds the file of the one before.
+stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop.
+That of format 3 has a transaction too, which committed the same offsets again. A change of the format adds the file of
+the one before.
 """
 
 from __future__ import annotations
