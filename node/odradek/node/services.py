@@ -106,7 +106,7 @@ class Services:
         )
         self._make_call_path(config, ports, new_alarm, table)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.calls)
-        self.auto_topics = AutoTopics(self.calls, lambda: self.node_config.auto_create_topics_enable)
+        self.auto_topics = AutoTopics(self.calls, lambda: self.node_config)
         self.producer_id_block = ProducerIdBlock(
             self.calls, self.node_id if config.is_broker else -1, self.broker_epoch
         )

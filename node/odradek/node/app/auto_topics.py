@@ -14,6 +14,7 @@ from typing import Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
 from odradek.node.app.context import RequestContext
+from odradek.node.config import NodeConfig
 from odradek.node.controller.operations import TIMEOUT_MS
 from odradek.node.controller.topics import INTERNAL_TOPIC_IDS
 from odradek.proto.kafka.errors import ErrorCode
@@ -34,9 +35,9 @@ log = logging.getLogger(__name__)
 
 
 class AutoTopics:
-    def __init__(self, calls: Calls, is_enabled: Callable[[], bool]) -> None:
+    def __init__(self, calls: Calls, config: Callable[[], NodeConfig]) -> None:
         self._calls = calls
-        self._is_enabled = is_enabled
+        self._config = config
         self._creating: dict[str, asyncio.Task[None]] = {}
         self._refusals = Repeats(log)
 
@@ -44,7 +45,7 @@ class AutoTopics:
         return name in self._creating
 
     def create(self, context: RequestContext, names: Iterable[str]) -> None:
-        if not self._is_enabled():
+        if not self._config().auto_create_topics_enable:
             return
         new = (name for name in names if name not in self._creating and name not in INTERNAL_TOPICS)
         if fresh := list(dict.fromkeys(islice(new, AT_ONCE_MAX - len(self._creating)))):
@@ -52,7 +53,11 @@ class AutoTopics:
 
     async def _create(self, context: RequestContext, names: list[str]) -> None:
         topic = CreateTopicsRequest.CreatableTopic
-        topics = [topic(name=name, num_partitions=-1, replication_factor=-1) for name in names]
+        # As in Kafka, the broker's own settings count before the controller's.
+        config = self._config()
+        partitions = config.num_partitions if config.is_set("num.partitions") else -1
+        replicas = config.default_replication_factor if config.is_set("default.replication.factor") else -1
+        topics = [topic(name=name, num_partitions=partitions, replication_factor=replicas) for name in names]
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
         try:
             response = await self._calls.attempt(context, request, after(TIMEOUT_MS / 1000))

@@ -1,7 +1,7 @@
 """TLS of the gRPC listener, and who makes a call.
 
 gRPC does the handshakes itself, and its Python API has few options. Where it cannot follow a setting, the listener
-becomes stricter or does not start.
+becomes stricter, or the node says so at its start.
 """
 
 from __future__ import annotations
@@ -68,10 +68,11 @@ class GrpcSecurity:
         certificates = self._node.certificates
         tls = certificates.of(GRPC_LISTENER)
         if self._security.value("ssl.cipher.suites"):
-            raise ConfigError(
-                f"gRPC cannot follow {self._security.name_of('ssl.cipher.suites')}. To accept its own suites"
-                f" (AES-GCM and ChaCha20, with ECDHE), set {_OWN}ssl.cipher.suites to the empty value"
-            )
+            name = self._security.name_of("ssl.cipher.suites")
+            text = f"gRPC cannot follow {name}, and has its own suites: AES-GCM and ChaCha20, with ECDHE"
+            if name.startswith(_OWN):
+                raise ConfigError(text)
+            log.warning("%s", text)  # the setting was written for Kafka's listeners
         # With a login, an optional certificate decides nothing.
         is_optional = tls.client_auth == "requested" and not self.needs_login
         if is_optional:
