@@ -97,7 +97,7 @@ class OneNode(Target):
         self._cluster = None
 
     def seeds(self):
-        self._begin()
+        self.begin()
         self.end()
         return [self.requests.frame(key, version) for key, version in self.requests.versions]
 
@@ -114,7 +114,7 @@ class OneNode(Target):
 
     def run(self, data):
         if self._cluster is None:
-            self._begin()
+            self.begin()
         frames = data.split(NEXT)
         self.frames += len(frames)
         self.try_frames(frames)
@@ -184,7 +184,7 @@ class OneNode(Target):
             assert self._metadata() == before
         self._cluster = None
 
-    def _begin(self):
+    def begin(self):
         scheduler = self._scheduler = Scheduler(Random(0))
         network = Network(scheduler, Random(0))
         self._life = ExitStack()
