@@ -125,15 +125,7 @@ class NodeConfig:
     queued_max_request_bytes = _Setting("queued.max.request.bytes", int)
     request_timeout_ms = _Setting("request.timeout.ms", int)
 
-    group_initial_rebalance_delay_ms = _Setting("group.initial.rebalance.delay.ms", int)
-    group_min_session_timeout_ms = _Setting("group.min.session.timeout.ms", int)
-    group_max_session_timeout_ms = _Setting("group.max.session.timeout.ms", int)
-    group_max_size = _Setting("group.max.size", int)
-    offset_metadata_max_bytes = _Setting("offset.metadata.max.bytes", int)
-    offsets_retention_minutes = _Setting("offsets.retention.minutes", int)
-    offsets_retention_check_interval_ms = _Setting("offsets.retention.check.interval.ms", int)
     transaction_max_timeout_ms = _Setting("transaction.max.timeout.ms", int)
-    transactional_id_expiration_ms = _Setting("transactional.id.expiration.ms", int)
     producer_id_expiration_ms = _Setting("producer.id.expiration.ms", int)
     producer_id_expiration_check_interval_ms = _Setting("producer.id.expiration.check.interval.ms", int)
 

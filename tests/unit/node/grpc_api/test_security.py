@@ -150,11 +150,9 @@ async def test_calls_over_a_version_of_tls_that_is_not_enabled_are_refused(ca, v
         assert said in await publish(channel)
 
 
-async def test_cipher_suites_that_grpc_cannot_follow_keep_it_closed(ca, caplog):
-    settings = secured(ca, "SSL") | {"ssl.cipher.suites": "TLS_AES_256_GCM_SHA384"}
-    with pytest.raises(ValueError, match=r"gRPC cannot follow ssl\.cipher\.suites"):
-        await Broker(settings=settings).start()
-    async with Broker(settings=settings | {"odradek.grpc.required": False}) as broker:
-        assert broker._node.grpc_address is None and "starts without gRPC" in caplog.text
-    async with Broker(settings=settings | {"listener.name.grpc.ssl.cipher.suites": ""}) as broker:
-        assert broker._node.grpc_address
+async def test_cipher_suites_that_grpc_cannot_follow_are_a_warning_unless_they_are_meant_for_it(ca, caplog):
+    suites, settings = "TLS_AES_256_GCM_SHA384", secured(ca, "SSL")
+    async with Broker(settings=settings | {"ssl.cipher.suites": suites}):
+        assert "gRPC cannot follow ssl.cipher.suites" in caplog.text
+    with pytest.raises(ValueError, match=r"gRPC cannot follow listener\.name\.grpc"):
+        await Broker(settings=settings | {"listener.name.grpc.ssl.cipher.suites": suites}).start()
