@@ -31,7 +31,7 @@ def bootstrapped(cluster: Cluster, node: int, *servers: int, role: str = "") -> 
 
 def tool(cluster: Cluster, node: int, name: str, *arguments: str, command: str = "") -> str:
     address = ["--bootstrap-controller", f"{HOST}:{cluster.controller_ports[node]}"]
-    return kafka_tool(name if "." in name else f"{TOOLS}.{name}", *command.split(), *address, *arguments)
+    return kafka_tool(f"{TOOLS}.{name}", *command.split(), *address, *arguments)
 
 
 def test_kafkas_tools_work_at_a_controller_that_is_not_the_active_one(tmp_path: Path) -> None:
@@ -54,11 +54,11 @@ def test_kafkas_tools_work_at_a_controller_that_is_not_the_active_one(tmp_path: 
         endpoints = run("ClusterTool", command="list-endpoints")
         assert all(str(port) in endpoints for port in cluster.controller_ports.values())
         for entity in ("--entity-type brokers --entity-default", "--entity-type topics --entity-name t"):
-            run("kafka.admin.ConfigCommand", f"{entity} --alter --add-config compression.type=lz4")
-            assert "compression.type=lz4" in run("kafka.admin.ConfigCommand", f"{entity} --describe")
+            run("ConfigCommand", f"{entity} --alter --add-config compression.type=lz4")
+            assert "compression.type=lz4" in run("ConfigCommand", f"{entity} --describe")
         run("AclCommand", "--add --allow-principal User:alice --operation Read --topic t")
         assert "principal=User:alice" in run("AclCommand", "--list")
-        assert "No partition reassignments" in run(f"{TOOLS}.reassign.ReassignPartitionsCommand", "--list")
+        assert "No partition reassignments" in run("reassign.ReassignPartitionsCommand", "--list")
         gone = (leader + 1) % 3 + 1
         cluster.stop(gone)
         assert "no longer registered" in run("ClusterTool", f"--id {gone}", command="unregister")
@@ -93,7 +93,7 @@ def test_one_voter_becomes_three_and_one_again(tmp_path: Path) -> None:
             named = ["--controller-id", str(node), "--controller-directory-id", directory_id(cluster, node)]
             tool(cluster, 1, "MetadataQuorumCommand", "remove-controller", *named)
             cluster.stop(node)
-            tool(cluster, 1, "ClusterTool", "--controller-id", str(node), command="unregister-controller")
+            tool(cluster, 1, "ClusterTool", "--id", str(node), command="unregister-controller")
         cluster.kill(1)
         cluster.start([1])
         assert members(cluster) == ([1], [])
