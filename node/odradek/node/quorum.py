@@ -311,10 +311,12 @@ class Quorum:
                 " their logs from copies, or continue with one node: `odradek start --force-voters`"
             )
         if self.metadata.status().last_index == 0 and self.metadata.raft.config.may_found:
-            return f"a new cluster needs all voters of controller.quorum.voters{who}"
+            setting = "bootstrap.servers" if self._known.is_dynamic else "voters"
+            return f"a new cluster needs all voters of controller.quorum.{setting}{who}"
         own = self.address_of(self._config.node_id)
         if not away and own is not None:
-            who = f"; all answer, and must reach this node at {format_address(*own)} (controller.quorum.voters there)"
+            setting = "advertised.listeners" if self._known.is_dynamic else "controller.quorum.voters there"
+            who = f"; all answer, and must reach this node at {format_address(*own)} ({setting})"
         return f"the cluster has no leader, which needs a majority of the voters {listed(voters)}{who}"
 
     async def hand_over(self) -> None:

@@ -230,7 +230,7 @@ class PeerLink:
         elif failures >= UNREACHABLE_AFTER_FAILURES:
             self._refusals.warn(
                 "",
-                "node %d is not reachable at %s:%d, its address in controller.quorum.voters: %s",
+                "node %d is not reachable at %s:%d, its address in controller.quorum.voters or in its registration: %s",
                 self.peer,
                 host,
                 port,

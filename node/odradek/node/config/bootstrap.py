@@ -1,12 +1,13 @@
 """Which addresses of `controller.quorum.bootstrap.servers` are this node's own controller listener.
 
-A fresh node founds a cluster alone only if all of them are. So an address is its own only by the port, and by a host
-that is advertised, that of the listener, or one of this machine where the listener takes every address.
+A fresh node founds a cluster alone only if all of them are. An address is its own by the port, and by a host that is
+advertised, that of the listener, or a name of this machine.
 """
 
 from __future__ import annotations
 
 import socket
+from ipaddress import ip_address
 from typing import Final
 
 from odradek.node.config.node_config import NodeConfig
@@ -26,10 +27,19 @@ def _is_own(config: NodeConfig, host: str, port: int) -> bool:
     hosts = {one.host for one in config.controller_listeners if one.port == port}
     if not hosts or host in hosts:
         return bool(hosts)
-    if hosts.isdisjoint(EVERYWHERE):
-        return any(_resolve(host) & _resolve(one) for one in hosts)
-    is_named = host.partition(".")[0] == socket.gethostname().partition(".")[0]
-    return is_named or any(map(_is_here, _resolve(host)))
+    if host.partition(".")[0] == socket.gethostname().partition(".")[0]:
+        return True
+    if not hosts.isdisjoint(EVERYWHERE):
+        return any(map(_is_here, _resolve(host)))
+    # Nodes on one machine may differ in their address alone.
+    listening = {address for one in hosts for address in _resolve(one)}
+    return bool(_resolve(host) & listening) or (
+        _are_loopback(_resolve(host)) and not _are_loopback(listening)
+    )
+
+
+def _are_loopback(addresses: set[str]) -> bool:
+    return any(ip_address(address).is_loopback for address in addresses)
 
 
 def _resolve(host: str) -> set[str]:

@@ -41,3 +41,7 @@ def test_another_port_or_another_address_of_this_machine_is_another_controller()
     assert controller_address(everywhere) == ("127.0.0.1", 9093)
     bound = config("127.0.0.1:9093,127.0.0.2:9093", listeners="PLAINTEXT://:9092,CONTROLLER://127.0.0.2:9093")
     assert other_controllers(bound) == [("127.0.0.1", 9093)]
+    assert (
+        other_controllers(config("127.0.0.1:9093", listeners="PLAINTEXT://:9092,CONTROLLER://192.0.2.1:9093"))
+        == []
+    )
