@@ -4,6 +4,7 @@ does."""
 from __future__ import annotations
 
 import re
+from fnmatch import fnmatch
 from pathlib import Path
 
 import pytest
@@ -72,12 +73,16 @@ def _sources() -> str:
 
 
 _SOURCES = _sources()
+#: Names that the code puts together, such as f"ssl.{store}.type".
+_BUILT = [re.sub(r"\{\w+\}", "*", text) for text in re.findall(r'f"((?:ssl|sasl)\.[\w.{}]+)"', _SOURCES)]
 _OF_TOPICS = {synonym for definition in topic_definitions().values() for synonym in definition.synonyms}
 
 
 @pytest.mark.parametrize("name", _acted_on())
 def test_it_is_read(name: str) -> None:
     if name in _READ_BY_NODE_CONFIG or name in _OF_TOPICS or f'"{name}"' in _SOURCES:
+        return
+    if any(fnmatch(name, pattern) for pattern in _BUILT):
         return
     attribute = _attributes().get(name)
     assert attribute is not None, f"{name} is marked as acted on, but NodeConfig has no attribute for it"
