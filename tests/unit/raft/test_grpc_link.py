@@ -33,6 +33,8 @@ def without_late_completions(monkeypatch):
 
 
 class Owner(Record):
+    relay = None
+
     def hello_to(self, peer):
         self.note("hello")
         return Hello(PROTOCOL_VERSION, "abc", 1, 100, peer)
