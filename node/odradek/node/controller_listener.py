@@ -22,6 +22,7 @@ from odradek.node.kafka_api.replies import Lane, Reply, SessionRoute
 from odradek.node.kafka_listener import context_of, kafka_listener
 from odradek.node.net.connection import Connection
 from odradek.node.net.listener import Listener
+from odradek.node.net.peer import Dialer
 from odradek.node.net.raft_relay import RaftRelay
 from odradek.node.services import Services
 from odradek.proto.durations import new_durations
@@ -70,7 +71,7 @@ class ControllerListeners:
                 raise cannot_listen(configured.address, "listeners", error) from None
         if self.listeners:
             dialled = config.controller_listener_names[0]
-            self._relay.dialer = node.controller_dialer
+            self._relay.dialer = Dialer(config, dialled, node.certificates)
             self._relay.is_secured = config.security_of(dialled).protocol != "PLAINTEXT"
             if not config.is_alone:
                 self._relay.dialer.prepare()

@@ -230,7 +230,7 @@ class PeerLink:
         elif failures >= UNREACHABLE_AFTER_FAILURES:
             self._refusals.warn(
                 "",
-                "node %d is not reachable at %s:%d, its address in controller.quorum.voters or in its registration: %s",
+                "node %d is not reachable at %s:%d, its address in the metadata or in controller.quorum.voters: %s",
                 self.peer,
                 host,
                 port,
