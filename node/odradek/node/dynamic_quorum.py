@@ -137,8 +137,8 @@ class DynamicQuorum:
     # -- while the node runs
 
     def start(self) -> None:
-        self._controller.subscribe(self._on_image)
         if self._config.controller_listeners:
+            self._controller.subscribe(self._on_image)
             self._task = asyncio.create_task(self._run())
 
     def stop(self) -> None:
@@ -147,7 +147,7 @@ class DynamicQuorum:
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         before, now = self._registered, image.controllers
-        if now is before or not self._quorum.groups:
+        if now is before:
             return
         self._registered = now
         self._has_news.set()
@@ -156,9 +156,9 @@ class DynamicQuorum:
         addresses = {node_id: address for node_id, address in quorum.peers.learned.items() if node_id in kept}
         for row in now.values():
             known = quorum.peers.learned.get(row.node_id)
-            addresses[row.node_id] = (
-                known if known and is_useless(row.host, known[0]) else (row.host, row.port)
-            )
+            told = row.addresses.get(self._config.controller_listener_names[0]) or known
+            if told is not None:
+                addresses[row.node_id] = known if known and is_useless(told[0], known[0]) else told
         quorum.learn(addresses, registered=frozenset(now))
 
     async def _run(self) -> None:
@@ -188,9 +188,9 @@ class DynamicQuorum:
         if not registers or self._registered is None or image.features.get(DATA_VERSION, 0) < TABLES_LEVEL:
             return None
         row = image.controllers.get(self._node_id)
-        if row is None or (row.directory_id, (row.host, row.port)) != (
+        if row is None or (row.directory_id, row.addresses) != (
             quorum.directory_id,
-            quorum.peers.own_address,
+            quorum.peers.own_addresses,
         ):
             return await self._register(None)
         return await self._become_voter()
@@ -254,15 +254,13 @@ class DynamicQuorum:
 
     async def _register(self, leader: Address | None) -> str | None:
         """Why it failed. `leader`: where to send it while Raft has no connection there."""
-        host, port = self._quorum.peers.own_address
         request = UpdateRaftVoterRequest(
             cluster_id=self._controller.image.cluster_id or None,
             voter_id=self._node_id,
             voter_directory_id=self._quorum.directory_id,
             listeners=[
-                UpdateRaftVoterRequest.Listener(
-                    name=self._config.controller_listener_names[0], host=host, port=port
-                )
+                UpdateRaftVoterRequest.Listener(name=name, host=host, port=port)
+                for name, (host, port) in self._quorum.peers.own_addresses.items()
             ],
         )
         if leader is None:

@@ -13,7 +13,11 @@ from odradek.node.net.peer import PeerConnection, PeerUnavailableError
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
-from odradek.proto.kafka.messages.cluster import DescribeClusterRequest, UnregisterControllerRequest
+from odradek.proto.kafka.messages.cluster import (
+    DescribeClusterRequest,
+    UnregisterControllerRequest,
+    UpdateFeaturesRequest,
+)
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.proto.kafka.messages.raft import UpdateRaftVoterRequest
 from odradek.raft.grpc_transport import GrpcTransport
@@ -219,3 +223,16 @@ async def test_controllers_of_other_clusters_are_named(controllers, caplog):
     await until(lambda: "where node 1 belongs to another cluster" in caplog.text)
     with pytest.raises(ConfigError, match="names controllers of cluster MkU3OEVBNTcwNTJENDM2Qg"):
         await controllers.launch(3, controllers.servers(1) | {"odradek.cluster.id": "AkU3OEVBNTcwNTJENDM2Qg"})
+
+
+async def test_a_feature_waits_for_a_controller_that_is_no_broker(controllers):
+    await controllers.launch(1, controllers.voters(1))
+    await controllers.launch(2, controllers.servers(1))
+    await controllers.stop(2)
+    update = UpdateFeaturesRequest.FeatureUpdateKey(
+        feature="kraft.version", max_version_level=1, upgrade_type=1
+    )
+    request = UpdateFeaturesRequest(timeout_ms=20_000, feature_updates=[update])
+    assert "Controller 2 does not answer" in (await controllers.ask(1, request, 2)).error_message
+    await controllers.launch(2, controllers.servers(1))
+    assert (await controllers.ask(1, request, 2)).error_code == ErrorCode.NONE

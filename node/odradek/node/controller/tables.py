@@ -114,17 +114,26 @@ class QuotaRecord(Message, versions="0", flexible="0+"):
 
 
 class ControllerRecord(Message, versions="0", flexible="0+"):
-    """Where other nodes reach the controller listener of a node."""
+    """Where other nodes reach the controller listeners of a node."""
+
+    class Listener(Struct):
+        name: str = string("0+")
+        host: str = string("0+")
+        port: int = int32("0+")
 
     node_id: int = int32("0+")
     directory_id: bytes = uuid("0+")
-    host: str = string("0+")
-    port: int = int32("0+")
+    listeners: list[Listener] = array("Listener", "0+")
     is_removed: bool = boolean("0+")
 
     @property
     def key(self) -> int:
         return self.node_id
+
+    @property
+    def addresses(self) -> dict[str, tuple[str, int]]:
+        """By the name of the listener."""
+        return {one.name: (one.host, one.port) for one in self.listeners}
 
 
 Row = AclsRecord | ScramRecord | TokenRecord | QuotaRecord | ControllerRecord

@@ -9,14 +9,14 @@ import asyncio
 import math
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from functools import cached_property
 from typing import Final
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.known_voters import KnownVoters
 from odradek.node.config.listeners import Voter
+from odradek.node.controller.tables import ControllerRecord
 from odradek.node.interbroker.leader_watch import LeaderWatch
-from odradek.node.net.own_host import controller_address
+from odradek.node.net.own_host import controller_addresses
 from odradek.node.net.raft_relay import LOOPBACK, RaftRelay
 from odradek.node.ports import Address, Batch, RaftTransport
 from odradek.raft.greeting import History
@@ -43,6 +43,9 @@ class RaftPeers:
         self._on_lost = on_lost
         self._on_found = on_found
         self._loop = asyncio.get_running_loop()
+        self._listener = next(iter(config.controller_listener_names), "")
+        """The one that Raft connects to."""
+        self.own_addresses = controller_addresses(config)
         self.relay = RaftRelay()
         self.reachable = {config.node_id}
         self._returned_s: dict[int, float] = {}
@@ -58,17 +61,21 @@ class RaftPeers:
     @property
     def addresses(self) -> dict[int, Address]:
         """Of all controllers, this one included. The setting counts before what the node has learned."""
-        own = {self._config.node_id: self.own_address} if self.known.is_dynamic else {}
+        own = {self._config.node_id: self.own_addresses[self._listener]} if self.known.is_dynamic else {}
         return self.learned | _by_id(self._config.quorum_voters) | own
 
     @property
     def learned(self) -> dict[int, Address]:
         return _by_id(self.known.learned)
 
-    @cached_property
-    def own_address(self) -> Address:
-        named = _by_id(self._config.quorum_voters).get(self._config.node_id)
-        return named or controller_address(self._config)
+    def addresses_at(self, listener: str, registered: Mapping[int, ControllerRecord]) -> dict[int, Address]:
+        """For somebody who connects to the controller listeners of this name, as far as they are known."""
+        if listener == self._listener or listener not in self.own_addresses:
+            return self.addresses
+        others = {
+            one: row.addresses[listener] for one, row in registered.items() if listener in row.addresses
+        }
+        return others | {self._config.node_id: self.own_addresses[listener]}
 
     def learn(self, addresses: Mapping[int, Address]) -> bool:
         """Replaces the learned addresses. Whether the transport has to do something about it."""

@@ -21,15 +21,17 @@ def own_host(config: NodeConfig) -> str:
     return _name_of_this_machine() if has_peers else "localhost"
 
 
-def controller_address(config: NodeConfig) -> tuple[str, int]:
-    """Where other controllers reach this one, for a node that `controller.quorum.voters` does not name."""
-    name = config.controller_listener_names[0]
-    listener = next(one for one in config.controller_listeners if one.name == name)
-    advertised = config.advertised_listeners.get(name, listener)
+def controller_addresses(config: NodeConfig) -> dict[str, tuple[str, int]]:
+    """Where others reach the controller listeners of this node, by their names. May wait for the name server."""
     others = bootstrap.other_controllers(config)
     listed = [host for host, port in config.quorum_bootstrap_servers if (host, port) not in others]
-    hosts = [host for host in (advertised.host, listener.host, *listed) if host not in EVERYWHERE]
-    return hosts[0] if hosts else own_host(config), advertised.port or listener.port
+    listed += [voter.host for voter in config.quorum_voters if voter.node_id == config.node_id]
+    addresses = {}
+    for listener in config.controller_listeners:
+        advertised = config.advertised_listeners.get(listener.name, listener)
+        hosts = [host for host in (advertised.host, listener.host, *listed) if host not in EVERYWHERE]
+        addresses[listener.name] = hosts[0] if hosts else own_host(config), advertised.port or listener.port
+    return addresses
 
 
 @cache

@@ -6,7 +6,7 @@ import pytest
 
 from odradek.node.config import NodeConfig
 from odradek.node.config.bootstrap import other_controllers
-from odradek.node.net.own_host import controller_address
+from odradek.node.net.own_host import controller_addresses
 
 
 def config(servers, **more):
@@ -32,13 +32,13 @@ def test_an_advertised_address_is_the_nodes_own():
     advertised = "PLAINTEXT://192.0.2.2:19092,CONTROLLER://192.0.2.2:19093"
     both = config("192.0.2.2:19093,192.0.2.3:19093", advertised_listeners=advertised)
     assert other_controllers(both) == [("192.0.2.3", 19093)]
-    assert controller_address(both) == ("192.0.2.2", 19093)
+    assert controller_addresses(both)["CONTROLLER"] == ("192.0.2.2", 19093)
 
 
 def test_another_port_or_another_address_of_this_machine_is_another_controller():
     everywhere = config("127.0.0.1:9094,127.0.0.1:9093,192.0.2.1:9093")
     assert other_controllers(everywhere) == [("127.0.0.1", 9094), ("192.0.2.1", 9093)]
-    assert controller_address(everywhere) == ("127.0.0.1", 9093)
+    assert controller_addresses(everywhere)["CONTROLLER"] == ("127.0.0.1", 9093)
     bound = config("127.0.0.1:9093,127.0.0.2:9093", listeners="PLAINTEXT://:9092,CONTROLLER://127.0.0.2:9093")
     assert other_controllers(bound) == [("127.0.0.1", 9093)]
     assert (

@@ -17,7 +17,6 @@ from odradek.node.app.cluster import BrokerAddress
 from odradek.node.app.context import RequestContext
 from odradek.node.controller.features import SUPPORTED, FeatureUpdate, UpgradeType, is_supported
 from odradek.node.controller.operations import ControllerError
-from odradek.node.net.peer import CLIENT_ID
 from odradek.node.services import Services
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
@@ -138,18 +137,13 @@ def describe_cluster(
 def _controllers(node: Services, context: RequestContext) -> tuple[int, list[BrokerAddress]]:
     """The active controller, and where the client reaches the controllers."""
     quorum, active_id = node.quorum, node.controller.active_controller_id
-    advertised = node.config.advertised_listeners.get(context.listener)
-    own = (
-        (advertised and advertised.host) or context.local_host,
-        (advertised and advertised.port) or context.local_port,
-    )
-    addresses = {node.node_id: own}
-    if context.listener == node.config.controller_listener_names[0]:
-        for node_id in {*quorum.voters, *node.image.controllers}:
-            if (node_id != node.node_id or not advertised) and (address := quorum.address_of(node_id)):
-                addresses[node_id] = address
-    elif active_id is not None and context.client_id != CLIENT_ID:
-        active_id = node.node_id  # it knows only the first listener of the others, and forwards to them
+    members = {*quorum.voters, *node.image.controllers}
+    known = quorum.peers.addresses_at(context.listener, node.image.controllers)
+    addresses = {node_id: address for node_id, address in known.items() if node_id in members}
+    if context.listener in node.config.advertised_listeners or node.node_id not in addresses:
+        addresses[node.node_id] = quorum.peers.own_addresses[context.listener]
+    if active_id is not None and active_id not in addresses:
+        active_id = node.node_id  # it forwards
     controllers = [BrokerAddress(node_id, *address, None) for node_id, address in sorted(addresses.items())]
     return -1 if active_id is None else active_id, controllers
 

@@ -153,7 +153,9 @@ def find_quorum(
         voters=sorted(quorum.voters),
         controllers=[
             FindQuorumResponse.Controller(node_id=node_id, host=host, port=port)
-            for node_id, (host, port) in quorum.peers.addresses.items()
+            for node_id, (host, port) in quorum.peers.addresses_at(
+                context.listener, node.image.controllers
+            ).items()
         ],
     )
 
@@ -165,14 +167,17 @@ async def update_raft_voter(
     if not node.image.cluster_id:
         raise ControllerError(ErrorCode.NOT_CONTROLLER, "the cluster is not founded yet")
     _check_voter_key(node, request)
+    row = ControllerRecord(node_id=request.voter_id, directory_id=request.voter_directory_id)
+    row.listeners = [row.Listener(name=one.name, host=one.host, port=one.port) for one in request.listeners]
     try:
-        first = request.listeners[0]
-        host, port = parse_address("listeners", format_address(first.host, first.port))
-    except (IndexError, ConfigError):
-        raise ControllerError(ErrorCode.INVALID_REQUEST, "the request has no valid address") from None
-    row = ControllerRecord(
-        node_id=request.voter_id, directory_id=request.voter_directory_id, host=host, port=port
-    )
+        for address in row.addresses.values():
+            parse_address(
+                "listeners", format_address(*address)
+            )  # every controller stores it, and reads it again
+    except ConfigError as error:
+        raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
+    if not row.listeners:
+        raise ControllerError(ErrorCode.INVALID_REQUEST, "the request names no listener")
     if await _is_taken(node, row):
         raise ControllerError(ErrorCode.DUPLICATE_VOTER, f"another running node has the id {row.node_id}")
     await node.data_format.require_tables()
@@ -209,7 +214,7 @@ async def _is_taken(node: Services, row: ControllerRecord) -> bool:
     if address is None:
         broker = node.broker(row.node_id)
         return broker is not None and not broker.fenced
-    if address == (row.host, row.port):
+    if address in row.addresses.values():
         return False
     try:
         answer = await node.quorum.relay.find_quorum(address)
@@ -241,6 +246,8 @@ def _check_voter_key(
 
 
 def _listeners(node: Services, voter_id: int) -> list[tuple[str, str, int]]:
+    if (row := node.image.controllers.get(voter_id)) is not None:
+        return [(one.name, one.host, one.port) for one in row.listeners]
     name = next(iter(node.config.controller_listener_names), "CONTROLLER")
     address = node.quorum.peers.addresses.get(voter_id)
     return [] if address is None else [(name, *address)]
