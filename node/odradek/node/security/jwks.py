@@ -43,7 +43,12 @@ class SignedTokens:
         """Raises ConfigError."""
         value = partial(security.value, mechanism=OAUTHBEARER)
         self._endpoint = Endpoint(security, "sasl.oauthbearer.jwks.endpoint.url", options)
-        self._audience, self._issuer = _expected(security, "audience"), _expected(security, "issuer")
+        self._audience = _expected(
+            security, "sasl.oauthbearer.expected.audience", "sasl.oauthbearer.allow.unverified.audience"
+        )
+        self._issuer = _expected(
+            security, "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.allow.unverified.issuer"
+        )
         self._principal_claim = str(value("sasl.oauthbearer.sub.claim.name"))
         self._skew_ms = 1000 * int(str(value("sasl.oauthbearer.clock.skew.seconds")))
         self._refresh_s = int(str(value("sasl.oauthbearer.jwks.endpoint.refresh.ms"))) / 1000
@@ -119,13 +124,11 @@ class SignedTokens:
         return keys
 
 
-def _expected(security: ListenerSecurity, claim: str) -> Any:
+def _expected(security: ListenerSecurity, setting: str, waiver: str) -> Any:
     """None if the operator allows any value."""
-    setting, waiver = f"sasl.oauthbearer.expected.{claim}", f"sasl.oauthbearer.allow.unverified.{claim}"
     expected = security.value(setting, OAUTHBEARER)
     if not expected and not security.value(waiver, OAUTHBEARER):
         raise ConfigError(
-            f"OAUTHBEARER on the listener {security.name} needs {setting}, or {waiver}=true to accept tokens of any"
-            f" {claim}"
+            f"OAUTHBEARER on the listener {security.name} needs {setting}, or {waiver}=true to accept any"
         )
     return expected or None

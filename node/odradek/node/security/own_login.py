@@ -38,8 +38,9 @@ _TOKEN_URL: Final = "sasl.oauthbearer.token.endpoint.url"
 
 
 def mechanism_setting(config: NodeConfig, listener: str) -> str:
-    kind = "controller" if listener in config.controller_listener_names else "inter.broker"
-    return f"sasl.mechanism.{kind}.protocol"
+    if listener in config.controller_listener_names:
+        return "sasl.mechanism.controller.protocol"
+    return "sasl.mechanism.inter.broker.protocol"
 
 
 def name_and_password(config: NodeConfig, listener: str, mechanism: str) -> tuple[str, str] | None:
@@ -143,11 +144,11 @@ def _from_provider(security: ListenerSecurity, options: Mapping[str, str]) -> Ca
     if endpoint.is_file:
         return lambda: endpoint.read().decode("utf-8-sig", "replace").strip()
     client_id, secret, scope = (
-        security.text(f"sasl.oauthbearer.{setting}", OAUTHBEARER) or options.get(option, "")
+        security.text(setting, OAUTHBEARER) or options.get(option, "")
         for setting, option in (
-            ("client.credentials.client.id", "clientId"),
-            ("client.credentials.client.secret", "clientSecret"),
-            ("scope", "scope"),
+            ("sasl.oauthbearer.client.credentials.client.id", "clientId"),
+            ("sasl.oauthbearer.client.credentials.client.secret", "clientSecret"),
+            ("sasl.oauthbearer.scope", "scope"),
         )
     )
     if not (client_id and secret):
