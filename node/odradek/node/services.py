@@ -17,6 +17,7 @@ from odradek.node.app.calls import Calls, after
 from odradek.node.app.client_metrics import ClientMetrics
 from odradek.node.app.cluster import ClusterService
 from odradek.node.app.consume.service import ConsumeService
+from odradek.node.app.context import greeting_of
 from odradek.node.app.data_format import DataFormat
 from odradek.node.app.fetch import Fetches
 from odradek.node.app.internal_topics import InternalTopics
@@ -26,7 +27,7 @@ from odradek.node.app.markers import Markers
 from odradek.node.app.produce import Produces
 from odradek.node.app.producer_id_block import ProducerIdBlock
 from odradek.node.app.publish import PublishService
-from odradek.node.app.quotas import Quotas, greeting_of
+from odradek.node.app.quotas import Quotas
 from odradek.node.config import NodeConfig
 from odradek.node.config.identity import random_uuid
 from odradek.node.controller.controller import Controller

@@ -23,6 +23,7 @@ from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.acls import CLUSTER_NAME
 from odradek.node.controller.image import MetadataImage
 from odradek.node.controller.topics import INTERNAL_TOPIC_IDS
+from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import ZERO_UUID, Message
@@ -30,6 +31,8 @@ from odradek.proto.slices import Steps
 from odradek.storage.repeats import Repeats
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+_ALSO_OF_NODES: Final = (ApiKey.ADD_PARTITIONS_TO_TXN, ApiKey.WRITE_TXN_MARKERS)
+"""Some forms of these are for nodes alone, also without an authorizer."""
 _INTERNAL_NAMES: Final = {topic_id: name for name, topic_id in INTERNAL_TOPIC_IDS.items()}
 _ERRORS: Final = {
     Resource.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -92,15 +95,15 @@ class Access:
         """Whether the client may send the requests between nodes.
 
         While `inter.broker.listener.name` changes, nodes call each other on a listener for clients too. There it takes
-        a super user or an ACL.
+        a super user or an ACL, and without an authorizer the greeting of a broker.
         """
         if context.is_node:
             return True
+        is_between_nodes = context.listener in self._between_nodes
+        if not self.is_enabled:
+            return is_between_nodes or context.is_of_broker(self.image())
         may_act = self.allows(context, Operation.CLUSTER_ACTION, Resource.CLUSTER)
-        return may_act and (
-            context.listener in self._between_nodes
-            or (self.is_enabled and not self.operations(context, Resource.CLUSTER) & BY_DEFAULT)
-        )
+        return may_act and (is_between_nodes or not self.operations(context, Resource.CLUSTER) & BY_DEFAULT)
 
     def topic_name(self, name: str | None, topic_id: bytes) -> str | None:
         """Of a topic that a request names in either way. None for an id that is unknown."""
@@ -158,13 +161,13 @@ class Access:
         self, api: Api, context: RequestContext, request: Message, version: int, carry_out: CarryOut
     ) -> Any:
         """The `Answer` to a request, of which `carry_out` gets the part that is allowed."""
-        if (self._is_idle and not api.is_inter_broker) or context.is_node:
+        if (self._is_idle and not api.is_inter_broker and api.key not in _ALSO_OF_NODES) or context.is_node:
             return carry_out(api, context, request, version)
         return answer_of(self._guard(Check(self, api, context, request, version), carry_out))
 
     def _guard(self, check: Check, carry_out: CarryOut) -> Steps[Any]:
         api, context = check.api, check.context
-        rule = rule_of(api) if self.is_enabled or api.is_inter_broker else OPEN
+        rule = rule_of(api) if self.is_enabled or api.is_inter_broker or api.key in _ALSO_OF_NODES else OPEN
         if rule and self.is_enabled and not self._can_decide(context):
             # An authorization error would end the client. After these it asks again.
             error = (

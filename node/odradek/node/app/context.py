@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+
+from odradek.node.controller.image import MetadataImage
+from odradek.node.net.peer import CLIENT_ID
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,3 +30,15 @@ class RequestContext:
     connected_ms: int | None = None
     is_token_login: bool = False
     is_node: bool = False
+    greeting: str | None = field(default=None, repr=False)
+
+    def is_of_broker(self, image: MetadataImage) -> bool:
+        """Whether the connection began with the greeting of a registered broker."""
+        return self.greeting is not None and any(
+            self.greeting == greeting_of(broker.incarnation_id) for broker in image.brokers.values()
+        )
+
+
+def greeting_of(incarnation_id: bytes) -> str:
+    """The client id with which a broker begins its connections. Clients cannot learn an incarnation id."""
+    return f"{CLIENT_ID} {incarnation_id.hex()}"

@@ -130,7 +130,7 @@ class Fetch:
         self.replica_id = (
             request.replica_state.replica_id if version >= FIRST_WITH_REPLICA_STATE else request.replica_id
         )
-        if access.is_enabled:
+        if access.is_enabled or (self.replica_id >= 0 and not access.is_node(context)):
             self._authorize(access, context)
         self.reads: list[PartitionRead] = []
         self._started_ms = fetches.alarm.monotonic_ms()

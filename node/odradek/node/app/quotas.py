@@ -21,7 +21,6 @@ from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
 from odradek.node.controller.quotas import IP, Table, address_limits, client_limits
 from odradek.node.controller.quotas import Quota as Quota
 from odradek.node.controller.tables import QuotaEntity
-from odradek.node.net.peer import CLIENT_ID
 from odradek.node.runtime.token_bucket import TokenBucket
 from odradek.proto import slices
 from odradek.proto.kafka.api import ApiKey
@@ -108,16 +107,14 @@ class Quotas:
             self._resolving.cancel()
             self._resolving = None
 
-    def is_exempt(self, api: Api, context: RequestContext, greeting: str | None) -> bool:
-        """Whether a request is part of a login, or from another node. `greeting` began its connection."""
+    def is_exempt(self, api: Api, context: RequestContext) -> bool:
+        """Whether a request is part of a login, or from another node."""
         if api.key in (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE):
             return True
         is_anonymous = api.key == ApiKey.API_VERSIONS and context.principal == "User:ANONYMOUS"
         if is_anonymous and self._config().security_of(context.listener).uses_sasl:
             return True
-        if greeting is not None and any(
-            greeting == greeting_of(broker.incarnation_id) for broker in self._image().brokers.values()
-        ):
+        if context.is_of_broker(self._image()):
             return True
         # A controller has no incarnation id, and a broker calls controllers before it has registered its own.
         return (
@@ -226,11 +223,6 @@ class Quotas:
         if found != self._host_names:
             self._host_names = found
             self._version += 1
-
-
-def greeting_of(incarnation_id: bytes) -> str:
-    """The client id with which a broker begins its connections. Clients cannot learn an incarnation id."""
-    return f"{CLIENT_ID} {incarnation_id.hex()}"
 
 
 async def addresses_of(host: str) -> list[str]:

@@ -15,6 +15,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 from functools import partial
 from struct import Struct
 from time import perf_counter_ns
@@ -78,7 +79,7 @@ class Session:
         self._make_context = make_context
         self._quotas = quotas
         self._meter: Meter | None = None  # from the first request with a quota on
-        self._greeting: str | None = None  # see `Quotas.is_exempt`
+        self._greeting: str | None = None
         self._routes: dict[int, SessionRoute] = {}  # of the last request of each API that has a lane
         self._replies: deque[Reply] = deque()
         self._may_overlap = False  # the replies that wait are those of Produce requests
@@ -156,7 +157,7 @@ class Session:
         self, quotas: Quotas, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int
     ) -> bool:
         buckets = quotas.buckets_of(route.context)
-        if not buckets or quotas.is_exempt(route.api, route.context, self._greeting):
+        if not buckets or quotas.is_exempt(route.api, route.context):
             self._serve(route, frame, correlation_id, started_ns)
             return True
         meter = self._meter = self._meter or Meter(quotas, route.connection, self._on_unmuted)
@@ -201,6 +202,8 @@ class Session:
         context = self._make_context(self._connection, header.client_id)
         if key == ApiKey.API_VERSIONS and (header.client_id or "").startswith(_GREETING):
             self._greeting = header.client_id
+        if self._greeting is not None:
+            context = replace(context, greeting=self._greeting)
         route = SessionRoute(
             api,
             version,

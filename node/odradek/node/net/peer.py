@@ -262,7 +262,7 @@ class Peers:
         connect_timeout_ms: int = 2_000,
         greeting: str = "",
     ) -> None:
-        """`greeting` is the client id by which quotas know a node: see `app/quotas`."""
+        """`greeting` is the client id by which other brokers know this one: see `app/context`."""
         self._greeting = greeting
         self._dialer = dialer
         self._resolve = resolve

@@ -57,7 +57,7 @@ async def test_without_a_greeting_only_requests_that_a_client_has_no_use_for_are
     node.quotas.is_node = lambda context: is_node
 
     def exempt(key, listener="PLAINTEXT"):
-        return node.quotas.is_exempt(node.routes[key].api, replace(CONTEXT, listener=listener), None)
+        return node.quotas.is_exempt(node.routes[key].api, replace(CONTEXT, listener=listener))
 
     assert not exempt(ApiKey.FETCH) and not exempt(ApiKey.DESCRIBE_QUORUM)
     assert exempt(ApiKey.WRITE_TXN_MARKERS) == exempt(ApiKey.ENVELOPE) == is_node

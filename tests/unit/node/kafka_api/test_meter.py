@@ -7,7 +7,8 @@ from tests.unit.node.app.data_path import CONTEXT, Place, at, batch, fetch_reque
 from tests.unit.node.app.metered import INCARNATION, Node, row
 
 from odradek.node.app.api import EncodedResponse, answer_of
-from odradek.node.app.quotas import Quota, greeting_of
+from odradek.node.app.context import greeting_of
+from odradek.node.app.quotas import Quota
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame, encode_response_frame
 from odradek.proto.kafka.record_batch import iter_headers
@@ -234,7 +235,7 @@ async def test_a_closed_connection_leaves_no_timer():
 @pytest.mark.parametrize(("protocol", "is_exempt"), [("SASL_PLAINTEXT", True), ("PLAINTEXT", False)])
 async def test_requests_before_a_login_cannot_use_up_the_quota_of_a_client_id(protocol, is_exempt):
     node = Node(listener_security_protocol_map=f"PLAINTEXT:{protocol}")
-    assert node.quotas.is_exempt(node.routes[ApiKey.API_VERSIONS].api, CONTEXT, None) == is_exempt
+    assert node.quotas.is_exempt(node.routes[ApiKey.API_VERSIONS].api, CONTEXT) == is_exempt
 
 
 @pytest.mark.parametrize("version", [0, 4])

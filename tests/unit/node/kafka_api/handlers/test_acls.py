@@ -1,6 +1,7 @@
 import pytest
 from tests.unit.node.kafka_api.handlers.permissions import AUTHORIZER, acl, grant
 
+from odradek.node.app.context import greeting_of
 from odradek.node.controller import acls
 from odradek.node.controller.acls import ANY, LITERAL, MATCH, PREFIXED
 from odradek.proto.kafka.errors import ErrorCode
@@ -117,4 +118,29 @@ async def test_without_an_authorizer_security_is_disabled(start):
     (result,) = (await kafka.ask("DELETE_ACLS", filters=[EVERY])).filter_results
     assert (
         result.error_code == ErrorCode.SECURITY_DISABLED and "authorizer.class.name" in result.error_message
+    )
+
+
+@pytest.mark.parametrize(
+    ("listener", "incarnation", "is_node"),
+    [
+        ("PLAINTEXT", None, True),
+        ("CLIENTS", None, False),
+        ("CLIENTS", b"\1" * 16, False),
+        ("CLIENTS", bytes(16), True),
+    ],
+)
+async def test_without_an_authorizer_a_listener_for_clients_takes_only_brokers_for_nodes(
+    start, listener, incarnation, is_node
+):
+    kafka = await start()
+    await kafka.register(2)
+    await kafka.create("t", [1, 2])
+    context = {"listener": listener, "greeting": incarnation and greeting_of(incarnation)}
+    fetched = await kafka.unencoded(
+        "FETCH", 12, context, replica_id=2, topics=[{"topic": "t", "partitions": [{}]}]
+    )
+    added = await kafka.unencoded("ADD_PARTITIONS_TO_TXN", 4, context)
+    assert (fetched.responses[0].partitions[0].error_code, added.error_code) == (
+        (0, 0) if is_node else (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
     )

@@ -81,7 +81,9 @@ async def test_an_acl_is_written_in_words(audited, path):
 
 async def test_a_flood_is_counted_and_hides_no_other_client(audited, path):
     kafka = await audited()
-    await kafka.unencoded("DESCRIBE_GROUPS", 6, context=ALICE, groups=["same"] * 5 + [str(n) for n in range(200)])
+    await kafka.unencoded(
+        "DESCRIBE_GROUPS", 6, context=ALICE, groups=["same"] * 5 + [str(n) for n in range(200)]
+    )
     await kafka.unencoded("DESCRIBE_GROUPS", 6, context={"principal": "User:bob"}, groups=["g"])
     *denials, bob, summary = events(kafka, path)
     assert len({one["resource_name"] for one in denials}) == len(denials) == audit.LINES_MAX
