@@ -389,6 +389,8 @@ def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:
         raise ConfigError(f"{name} cannot be changed while the node runs")
     if name in PER_LISTENER:
         raise ConfigError(f"{name} can be changed for single listeners only, as listener.name.NAME.{name}")
+    if re.search(r"(^|\.)sasl\.", name) and (known or name.startswith(LISTENER_PREFIX)):
+        raise ConfigError(f"{name} is read only at the start: change it in the file, and restart the node")
     definition = definition_of(name)
     if definition is None:
         is_of_broker = name.startswith(LISTENER_PREFIX)

@@ -146,6 +146,7 @@ def test_a_node_without_roles_stays_complete_when_something_changes():
         ("listener.name.one.ssl.truststore.type", "JKS", False, "for single brokers only"),
         ("listener.name.one.acme.cache", "5", False, "for single brokers only"),
         ("listener.name.one.max.connections", "many", True, "expected a whole number"),
+        ("listener.name.one.plain.sasl.jaas.config", "x;", True, "read only at the start"),
     ],
 )
 def test_changes_that_are_refused(name, text, per_broker, sentence):

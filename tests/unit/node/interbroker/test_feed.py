@@ -41,7 +41,7 @@ def controller(node_id):
         SimpleNamespace(is_controller=True),
         lambda: asyncio.sleep(0),
     )
-    node.quorum = SimpleNamespace(groups=groups, metadata=groups[0], address_of=lambda voter: ("h", voter))
+    node.quorum = SimpleNamespace(groups=groups, metadata=groups[0], peers=SimpleNamespace(addresses_at=lambda *_: {1: ("h", 1), 2: ("h", 2)}))
     node.feed = Feed(node, lambda: 0)
     machine.on_entry = node.feed.on_entry
     return node
@@ -75,7 +75,7 @@ class World:
             raise PeerNotReachedError
         if name == "AnswerControllerRequest":
             return handlers.answer_controller(node, None, request, 0)
-        response = await handlers.poll_controller(node, None, request, 0)
+        response = await handlers.poll_controller(node, SimpleNamespace(listener="CONTROLLER"), request, 0)
         if node.is_frozen:
             await asyncio.Event().wait()
         self.snapshots += bool(response.snapshot)

@@ -35,8 +35,9 @@ async def poll_controller(
     response = PollControllerResponse(node_id=node.node_id)
     if request.broker_id >= 0:
         response = await node.feed.poll(request, node.quorum.groups)
+    addresses = node.quorum.peers.addresses_at(context.listener, node.image.controllers)
     for voter in sorted(node.quorum.metadata.membership.voters):
-        host, port = node.quorum.address_of(voter) or ("", 0)
+        host, port = addresses.get(voter, ("", 0))
         if port or voter == node.node_id:
             response.voters.append(response.Voter(node_id=voter, host=host, port=port))
     return response
