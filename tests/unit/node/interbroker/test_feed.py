@@ -41,7 +41,11 @@ def controller(node_id):
         SimpleNamespace(is_controller=True),
         lambda: asyncio.sleep(0),
     )
-    node.quorum = SimpleNamespace(groups=groups, metadata=groups[0], peers=SimpleNamespace(addresses_at=lambda *_: {1: ("h", 1), 2: ("h", 2)}))
+    node.quorum = SimpleNamespace(
+        groups=groups,
+        metadata=groups[0],
+        peers=SimpleNamespace(addresses_at=lambda *_: {1: ("h", 1), 2: ("h", 2)}),
+    )
     node.feed = Feed(node, lambda: 0)
     machine.on_entry = node.feed.on_entry
     return node
