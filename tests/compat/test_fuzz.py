@@ -18,7 +18,7 @@ from tests.compat import wire
 from tests.compat.conftest import PROPERTIES, create_topic, flavour, on_kafka
 from tests.compat.servers import Server
 
-from odradek.proto.kafka.api import request_class
+from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.primitives import EncodeError, uvarint
 from odradek.proto.kafka.schema import Field, Struct, resolve
@@ -119,7 +119,8 @@ def tracebacks(server: Server) -> list[str]:
 def test_random_frames(target: Server) -> None:
     rng = random.Random(20241124)
     with target.connect() as connection:
-        table = wire.api_versions(connection)
+        # A random UnregisterBroker may be a valid one.
+        table = [entry for entry in wire.api_versions(connection) if entry.key != ApiKey.UNREGISTER_BROKER]
     before = target.resident_bytes()
     sent = 0
     for entry in table:

@@ -58,6 +58,7 @@ def test_advertised_ranges_are_those_of_kafka(node: Server) -> None:
         table = {entry.key: (entry.low, entry.high) for entry in wire.api_versions(connection)}
     expected = {int(key): value for key, value in BROKER_API_VERSIONS[4, 3].items()}
     expected[ApiKey.TXN_OFFSET_COMMIT] = (0, 6)  # Kafka 4.4
+    expected[ApiKey.UNREGISTER_CONTROLLER] = (0, 0)
     assert table == {key: value for key, value in expected.items() if key in table}
     assert {int(key) for key in SERVED} <= set(table)
 

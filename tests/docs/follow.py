@@ -141,7 +141,7 @@ def follow(page: Path, reader: Reader) -> None:
         raise AssertionError(f"{page.name} has no command where its reader begins")
     if page.name != "README.md":
         reader.run(". .venv/bin/activate")
-        if not STARTS_NODES.match(commands[0]):
+        if not STARTS_NODES.match(commands[0].splitlines()[-1]):
             reader.start("make start")
     output = ""
     for language, text in found:
