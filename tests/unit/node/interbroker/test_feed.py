@@ -13,6 +13,7 @@ from odradek.node.interbroker.feed import Feed
 from odradek.node.interbroker.remote_quorum import RemoteQuorum
 from odradek.node.kafka_api.handlers import feed as handlers
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import PollControllerRequest
 from odradek.proto.slices import finish
 
@@ -38,7 +39,7 @@ def controller(node_id):
     node = WithImage(node_id=node_id, machine=machine, is_active=False, is_frozen=False, is_down=False)
     node.controller, node.config, node.current = (
         node,
-        SimpleNamespace(is_controller=True),
+        SimpleNamespace(is_controller=True, controller_listener_names=["CONTROLLER"]),
         lambda: asyncio.sleep(0),
     )
     node.quorum = SimpleNamespace(
@@ -165,3 +166,10 @@ async def test_a_poll_that_the_broker_has_given_up_takes_no_request():
     asking = asyncio.create_task(node.feed.ask(7, b"a", 5_000))
     assert [len(one.relayed) for one in await asyncio.gather(*polls)] == [0, 1]
     asking.cancel()
+
+
+async def test_only_a_controller_listener_gives_the_metadata_away(world):
+    world.commit(2)
+    asked = PollControllerRequest(broker_id=7, wants_snapshot=True)
+    response = await handlers.poll_controller(world.nodes[1], SimpleNamespace(listener="PLAINTEXT"), asked, 0)
+    assert (response.error_code, response.entries) == (ErrorCode.CLUSTER_AUTHORIZATION_FAILED, [])

@@ -23,7 +23,12 @@ _QUORUM_TIMEOUT_S: Final = 1.0
 async def poll_controller(
     node: Services, context: RequestContext, request: PollControllerRequest, version: int
 ) -> PollControllerResponse:
-    """A request without a broker id only asks for the voters."""
+    """A request without a broker id only asks for the voters.
+
+    The metadata has credentials. Without an authorizer, the listener for other brokers may be that of clients too.
+    """
+    if context.listener not in node.config.controller_listener_names:
+        return PollControllerResponse(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
     if not node.config.is_controller or not node.quorum.groups:
         return PollControllerResponse(error_code=ErrorCode.NOT_CONTROLLER)
     if request.broker_id in node.quorum.metadata.membership.voters:
