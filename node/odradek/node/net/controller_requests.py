@@ -6,7 +6,6 @@ takes Raft's messages alone. Decides also whether a node is there at all. Does n
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 
 from odradek.node.net.peer import (
@@ -33,7 +32,7 @@ class ControllerRequests:
         brokers: Peers,
     ) -> None:
         self._ask = ask
-        self._address_of = address_of
+        self._probes = Peers(address_of)
         self._brokers = brokers
 
     async def request(self, node_id: int, message: Message, version: int, timeout_ms: int) -> Message:
@@ -52,18 +51,4 @@ class ControllerRequests:
 
         Why that listener: clients alone may be able to reach the others.
         """
-        address = self._address_of(node_id)
-        return address is None or await is_listening(address)
-
-
-async def is_listening(address: Address, timeout_ms: int = 250) -> bool:
-    """False only if a connection is refused."""
-    try:
-        async with asyncio.timeout(timeout_ms / 1000):
-            transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, *address)
-    except ConnectionRefusedError:
-        return False
-    except OSError:
-        return True  # no answer in time, or nothing was asked: this node has no descriptor, or no route
-    transport.abort()
-    return True
+        return await self._probes.is_listening(node_id)

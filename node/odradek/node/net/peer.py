@@ -258,11 +258,11 @@ class Peers:
     def __init__(
         self,
         resolve: Callable[[int], Address | None],
-        dialer: Dialer,
+        dialer: Dialer | None = None,
         connect_timeout_ms: int = 2_000,
         greeting: str = "",
     ) -> None:
-        """`greeting` is the client id by which other brokers know this one: see `app/context`."""
+        """Only `is_listening` needs no `dialer`. `greeting` is the client id of this broker: see `app/context`."""
         self._greeting = greeting
         self._dialer = dialer
         self._resolve = resolve
@@ -303,6 +303,21 @@ class Peers:
             else:
                 connection.close()
 
+    async def is_listening(self, node_id: int, timeout_ms: int = 250) -> bool:
+        """False only if a connection to `node_id` is refused: the process is gone."""
+        address = self._resolve(node_id)
+        if address is None:
+            return True
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, *address)
+        except ConnectionRefusedError:
+            return False
+        except OSError:
+            return True  # no answer in time, or nothing was asked: this node has no descriptor, or no route
+        transport.abort()
+        return True
+
     def close(self) -> None:
         """Requests under way fail with PeerUnavailableError."""
         self._is_closed = True
@@ -320,6 +335,7 @@ class Peers:
         return None
 
     async def _connect(self, node_id: int, address: Address) -> PeerConnection:
+        assert self._dialer is not None
         connection = PeerConnection(self._buffer)
         try:
             async with asyncio.timeout(self._connect_timeout_ms / 1000):

@@ -10,10 +10,13 @@ from odradek.jepsen.workloads.spec import WorkerSpec
 
 #: Writes its name, and ends at the end of its input or at SIGTERM, as a worker does.
 _STEADY = """
-import os, signal, sys
-signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+import select, signal, sys
+stopped = []
+signal.signal(signal.SIGTERM, lambda *_: stopped.append(True))
 open(sys.argv[1], "a").write(sys.argv[2] + "\\n")
-os.read(0, 1)
+while not select.select([0], [], [], 0.02)[0]:  # a blocking read would miss a signal just before it
+    if stopped:
+        sys.exit(0)
 """
 _BOTH = ("kafka-send-0", "kafka-read-1")
 
