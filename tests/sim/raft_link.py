@@ -185,6 +185,8 @@ class RaftLink:
 
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
         """See `RaftTransport.ask`."""
+        if to not in self._peers:
+            raise NotAskedError(f"the address of node {to} is not known")
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[bytes] = loop.create_future()
 
