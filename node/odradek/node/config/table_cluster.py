@@ -37,7 +37,8 @@ ROWS: tuple[tuple[str, str, str | None, str, str, str], ...] = (
     ("controller.quorum.fetch.max.bytes", "INT", "1048576", ">=1", "lr-", ""),
     ("controller.quorum.fetch.snapshot.max.bytes", "INT", "1048576", ">=1", "lr-", ""),
     ("controller.quorum.fetch.timeout.ms", "INT", "500", ">=10", "hr+",
-     "Milliseconds without a message from the Raft leader before followers start an election (Apache Kafka: 2000)."),
+     "Milliseconds without a message from the Raft leader before followers start an election. Failed elections double"
+     " it, up to 16 times as long, until a leader holds (Apache Kafka: 2000)."),
     ("controller.quorum.request.timeout.ms", "INT", "2000", ">=0", "mr-", ""),
     ("controller.quorum.retry.backoff.ms", "INT", "20", ">=0", "lr-", ""),
     ("controller.quorum.voters", "LIST", "", "", "hr+",

@@ -9,7 +9,8 @@ MIB = 1024 * KIB
 @dataclass(frozen=True, slots=True)
 class RaftConfig:
     """`election_timeout_ms` is the shortest silence after which a follower campaigns; the deadline is drawn
-    from [timeout, 2 x timeout). It is also the time without a quorum after which a leader steps down."""
+    from [timeout, 2 x timeout). It is also the time without a quorum after which a leader steps down. Both grow
+    after failed elections: see `election`."""
 
     election_timeout_ms: int = 500
     heartbeat_interval_ms: int = 100

@@ -10,11 +10,14 @@ answers. Roles and terms are changed in `raft`.
   acknowledged entries. The vote of such a voter would help to elect a leader without these entries, so it counts only
   if every voter grants its vote. That is why all voters found a group together, and why after the loss of a disk the
   most complete log that is left wins.
+* The timeout doubles when a term ends before its leader has held, because the voters may be too slow for it. Pre-votes
+  do not count and keep their pace: a late answer to one is good for the next, and no timeout helps without a majority.
 
 Source: Raft thesis 3.4, 3.6, 4.2.3, 9.6.
 """
 
 from collections.abc import Iterator
+from typing import Final
 
 from .config import RaftConfig
 from .log_view import LogView
@@ -22,28 +25,46 @@ from .messages import PreVoteRequest, VoteRequest
 from .quorum import Configuration, VoteResult
 from .types import NO_NODE, HardState, Random
 
+BACK_OFF_MAX: Final = 16
+"""The longest timeout, as a multiple of the configured one."""
+HOLD_TIMEOUTS: Final = 4
+"""A leader holds when it is heard without a gap of a configured timeout for so many of them, beyond the timeout in
+force. For that long even a leader lasts that no quorum answers."""
+
 
 class Election:
-    """Deadline, contact with the leader, and the ballots of the campaign under way."""
+    """Deadline, contact with the leader, and the ballots of the campaign under way.
+
+    `timeout_ms` is the election timeout in force: the configured one, or a multiple after failed elections."""
 
     __slots__ = (
+        "_base_ms",
         "_contact_ms",
+        "_heard_ms",
         "_incomplete",
         "_lost_delay_ms_max",
         "_lost_leader_id",
         "_lost_ms",
+        "_may_give_way",
         "_random",
-        "_timeout_ms",
+        "_steady_ms",
+        "_trial_ms",
         "_votes",
         "deadline_ms",
+        "timeout_ms",
     )
 
     def __init__(self, config: RaftConfig, random: Random, now_ms: int) -> None:
-        self._timeout_ms = config.election_timeout_ms
+        self.timeout_ms = self._base_ms = config.election_timeout_ms
+        # Since when elections run with this timeout; None while a leader holds.
+        self._trial_ms: int | None = None
+        # When leader and quorum last heard of each other, and since when they do so without a gap.
+        self._heard_ms = self._steady_ms = now_ms
         self._lost_delay_ms_max = config.leader_lost_delay_ms_max
         # The leader of whose loss there was a hint, and when; NO_NODE once any leader was heard.
         self._lost_leader_id = NO_NODE
         self._lost_ms = 0
+        self._may_give_way = False
         self._random = random
         self._contact_ms: int | None = None
         self._votes: dict[int, bool] = {}
@@ -53,12 +74,37 @@ class Election:
         self.reset_deadline(now_ms)
 
     def reset_deadline(self, now_ms: int) -> None:
-        """Called for exactly three reasons: word from the leader, a vote granted, a campaign begun (or an
-        office left).
+        """Called for word from the leader, a vote granted, an office left, and a new term after failed elections.
 
         Why not for every message: a candidate that cannot win would otherwise keep everyone from campaigning.
         """
-        self.deadline_ms = now_ms + self._random.randrange(self._timeout_ms, 2 * self._timeout_ms)
+        self.deadline_ms = now_ms + self._random.randrange(self.timeout_ms, 2 * self.timeout_ms)
+
+    def on_new_term(self, now_ms: int, *, is_transfer: bool) -> None:
+        """This node or another has begun an election. A transfer is no sign that the one before has failed."""
+        self._contact_ms = None
+        self._steady_ms = now_ms
+        if self._trial_ms is None or is_transfer:
+            self._trial_ms = now_ms
+        elif now_ms >= self._trial_ms + self.timeout_ms:  # after a hint, terms may follow each other sooner
+            self._trial_ms = now_ms
+            self.timeout_ms = min(2 * self.timeout_ms, BACK_OFF_MAX * self._base_ms)
+        self._may_give_way = self.timeout_ms > self._base_ms
+        if self._may_give_way:
+            self.reset_deadline(now_ms)  # the candidate's request may come long after the news of its term
+
+    @property
+    def is_on_trial(self) -> bool:
+        """No leader has held since the last election."""
+        return self._trial_ms is not None
+
+    def on_heard(self, heard_ms: int) -> None:
+        """When this node last heard its leader or, as the leader, a quorum."""
+        if heard_ms >= self._heard_ms + self._base_ms:
+            self._steady_ms = heard_ms
+        self._heard_ms = heard_ms
+        if heard_ms >= self._steady_ms + self.timeout_ms + HOLD_TIMEOUTS * self._base_ms:
+            self.timeout_ms, self._trial_ms, self._may_give_way = self._base_ms, None, False
 
     def on_leader_contact(self, leader_id: int, now_ms: int) -> None:
         if leader_id == self._lost_leader_id and now_ms < self._lost_ms + self._lost_delay_ms_max:
@@ -66,6 +112,7 @@ class Election:
             return
         self._contact_ms = now_ms
         self._lost_leader_id = NO_NODE
+        self.on_heard(now_ms)
         self.reset_deadline(now_ms)
 
     def on_leader_lost(self, leader_id: int, now_ms: int) -> None:
@@ -80,21 +127,28 @@ class Election:
             self.deadline_ms, now_ms + self._random.randrange(0, 2 * self._lost_delay_ms_max)
         )
 
-    def forget_leader(self) -> None:
-        self._contact_ms = None
-
     def has_lease(self, now_ms: int) -> bool:
         """A leader was heard so recently that it still has its quorum's promise."""
-        return self._contact_ms is not None and now_ms < self._contact_ms + self._timeout_ms
+        return self._contact_ms is not None and now_ms < self._contact_ms + self._base_ms
 
-    def begin(self, now_ms: int) -> None:
+    def begin(self, now_ms: int, *, is_pre_vote: bool = False) -> None:
         self._votes.clear()
         self._incomplete.clear()
-        self.reset_deadline(now_ms)
-        if self._lost_leader_id != NO_NODE and now_ms < self._lost_ms + self._timeout_ms:
+        timeout_ms = self._base_ms if is_pre_vote else self.timeout_ms
+        self.deadline_ms = now_ms + self._random.randrange(timeout_ms, 2 * timeout_ms)
+        if self._lost_leader_id != NO_NODE and now_ms < self._lost_ms + self._base_ms:
             # Why again so soon: the others may hear of the loss a little later, or have asked at the same time.
             delay_ms = self._lost_delay_ms_max
             self.deadline_ms = min(self.deadline_ms, now_ms + self._random.randrange(delay_ms, 2 * delay_ms))
+
+    def give_way(self, now_ms: int) -> None:
+        """A voter with a lower id asks for pre-votes too. After failed elections this node takes back its own, because
+        both would win theirs and then split the votes. Only once in a term: the other may hear no answers."""
+        if self._may_give_way:
+            self._may_give_way = False
+            self._votes.clear()
+            self._incomplete.clear()
+            self.reset_deadline(now_ms)
 
     def record(self, voter: int, granted: bool, incomplete: bool) -> None:
         """The first answer of a voter counts, a repeated one does not."""

@@ -335,8 +335,10 @@ class Raft:
         """Adopt the term of `message` where it means something; False when the message ends here."""
         if isinstance(message, PreVoteRequest) or (isinstance(message, PreVoteResponse) and message.granted):
             return True
-        if isinstance(message, VoteRequest) and not message.is_transfer and self._has_lease(now_ms):
+        is_transfer = isinstance(message, VoteRequest) and message.is_transfer
+        if isinstance(message, VoteRequest) and not is_transfer and self._has_lease(now_ms):
             return False
+        self._election.on_new_term(now_ms, is_transfer=is_transfer)
         self._become_follower(message.term, now_ms)
         return True
 
@@ -346,7 +348,6 @@ class Raft:
     def _become_follower(self, term: int, now_ms: int | None) -> None:
         if term > self._term:
             self._term, self._vote = term, NO_NODE
-            self._election.forget_leader()
         if self._office is not None:
             self._office = None
             if now_ms is not None:  # a node that was removed has no deadline to set
@@ -372,7 +373,7 @@ class Raft:
             self._become_candidate(now_ms, is_transfer=False)
             return
         self._become_follower(self._term, now_ms)
-        self._election.begin(now_ms)
+        self._election.begin(now_ms, is_pre_vote=True)
         self.role = Role.PRE_CANDIDATE
         self._election.record(self.node_id, True, self._following.incomplete)
         self._now.extend(pre_vote_requests(self.node_id, self.configuration, self._term + 1, self.log))
@@ -382,6 +383,7 @@ class Raft:
         self.role = Role.CANDIDATE
         self._term += 1
         self._vote = self.node_id
+        self._election.on_new_term(now_ms, is_transfer=is_transfer)
         self._election.begin(now_ms)
         self._after.extend(vote_requests(self.node_id, self.configuration, self._term, self.log, is_transfer))
 
@@ -407,7 +409,7 @@ class Raft:
         replication = self.replication
         if replication is None or not replication.progress or now_ms < replication.quorum_deadline_ms:
             return
-        if not replication.has_quorum(now_ms):
+        if not replication.has_quorum(now_ms, self._election.timeout_ms):
             self._become_follower(self._term, now_ms)
 
     # -- one method per message
@@ -419,6 +421,8 @@ class Raft:
             and not self._has_lease(now_ms)
             and accepts_log(self.config, self.log, message)
         )
+        if granted and self.role == Role.PRE_CANDIDATE and message.sender < self.node_id:
+            self._election.give_way(now_ms)
         term = message.term if granted else self._term
         self._now.append(
             PreVoteResponse(self.node_id, message.sender, term, granted, self._following.incomplete)
@@ -458,6 +462,8 @@ class Raft:
     def _on_answer(self, message: Answer, now_ms: int) -> None:
         if self._office is not None:
             self._office.on_answer(message, now_ms)
+            if self._election.is_on_trial:
+                self._election.on_heard(self._office.replication.quorum_contact_ms(now_ms))
             if not self._following.is_writable:
                 self._office.maybe_step_aside(now_ms)
 

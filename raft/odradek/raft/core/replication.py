@@ -108,15 +108,19 @@ class Replication:
             return index
         return self._log.commit
 
-    def has_quorum(self, now_ms: int) -> bool:
-        """A quorum answered within the election timeout. Moves the deadline to when that would stop being
-        true."""
+    def quorum_contact_ms(self, now_ms: int) -> int:
+        """Since when a quorum has answered."""
         progress = self.progress
-        contact_ms = self._membership.configuration.quorum_value(
+        return self._membership.configuration.quorum_value(
             lambda voter: progress[voter].contact_ms if voter in progress else now_ms
         )
-        self.quorum_deadline_ms = contact_ms + self._config.election_timeout_ms
-        return now_ms < self.quorum_deadline_ms
+
+    def has_quorum(self, now_ms: int, timeout_ms: int) -> bool:
+        """A quorum answered within `timeout_ms`. Moves the deadline to when that may stop being true."""
+        lapse_ms = self.quorum_contact_ms(now_ms) + timeout_ms
+        # A timeout that has grown may return to the configured one meanwhile.
+        self.quorum_deadline_ms = min(lapse_ms, now_ms + self._config.election_timeout_ms)
+        return now_ms < lapse_ms
 
     def heartbeats(self, now_ms: int, read_round: int) -> Iterator[Heartbeat]:
         """The regular heartbeat, to everyone."""

@@ -108,5 +108,5 @@ def test_check_quorum(voters, answers, expected):
     replication = office(LogView(0, 0, []), voters=voters)
     for voter in range(2, 2 + answers):
         replication.progress[voter].contact_ms = 900
-    assert replication.has_quorum(1000) is expected
+    assert replication.has_quorum(1000, 1000) is expected
     assert replication.quorum_deadline_ms == (1900 if expected else 1000)
