@@ -5,6 +5,10 @@ that has to wait for markers is parked too, where Kafka answers CONCURRENT_TRANS
 
 The end of the markers is not written at once, because the producer's next request would wait for that record. A new
 leader that finds the transaction prepared sends its markers again, and the partitions ignore them.
+
+A parked AddPartitionsToTxn reserves its partitions for the next transaction, which then begins without another record.
+A reservation lasts as long as its request waits: a refusal leaves with the record that takes it back. Those that a new
+leader finds stay, because the earlier leader may have seen the markers end, and answered.
 """
 
 from __future__ import annotations
@@ -22,10 +26,12 @@ from odradek.node.coordinator.timers import Timers
 from odradek.node.coordinator.transaction import states
 from odradek.node.coordinator.transaction.states import (
     BUSY,
+    NO_PARTITIONS,
     UNKNOWN,
     WAIT,
     Delay,
     Event,
+    Partitions,
     Request,
     State,
     Transaction,
@@ -94,6 +100,7 @@ class TransactionShard(Machine):
         self._parked: dict[str, list[_Parked]] = {}
         self._open: dict[str, _Open] = {}
         self._marked: dict[str, tuple[Transaction, int]] = {}  # stored as prepared; when its markers ended
+        self._inherited: dict[str, Partitions] = {}  # what earlier leaders have reserved
 
     # The stored half
 
@@ -116,7 +123,8 @@ class TransactionShard(Machine):
         now = clock()
         for transactional_id in list(self.stored):
             self._schedule(transactional_id, now)
-            if self.stored[transactional_id].is_prepared:
+            if (transaction := self.stored[transactional_id]).is_prepared:
+                self._inherited[transactional_id] = transaction.next_partitions
                 self._timers.set((_MARKERS, transactional_id), now.monotonic_ms)
             yield
         return Result()
@@ -197,22 +205,28 @@ class TransactionShard(Machine):
 
     def _advance(self, transactional_id: str, now: Instant, out: Result[object]) -> None:
         """Decide the parked requests in their order."""
-        if transactional_id in self._writing:
+        if transactional_id in self._writing or transactional_id not in self._parked:
             return
         before = transaction = self.describe(transactional_id)
+        if before.next_partitions:  # the requests that still wait reserve theirs again
+            transaction = before._replace(
+                next_partitions=self._inherited.get(transactional_id, NO_PARTITIONS)
+            )
         waiting, answers = [], []
-        for parked in self._parked.pop(transactional_id, ()):
+        for parked in self._parked.pop(transactional_id):
             after, outcome = states.decide(transaction, parked.request, now.wall_ms)
             if outcome is states.OK and self._may_be_late(transaction, parked.request, now):
                 after, outcome = transaction, BUSY
             elif outcome is states.OK and parked.request.event is Event.ADD:
                 self._opened(transactional_id, after, now).connection_id = parked.request.connection_id
-            transaction = after
             if outcome is WAIT and now.monotonic_ms < parked.until_ms:
+                transaction = after
                 waiting.append(parked)
-            else:
-                answers.append((parked.token, BUSY if outcome is WAIT else outcome, transaction))
-        if is_written := transaction is not before:
+                continue
+            if outcome is not WAIT or parked.request.event is not Event.ADD:
+                transaction = after
+            answers.append((parked.token, BUSY if outcome is WAIT else outcome, transaction))
+        if is_written := transaction != before:
             self._write(transactional_id, transaction, out)
         for token, outcome, seen in answers:
             out.reply(token, Answer(outcome, seen, is_written))
@@ -260,6 +274,7 @@ class TransactionShard(Machine):
         transaction = self.stored.get(transactional_id, UNKNOWN)
         if not transaction.has_markers_of(before):
             self._marked.pop(transactional_id, None)
+            self._inherited.pop(transactional_id, None)
             if transaction.is_prepared:
                 self._send_markers(transactional_id, transaction)
         return self._go_on(transactional_id, now, 0)

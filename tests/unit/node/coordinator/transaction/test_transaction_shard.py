@@ -19,6 +19,8 @@ from odradek.node.coordinator.transaction.states import (
     Producer,
     Request,
     State,
+    Transaction,
+    decide,
 )
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.slices import finish
@@ -158,12 +160,60 @@ def test_a_new_leader_does_not_take_the_next_commit_for_a_repeated_one(world):
     assert world.answers[token].outcome is E.NONE and (marked.number, marked.partitions) == (2, {"t": {1}})
 
 
-def test_a_request_waits_for_markers_only_so_long(world):
+@pytest.mark.parametrize("fails_over", [False, True])
+@pytest.mark.parametrize("end", [Event.COMMIT_V1, Event.ABORT_V1, Event.COMMIT, Event.ABORT])
+def test_a_request_waits_for_markers_only_so_long_and_then_begins_nothing(world, end, fails_over):
+    world.add(0)
+    world.producer = world.ask(end).transaction.producer
+    before, token = world.transaction, world.send(Event.ADD, indexes=[1])
+    world.advance(PARKED_MS_MAX)
+    assert world.answers[token].outcome is E.CONCURRENT_TRANSACTIONS and world.transaction == before
+    if fails_over:
+        world.fail_over()
+    world.write_markers()
+    world.advance(2 * TIMEOUT_MS)
+    assert world.add(2).transaction.partitions == {"t": {2}}
+
+
+def test_a_refusal_waits_for_its_record_also_if_the_markers_end_meanwhile(world):
     world.add(0)
     world.ask(Event.COMMIT_V1)
-    token = world.send(Event.ADD, indexes=[1])
+    token, world.holds = world.send(Event.ADD, indexes=[1]), True
     world.advance(PARKED_MS_MAX)
+    world.write_markers()
+    assert token not in world.answers
+    world.release()
+    world.advance(2 * TIMEOUT_MS)
     assert world.answers[token].outcome is E.CONCURRENT_TRANSACTIONS
+    assert world.transaction.state is State.COMPLETE_COMMIT
+
+
+def test_a_refusal_leaves_what_another_request_or_an_earlier_leader_has_reserved(world):
+    world.add(0)
+    world.ask(Event.COMMIT_V1)
+    world.send(Event.ADD, indexes=[1])
+    world.write_markers()
+    world.fail_over()
+    world.send(Event.ADD, indexes=[1, 2, 3])
+    world.advance(PARKED_MS_MAX - 1)
+    world.send(Event.ADD, indexes=[3])
+    world.advance(1)
+    world.write_markers()
+    assert world.transaction.partitions == {"t": {1, 3}}
+    world.ask(Event.COMMIT_V1)
+    world.send(Event.ADD, indexes=[4])
+    world.advance(PARKED_MS_MAX)
+    world.write_markers()
+    assert world.transaction.state is State.COMPLETE_COMMIT
+
+
+def test_no_refusal_of_the_table_changes_anything():
+    own, previous = Producer(7, 5), Producer(7, 4)
+    askers = (own, previous, Producer(7, 3), Producer(8, 5), NO_PRODUCER)
+    for state, event, asker, number in itertools.product(State, Event, askers, (1, NUMBER_MAX)):
+        before = Transaction(own, previous, state, number, {"t": frozenset({0})})
+        after, outcome = decide(before, Request(event, "x", asker, {"t": frozenset({1})}), 0)
+        assert outcome is E.NONE or isinstance(outcome, Delay) or after is before, (state, event, asker)
 
 
 def test_a_new_leader_sends_markers_again_unless_their_end_was_written(world):
