@@ -17,7 +17,7 @@ LIMITS = {
     "node.controller.partition_changes": {"_TOPICS_PER_RECORD": 1},
     "node.controller.persistent_map": {"_KEYS_PER_STEP": 1},
     "node.coordinator.group.pending": {"_STEP_ITEMS": 1},
-    "node.coordinator.group.stored": {"STEP_ITEMS": 1, "ENTRY_OFFSETS_MAX": 2},
+    "node.coordinator.group.stored": {"STEP_ITEMS": 1, "_UNPAUSED_OFFSETS_MAX": 2},
     "node.coordinator.records": {"_STEP_BYTES": 30},
     "node.coordinator.runtime": {"_ANSWERS_AT_ONCE": 1},
     "node.coordinator.transaction.states": {"EPOCH_MAX": 5},

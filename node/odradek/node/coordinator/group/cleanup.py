@@ -1,4 +1,4 @@
-"""Removes committed offsets that have expired, or whose topic was deleted. Pure.
+"""Removes committed offsets that have expired, and all offsets whose topic was deleted. Pure.
 
 The work grows with the offsets of the shard, so `step` does a part of it. Groups change between two steps. Each
 tombstone is therefore decided in the step that returns it, and a later commit follows it in the log.
@@ -16,11 +16,12 @@ from odradek.node.coordinator.config import GroupConfig
 from odradek.node.coordinator.group.classic import ClassicGroup
 from odradek.node.coordinator.group.commands import CommittedOffset
 from odradek.node.coordinator.group.group_records import NO_TIMESTAMP, GroupTombstone, OffsetTombstone
+from odradek.node.coordinator.group.pending import withdrawal
 from odradek.node.coordinator.group.rebalance import DEAD, EMPTY, STABLE, Rebalances
 from odradek.node.coordinator.group.stored import STEP_ITEMS, StoredGroups, offset_tombstone
 from odradek.node.coordinator.result import Instant, Result
 from odradek.proto.kafka.schema import ZERO_UUID
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, finish
 
 _RECORD_ITEMS: Final = 10
 """The cost of a record or a group, in offsets."""
@@ -91,6 +92,7 @@ class Cleanup:
             ids.setdefault(topic, {ZERO_UUID}).add(topic_id)
             yield 1
         for group in list(self._groups.values()):
+            yield from self._delete_pending(group, ids)
             offsets = self._stored.offsets_of(group.group_id)
             may_grow = may_be_in_flight and group.commits_in_flight
             for topic in list(ids if may_grow or len(ids) < len(offsets) else offsets):
@@ -98,6 +100,27 @@ class Cleanup:
                     yield from self._delete_topic(group, topic, ids[topic])
                 yield 1
             yield 1
+
+    def _delete_pending(self, group: ClassicGroup, ids: Mapping[str, set[bytes]]) -> _Job:
+        """A committed offset of such a partition is older than the pending one, so it is not of a successor either."""
+        pending, group_id = self._stored.pending, group.group_id
+        keys = list(pending.partitions(group_id))
+        for start in range(0, len(keys), STEP_ITEMS):
+            if group.is_in(DEAD):
+                return
+            some = keys[start : start + STEP_ITEMS]
+            gone = [
+                key
+                for key in some
+                if key[0] in ids
+                and (sent_for := pending.topic_ids(group_id, key))
+                and sent_for <= ids[key[0]]
+                and not (group.commits_in_flight and self._now.image.topic(key[0]))  # see `_delete_topic`
+            ]
+            if gone:
+                tombstone = offset_tombstone(group_id, gone)
+                self._out.records += [finish(withdrawal(tombstone)), tombstone]
+            yield len(some)
 
     def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> _Job:
         offsets_of, group_id = self._stored.offsets_of, group.group_id

@@ -14,7 +14,7 @@ Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from copy import copy
 from typing import NamedTuple
 
@@ -37,6 +37,7 @@ from odradek.node.coordinator.group.group_records import (
     OffsetTombstone,
     PendingOffsetsRecord,
 )
+from odradek.node.coordinator.group.pending import PendingOffsets, withdrawal
 from odradek.node.coordinator.group.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
 from odradek.node.coordinator.group.stored import STEP_ITEMS
 from odradek.node.coordinator.result import Instant, Result, Token
@@ -45,9 +46,10 @@ from odradek.proto.slices import Steps
 
 
 class OffsetsStored(NamedTuple):
-    """A commit of this group is in the log now."""
+    """A commit of this group is in the log now. `pending`: its topics, if it belongs to a transaction."""
 
     group: ClassicGroup
+    pending: Sequence[OffsetCommitRecord.Topic] = ()
 
 
 class PreparedCommit(NamedTuple):
@@ -92,7 +94,7 @@ class GroupOffsets:
             out.records.append(
                 record if command.transaction is None else _pending(record, *command.transaction)
             )
-            _note_in_flight(group, out)
+            _note_in_flight(group, out, () if command.transaction is None else record.topics)
         out.reply(token, prepared.result)
 
     def end_transaction(
@@ -130,18 +132,23 @@ class GroupOffsets:
 
     # Deletion
 
-    def delete(self, command: DeleteOffsets, now: Instant, out: Result[object]) -> Steps[DeleteOffsetsResult]:
+    def delete(
+        self, command: DeleteOffsets, pending: PendingOffsets, now: Instant, out: Result[object]
+    ) -> Steps[DeleteOffsetsResult]:
         """Begins again if the subscriptions of the group change between two steps."""
         while (group := self._groups.get(command.group_id)) is not None:
             yield from group.read_subscriptions()
             before = group.protocol_type, group.subscribed_topics
             tombstone, errors = yield from _prepare_deletion(command, copy(group))
+            withdrawn = yield from withdrawal(tombstone)
             yield from group.read_subscriptions()
             if group.is_in(DEAD) or before != (group.protocol_type, group.subscribed_topics):
                 continue
             if not group.is_in(EMPTY) and not group.uses_consumer_protocol:
                 return DeleteOffsetsResult(ErrorCode.NON_EMPTY_GROUP)
             if tombstone.topics:
+                if group.commits_in_flight or pending.partitions(group.group_id):
+                    out.records.append(withdrawn)
                 out.records.append(tombstone)
                 self._rebalances.check_expiry_soon(group, now)
             return DeleteOffsetsResult(ErrorCode.NONE, errors)
@@ -159,8 +166,10 @@ class GroupOffsets:
             out.reply(token, ErrorCode.NONE)
 
 
-def _note_in_flight(group: ClassicGroup, out: Result[object]) -> None:
-    out.then.append(OffsetsStored(group))
+def _note_in_flight(
+    group: ClassicGroup, out: Result[object], pending: Sequence[OffsetCommitRecord.Topic] = ()
+) -> None:
+    out.then.append(OffsetsStored(group, pending))
     group.commits_in_flight += 1
 
 

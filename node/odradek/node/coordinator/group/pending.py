@@ -16,10 +16,11 @@ from odradek.node.coordinator.group.group_records import (
     NO_TIMESTAMP,
     OffsetCommitRecord,
     OffsetMarkerRecord,
+    OffsetTombstone,
     PendingOffsetsRecord,
     Record,
 )
-from odradek.proto.slices import Steps
+from odradek.proto.slices import Steps, collect
 
 Key = tuple[str, int]
 """Topic and partition."""
@@ -27,6 +28,8 @@ Key = tuple[str, int]
 ENDED_MAX: Final = 10_000
 """The last marker of so many producers is known. The number is part of the format: all replicas must agree."""
 _STEP_ITEMS: Final = 250
+_NO_TOPIC_ID: Final = b"\xff" * 16
+"""Not the zero id, which stands for any topic of that name."""
 
 
 class _Pending(NamedTuple):
@@ -45,6 +48,13 @@ class PendingOffsets:
         """Those with a pending offset. Later records change the result."""
         return self._by_group.get(group_id, ())
 
+    def topic_ids(self, group_id: str, key: Key) -> set[bytes]:
+        """Those that the pending offsets of a partition were sent for."""
+        return {pending.offset.topic_id for pending in self._by_group.get(group_id, {}).get(key, ())}
+
+    def all_groups(self) -> list[str]:
+        return list(self._by_group)
+
     def groups(self, producer_id: int) -> list[str]:
         return list(self._by_producer.get(producer_id, (0, ()))[1])
 
@@ -52,19 +62,21 @@ class PendingOffsets:
         is_followed = producer_id in self._by_producer and number < self._by_producer[producer_id][0]
         return is_followed or number <= self._ended.get(producer_id, -1)
 
-    def add(self, record: PendingOffsetsRecord) -> None:
+    def add(self, record: PendingOffsetsRecord) -> Steps[None]:
+        """Between two steps only some are pending. No reader is misled: the producer has no answer yet."""
         producer_id, number = record.producer_id, record.number
         if self.has_ended(producer_id, number):
             return
         keys = self._by_producer.setdefault(producer_id, (number, {}))[1].setdefault(record.group_id, {})
         of_group = self._by_group.setdefault(record.group_id, {})
-        for topic in record.topics:
-            for one in topic.partitions:
-                key, times = (topic.topic, one.partition), (record.commit_timestamp_ms, NO_TIMESTAMP)
-                offset = CommittedOffset(one.offset, one.leader_epoch, one.metadata, *times, topic.topic_id)
-                others = [pending for pending in of_group.get(key, ()) if pending.producer_id != producer_id]
-                of_group[key] = (*others, _Pending(producer_id, number, offset))
-                keys[key] = None
+        for count, (topic, one) in enumerate(_each(record.topics), 1):
+            key, times = (topic.topic, one.partition), (record.commit_timestamp_ms, NO_TIMESTAMP)
+            offset = CommittedOffset(one.offset, one.leader_epoch, one.metadata, *times, topic.topic_id)
+            others = [pending for pending in of_group.get(key, ()) if pending.producer_id != producer_id]
+            of_group[key] = (*others, _Pending(producer_id, number, offset))
+            keys[key] = None
+            if count % _STEP_ITEMS == 0:
+                yield
 
     def offsets(self, producer_id: int, group_id: str) -> Steps[dict[str, dict[int, CommittedOffset]]]:
         """What a commit of this producer's transaction makes visible."""
@@ -96,11 +108,13 @@ class PendingOffsets:
         if len(self._ended) > ENDED_MAX:
             del self._ended[next(iter(self._ended))]
 
-    def replace(self, record: OffsetCommitRecord) -> None:
+    def replace(self, record: OffsetCommitRecord) -> Steps[None]:
         """A commit outside a transaction follows the pending offsets in the log."""
-        for topic in record.topics if record.group_id in self._by_group else ():
-            for one in topic.partitions:
+        if record.group_id in self._by_group:
+            for count, (topic, one) in enumerate(_each(record.topics), 1):
                 self._set(record.group_id, (topic.topic, one.partition), ())
+                if count % _STEP_ITEMS == 0:
+                    yield
 
     def drop_group(self, group_id: str) -> None:
         self._by_group.pop(group_id, None)
@@ -119,6 +133,28 @@ class PendingOffsets:
         )
         groups = [(group_id, queues.copy()) for group_id, queues in self._by_group.items()]
         return chain(ended, _records(groups))
+
+
+def withdrawal(tombstone: OffsetTombstone) -> Steps[OffsetCommitRecord]:
+    """The record that makes `tombstone` remove pending offsets too, if it precedes it in the same entry.
+
+    A tombstone alone leaves them, as expiry needs it. A commit replaces them. This one has no offsets and names no
+    topic's id, so that a reader between the two records finds what it will find after them.
+    """
+    record = OffsetCommitRecord(group_id=tombstone.group_id)
+    for topic in tombstone.topics:
+        partitions = yield from collect(
+            record.Partition(partition=one, offset=-1) for one in topic.partitions
+        )
+        record.topics.append(record.Topic(topic=topic.topic, topic_id=_NO_TOPIC_ID, partitions=partitions))
+        yield
+    return record
+
+
+def _each(
+    topics: Iterable[OffsetCommitRecord.Topic],
+) -> Iterator[tuple[OffsetCommitRecord.Topic, OffsetCommitRecord.Partition]]:
+    return ((topic, one) for topic in topics for one in topic.partitions)
 
 
 def _records(groups: Iterable[tuple[str, dict[Key, tuple[_Pending, ...]]]]) -> Iterator[Record]:

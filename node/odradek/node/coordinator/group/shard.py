@@ -117,6 +117,10 @@ class GroupShard(Machine):
             if group.members:
                 with_members.append(group)
             yield
+        for group_id in self.stored.pending.all_groups():
+            if group_id not in self.groups:
+                self._rebalances.create_group(group_id, now)
+            yield
         # Sessions begin last, because no heartbeat counts while the shard loads.
         for group in with_members:
             now = clock()
@@ -168,6 +172,11 @@ class GroupShard(Machine):
         match stored:
             case OffsetsStored():
                 self._offsets.on_stored(stored)
+                # The cleanup has not seen pending offsets that were on their way when their topic was deleted.
+                if gone := {
+                    one.topic: one.topic_id for one in stored.pending if one.topic_id in now.deleted_topics
+                }:
+                    return self.on_topics_deleted(gone, now)
             case AssignmentStored():
                 self._protocol.on_assignment_stored(stored, now, out)
             case StaticMemberStored():
@@ -229,7 +238,7 @@ class GroupShard(Machine):
         self, command: DeleteOffsets, token: Token, now: Instant
     ) -> Steps[Result[DeleteOffsetsResult]]:
         out: Result[DeleteOffsetsResult] = Result()
-        out.reply(token, (yield from self._offsets.delete(command, now, out)))
+        out.reply(token, (yield from self._offsets.delete(command, self.stored.pending, now, out)))
         return out
 
     def delete_group(self, command: DeleteGroup, token: Token, now: Instant) -> Result[ErrorCode]:
@@ -241,7 +250,7 @@ class GroupShard(Machine):
         return self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
 
     def on_topics_deleted(self, topics: Mapping[str, bytes], now: Instant) -> Result[None]:
-        """Drop the committed offsets of these topics, given as ids by name."""
+        """Drop the committed and pending offsets of these topics, given as ids by name."""
         out: Result[None] = Result()
         self._cleanup_ms = now.monotonic_ms
         self._cleanup.delete_topics(topics)

@@ -37,10 +37,8 @@ TopicOffsets = dict[str, dict[int, CommittedOffset]]
 
 STEP_ITEMS: Final = 250
 """Offsets in one step of long work."""
-ENTRY_OFFSETS_MAX: Final = 1_000
-"""A larger request is written part after part, because all groups of a shard wait for each entry of its log.
-Up to this size a record is applied in one step, because a pause costs a copy of the group's topics. Only earlier
-releases write larger ones."""
+_UNPAUSED_OFFSETS_MAX: Final = 1_000
+"""Up to this size a record is applied in one step, because a pause costs a copy of the group's topics."""
 _FROZEN: Final = -1
 
 
@@ -83,7 +81,7 @@ class StoredGroups:
                 items = 0
                 for topic in record.topics:
                     items += len(topic.partitions) or 1
-                    if items > ENTRY_OFFSETS_MAX:
+                    if items > _UNPAUSED_OFFSETS_MAX:
                         self.frozen_offsets(record.group_id)  # readers see none of it before the last step
                         return self._change_offsets(record)
                 for _ in self._change_offsets(record):
@@ -92,7 +90,7 @@ class StoredGroups:
                 group = self.groups[record.group_id] = self._to_change(record.group_id)
                 group.metadata = record
             case PendingOffsetsRecord():
-                self.pending.add(record)
+                return self.pending.add(record)
             case OffsetMarkerRecord():
                 if not self.pending.has_ended(record.producer_id, record.number):
                     return self._end_transaction(record)
@@ -148,7 +146,7 @@ class StoredGroups:
         else:
             self.groups[record.group_id] = group
         if isinstance(record, OffsetCommitRecord):
-            self.pending.replace(record)
+            yield from self.pending.replace(record)
         yield  # the old offsets and the record are freed in different steps
 
     def _end_transaction(self, marker: OffsetMarkerRecord) -> Steps[None]:

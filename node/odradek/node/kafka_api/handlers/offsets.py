@@ -1,5 +1,6 @@
 """OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete. `coordinator/group/offsets` decides all but the topics.
 
+A request is one entry of the shard's log, so it takes effect as a whole or not at all.
 From version 10 on (TxnOffsetCommit: 6), topics are named by id. Member epochs (OffsetFetch 9) are not implemented.
 
 Source: KIP-211, KIP-447, KIP-709, KIP-848; Kafka's `KafkaApis` for topic resolution.
@@ -21,7 +22,7 @@ from odradek.node.coordinator.group.commands import (
     OffsetToCommit,
 )
 from odradek.node.coordinator.group.shard import GroupShard
-from odradek.node.coordinator.group.stored import ENTRY_OFFSETS_MAX, STEP_ITEMS, TopicOffsets
+from odradek.node.coordinator.group.stored import STEP_ITEMS, TopicOffsets
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.coordinator.transaction.states import Producer
 from odradek.node.runtime.deferred import Deferred
@@ -38,7 +39,7 @@ from odradek.proto.kafka.messages.offsets import (
 )
 from odradek.proto.kafka.messages.transactions import TxnOffsetCommitRequest, TxnOffsetCommitResponse
 from odradek.proto.kafka.schema import ZERO_UUID
-from odradek.proto.slices import Steps, collect, run
+from odradek.proto.slices import Steps, collect, finish, release, run
 
 _FIRST_WITH_GROUPS: Final = 8
 _FIRST_WITH_TOPIC_IDS: Final = 10
@@ -66,13 +67,13 @@ def offset_commit(
     yield from commit.resolve(by_id=version >= _FIRST_WITH_TOPIC_IDS)
     if not commit.offsets:
         return Deferred.resolved(commit.response)
-    return commit.write_part() if len(commit.offsets) <= ENTRY_OFFSETS_MAX else commit.write_all()
+    return commit.write_few() if len(commit.offsets) <= STEP_ITEMS else commit.write()
 
 
 async def txn_offset_commit(
     node: Services, context: RequestContext, request: TxnOffsetCommitRequest, version: int
 ) -> Any:
-    """The offsets are pending until the marker, which makes all parts visible at once."""
+    """The offsets are pending until the marker."""
     commit, shard = (
         _Commit(node, request, TxnOffsetCommitResponse()),
         node.coordinators.shard(request.group_id),
@@ -90,14 +91,13 @@ async def txn_offset_commit(
         )
         error, commit.transaction = verified.error, (request.producer_id, verified.number)
     if not error:
-        return await commit.write_all()
+        return await commit.write() if commit.offsets else commit.response
     # NOT_AVAILABLE would send the client to look for the coordinator of the group again.
-    await run(commit.fail(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if error is RETRY else error))
-    return commit.response
+    return await run(commit.respond(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if error is RETRY else error))
 
 
 class _Commit:
-    """The offsets of one request that are still to be written, each with its slot in the response."""
+    """The offsets of one request, each with its slot in the response."""
 
     def __init__(
         self, node: Services, request: Any, response: OffsetCommitResponse | TxnOffsetCommitResponse
@@ -131,39 +131,38 @@ class _Commit:
                     yield
             yield
 
-    def fail(self, error: ErrorCode) -> Steps[None]:
-        for result in self._results:
-            result.error_code = error
-            yield
+    def write_few(self) -> Deferred[Any]:
+        """`write` without the cost of a task."""
+        return self._ask().map(lambda answer: finish(self.respond(answer)))
 
-    def write_part(self) -> Deferred[Any]:
-        part, answered = tuple(self.offsets[:ENTRY_OFFSETS_MAX]), self._results[:ENTRY_OFFSETS_MAX]
-        del self.offsets[:ENTRY_OFFSETS_MAX], self._results[:ENTRY_OFFSETS_MAX]
+    async def write(self) -> Any:
+        return await run(self.respond(await self._ask().wait()))
 
-        def respond(answer: CommitResult | ErrorCode) -> Any:
-            if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
-                # The log rejects an entry for good only if it is too large.
-                answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
-            errors = (answer,) * len(answered) if isinstance(answer, ErrorCode) else answer.errors
-            if any(errors):
-                for result, error in zip(answered, errors, strict=True):
-                    result.error_code = error
-            return self.response
-
+    def _ask(self) -> Deferred[CommitResult | ErrorCode]:
         request = self._request
         member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
         retention_ms = -1 if self.transaction else request.retention_time_ms
-        command = CommitOffsets(request.group_id, *member, retention_ms, part, self.transaction)
-        return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command).map(
-            respond
+        command = CommitOffsets(
+            request.group_id, *member, retention_ms, tuple(self.offsets), self.transaction
         )
+        return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
 
-    async def write_all(self) -> Any:
-        while self.offsets:
-            await self.write_part().wait()
-            if self.offsets:
-                await asyncio.sleep(0)  # a part that fails is answered at once
+    def respond(self, answer: CommitResult | ErrorCode) -> Steps[Any]:
+        if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
+            # The log rejects an entry for good only if it is too large.
+            answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
+        errors = (answer,) * len(self._results) if isinstance(answer, ErrorCode) else answer.errors
+        if any(errors):
+            yield from _fill_in(self._results, errors)
+        if len(self.offsets) > STEP_ITEMS:
+            yield from release(self.offsets)
         return self.response
+
+
+def _fill_in(results: Sequence[Any], errors: Sequence[ErrorCode]) -> Steps[None]:
+    for result, error in zip(results, errors, strict=True):
+        result.error_code = error
+        yield
 
 
 async def offset_fetch(
@@ -279,16 +278,12 @@ async def offset_delete(
             yield
 
     await run(resolve())
-    while True:  # also without a known partition, because the group may be unknown too
-        command = DeleteOffsets(request.group_id, tuple(known[:ENTRY_OFFSETS_MAX]))
-        answer = await node.coordinators.write(
-            GroupShard, request.group_id, GroupShard.delete_offsets, command
-        ).wait()
-        if isinstance(answer, ErrorCode) or answer.error:
-            return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
-        for result, error in zip(results[:ENTRY_OFFSETS_MAX], answer.errors, strict=True):
-            result.error_code = error
-        del known[:ENTRY_OFFSETS_MAX], results[:ENTRY_OFFSETS_MAX]
-        if not known:
-            return response
-        await asyncio.sleep(0)  # a part that deletes nothing is answered at once
+    # Also without a known partition, because the group may be unknown too.
+    command = DeleteOffsets(request.group_id, tuple(known))
+    answer = await node.coordinators.write(
+        GroupShard, request.group_id, GroupShard.delete_offsets, command
+    ).wait()
+    if isinstance(answer, ErrorCode) or answer.error:
+        return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
+    await run(_fill_in(results, answer.errors))
+    return response

@@ -4,7 +4,7 @@ import pytest
 from tests.scripts.group.world import World, restored
 
 from odradek.node.coordinator.group import pending
-from odradek.node.coordinator.group.commands import CommitOffsets, OffsetToCommit
+from odradek.node.coordinator.group.commands import CommitOffsets, DeleteGroup, DeleteOffsets, OffsetToCommit
 from odradek.node.coordinator.group.group_records import (
     GroupTombstone,
     OffsetCommitRecord,
@@ -85,9 +85,13 @@ def test_the_markers_of_few_producers_are_kept(monkeypatch):
     assert [stored.pending.has_ended(one, 1) for one in (1, 2, 3)] == [True, False, True]
 
 
-def send(world):
-    offsets = (OffsetToCommit("t", bytes(16), 0, 5, -1, ""),)
-    return world.ask(GroupShard.commit, CommitOffsets("g", -1, "", None, -1, offsets, (7, 1))).errors
+def sending(transaction=(7, 1), topic_id=bytes(16), partitions=(0,)):
+    offsets = tuple(OffsetToCommit("t", topic_id, index, 5, -1, "") for index in partitions)
+    return CommitOffsets("g", -1, "", None, -1, offsets, transaction)
+
+
+def send(world, **more):
+    return world.ask(GroupShard.commit, sending(**more)).errors
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -106,3 +110,50 @@ def test_offsets_behind_their_marker_are_not_acknowledged():
     world = World()
     world.ask(GroupShard.end_transaction, commit(7))
     assert send(world) == (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,)
+
+
+@pytest.mark.parametrize("offsets_are", ["stored", "on their way", "inherited"])
+@pytest.mark.parametrize(
+    ("operation", "command", "left"),
+    [
+        (GroupShard.delete_offsets, DeleteOffsets("g", (("t", 0),)), [1]),
+        (GroupShard.delete_group, DeleteGroup("g"), []),
+    ],
+)
+def test_a_commit_brings_back_no_offset_that_was_deleted(operation, command, left, offsets_are):
+    world = World()
+    world.hold = offsets_are == "on their way"
+    world.do(GroupShard.commit, sending(partitions=(0, 1)))
+    if offsets_are == "inherited":
+        world.restart()
+    world.do(operation, command)
+    world.release()
+    assert world.shard.unstable_partitions("g") == {("t", index) for index in left}
+    world.ask(GroupShard.end_transaction, commit(7))
+    assert list(world.shard.committed_offsets("g").get("t", ())) == left
+
+
+@pytest.mark.parametrize("is_on_its_way", [False, True])
+def test_pending_offsets_go_with_their_topic_and_not_with_its_predecessor(is_on_its_way, monkeypatch):
+    world, old, new = World(), b"o" * 16, b"n" * 16
+    world.hold = is_on_its_way
+    world.do(GroupShard.commit, sending(topic_id=old))
+    now = world.now()._replace(deleted_topics={old: "t"})
+    monkeypatch.setattr(world, "now", lambda: now)
+    world.carry_out(world.shard.on_topics_deleted({"t": old}, now))
+    world.release()
+    assert not world.shard.unstable_partitions("g")
+    send(world, topic_id=new, partitions=(1,))
+    world.carry_out(world.shard.on_topics_deleted({"t": old}, now))
+    world.ask(GroupShard.end_transaction, commit(7))
+    assert list(world.shard.committed_offsets("g")["t"]) == [1]
+
+
+def test_the_expiry_of_an_offset_leaves_the_pending_one():
+    world = World()
+    send(world, transaction=None)
+    send(world)
+    world.advance(world.config.offsets_retention_ms + world.config.offsets_retention_check_interval_ms)
+    assert not world.shard.committed_offsets("g")
+    world.ask(GroupShard.end_transaction, commit(7))
+    assert list(world.shard.committed_offsets("g")["t"]) == [0]

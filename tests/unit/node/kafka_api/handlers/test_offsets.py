@@ -5,7 +5,9 @@ import pytest
 from tests.property.kafka_messages import build
 from tests.unit.node.kafka_api.handlers.responses import UNKNOWN_ID, error, pick
 
+from odradek.node.coordinator.group.pending import withdrawal
 from odradek.node.coordinator.group.shard import GroupShard
+from odradek.node.coordinator.group.stored import offset_tombstone
 from odradek.node.kafka_api.handlers.offsets import offset_commit
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
 from odradek.proto.slices import finish
@@ -127,22 +129,39 @@ async def test_requests_of_several_steps(kafka):
     assert [at.partition_index for at in topic.partitions] == list(range(300, 600))
 
 
-async def test_a_large_request_is_several_entries_with_their_own_outcomes(kafka, monkeypatch):
+async def test_a_large_request_takes_effect_as_a_whole_or_not_at_all(kafka, monkeypatch):
     await kafka.create("large", *[[1]] * 2500)
-    log, sizes = kafka.node.quorum.shards[0], []
-    propose = log.propose
+    log, entries = kafka.node.quorum.shards[0], []
+    propose, machine = log.propose, kafka.node.coordinators.read(GroupShard, "g")
 
-    def reject_the_second(data):
-        sizes.append(len(data))
-        return propose(data if len(sizes) != 2 else bytes(log.raft.config.proposal_bytes_max + 1))
+    def reject_the_first(data):
+        entries.append(data)
+        return propose(data if len(entries) > 1 else bytes(log.raft.config.proposal_bytes_max + 1))
 
-    monkeypatch.setattr(log, "propose", reject_the_second)
-    expected = ["NONE"] * 1000 + ["INVALID_COMMIT_OFFSET_SIZE"] * 1000 + ["NONE"] * 500
-    assert await commit(kafka, range(2500), ["large"]) == expected
+    async def seen_during(request):
+        task, seen = asyncio.ensure_future(request), set()
+        while not task.done():
+            await asyncio.sleep(0)
+            seen.add(len(machine.stored.offsets_of("g").get("large", ())))
+        return task.result(), seen - {0, 2500}
+
+    monkeypatch.setattr(log, "propose", reject_the_first)
+    assert await commit(kafka, range(2500), ["large"]) == ["INVALID_COMMIT_OFFSET_SIZE"] * 2500
+    assert not (await fetch(kafka)).topics
+    assert await seen_during(commit(kafka, range(2500), ["large"])) == (["NONE"] * 2500, set())
     topics = [{"name": "large", "partitions": [{"partition_index": index} for index in range(1, 2499)]}]
-    response = await kafka.ask("OFFSET_DELETE", group_id="g", topics=topics)
-    assert error(response.topics[0].partitions) == ["NONE"] * 2498 and len(sizes) == 6
+    response, seen = await seen_during(kafka.ask("OFFSET_DELETE", group_id="g", topics=topics))
+    assert error(response.topics[0].partitions) == ["NONE"] * 2498 and seen == {2}
     assert pick((await fetch(kafka)).topics[0].partitions, "partition_index") == [0, 2499]
+    assert len(entries) == 3, "a crash or a new leader keeps whole entries"
+
+
+async def test_no_reader_sees_the_commit_that_withdraws_pending_offsets(kafka):
+    await commit(kafka)
+    tombstone = offset_tombstone("g", [("t", 0)])
+    kafka.node.coordinators.read(GroupShard, "g").apply(finish(withdrawal(tombstone)))
+    assert not (await fetch(kafka)).topics
+    assert pick((await fetch(kafka, "t")).topics[0].partitions, "committed_offset") == [-1, -1]
 
 
 async def test_a_paused_commit_to_a_deleted_topic_does_not_replace_an_offset_of_its_successor(kafka):

@@ -70,6 +70,37 @@ async def test_records_and_offsets_appear_with_the_commit_and_never_after_an_abo
         assert await offset_of(kafka, stable=True) == 1
 
 
+@both
+async def test_a_deleted_offset_does_not_return_with_its_transaction(kafka, versions):
+    producer = await started(kafka, versions)
+    await producer.send_offsets("g", 7)
+    await kafka.ask(
+        "OFFSET_DELETE", group_id="g", topics=[{"name": "t", "partitions": [{"partition_index": 0}]}]
+    )
+    assert await offset_of(kafka, stable=True) == -1
+    await producer.commit()
+    await producer.reach("CompleteCommit")
+    assert await offset_of(kafka, stable=True) == -1
+
+
+@pytest.mark.parametrize(
+    ("versions", "refused"),
+    [(V1, RawProducer.add), (V1, lambda producer: producer.add_offsets("g")), (V2, RawProducer.produce)],
+    ids=["AddPartitionsToTxn", "AddOffsetsToTxn", "Produce"],
+)
+async def test_a_request_that_is_refused_while_markers_wait_begins_no_transaction(
+    kafka, monkeypatch, versions, refused
+):
+    monkeypatch.setattr(shard, "PARKED_MS_MAX", 20)
+    producer = await started(kafka, versions)
+    await producer.send(b"first")
+    written = hold(monkeypatch, Markers, "_write")
+    await producer.commit()
+    assert await refused(producer) in ("CONCURRENT_TRANSACTIONS", "NOT_ENOUGH_REPLICAS")
+    written.set()
+    await producer.reach("CompleteCommit")
+
+
 async def test_a_parked_fetch_for_many_bytes_is_woken_by_the_marker(kafka):
     producer = await started(kafka, V2)
     await producer.send(bytes(2_000))
