@@ -32,6 +32,14 @@ def separate_roles(world: World, random: Random) -> None:
         world.nemesis.kinds = [kind for kind in world.nemesis.kinds if kind != world.nemesis.rot]
 
 
+def paused_controllers(world: World, random: Random) -> None:
+    """Nodes that are only controllers pause, so that leases end and no leader changes."""
+    nemesis = world.nemesis
+    if world.cluster.voters is not world.cluster.brokers:
+        for at_us in (random.randrange(2_000_000), random.randrange(6_000_000, 8_000_000)):
+            nemesis.at_start.append(partial(nemesis.later, at_us, nemesis.pause_controllers))
+
+
 def metadata_folder(world: World, random: Random) -> None:
     """Some nodes keep their Raft logs apart from the partitions."""
     for node in world.cluster.nodes:
@@ -158,6 +166,7 @@ CONDITIONS: Final[dict[Condition, float]] = {
     damaged_partition_logs: 0.15,
     full_disk: 0.1,
     hanging_disk: 0.15,
+    paused_controllers: 0.5,
     transactions: 0.4,
 }
 """Each with the share of seeds that have it."""

@@ -149,6 +149,16 @@ class Nemesis:
         node.freeze()
         self._later((10_000, 6_000_000), node.thaw)
 
+    def pause_controllers(self) -> None:
+        """For longer than a lease, while the brokers run. Their disks are slow, so that writes wait when it ends."""
+        self._verdict.count("fault pause_controllers")
+        pause_us = self._random.randint(2_200_000, 4_000_000)
+        for node in self._cluster.voters:
+            node.freeze()
+            self._cluster.scheduler.after(pause_us, node.thaw)
+        for node in self._cluster.brokers:
+            self._sicken(node, (pause_us, pause_us), sync_max_us=400_000)
+
     def start_soon(self, node: Node, delay_us: int | None = None) -> None:
         def start() -> None:
             if node.is_stopping:

@@ -33,6 +33,7 @@ class History:
 
     def __init__(self, verdict: Verdict, now_us: Callable[[], int]) -> None:
         self.verdict = verdict
+        self.on_not_leader: Callable[[TopicPartition, int], None] = lambda tp, crc: None
         self.on_acked: Callable[[TopicPartition, int], None] | None = None
         """Hears of every acknowledged (partition, last offset) of acks=all."""
         self._now_us = now_us

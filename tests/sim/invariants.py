@@ -72,6 +72,7 @@ class Invariants:
         cluster.scheduler.on_turn = self.on_turn
         cluster.raft.on_send = self.on_raft_send
         cluster.on_process_end = self.on_process_end
+        history.on_not_leader = self.replicas.on_not_leader
         history.on_acked = self.replicas.on_acked
 
     def on_turn(self, loop: HostLoop) -> None:

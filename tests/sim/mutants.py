@@ -81,6 +81,7 @@ MUTANTS = [
         conditions=("voters_switched_off",),
         incident="DNSimple's Nomad outage",
     ),
+    Mutant(edges.writes_fail_when_the_lease_ends, 10, conditions=("separate_roles", "paused_controllers")),
     Mutant(edges.unclean_end_not_reported, 80, conditions=("relaxed_flushes",)),
     Mutant(edges.full_disk_not_reported, 20, conditions=("full_disk",)),
     Mutant(edges.hanging_disk_not_reported, 20, conditions=("hanging_disk",)),

@@ -8,7 +8,9 @@ from tests.sim.cluster import Patches, everywhere
 
 from odradek.node.controller.sessions import Sessions
 from odradek.node.interbroker.voters import VoterChanges
+from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged import must_step_aside
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log_dirs import LogDirs
 from odradek.storage.writability import Writability
 
@@ -32,6 +34,20 @@ def voters_confirmed_before_the_groups_followed(patch: Patches) -> None:
         pass
 
     patch.setattr(VoterChanges, "_followed", hasty)
+
+
+def writes_fail_when_the_lease_ends(patch: Patches) -> None:
+    """Also those that every replica in sync has, so that a producer sends them again."""
+    original = Acknowledgements._confirm
+
+    def confirm(self: Acknowledgements, partition: Any, passed: Any) -> None:
+        if self._ports.is_lease_held():
+            original(self, partition, passed)
+        else:
+            for waiter in passed:
+                waiter.on_failed(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+
+    patch.setattr(Acknowledgements, "_confirm", confirm)
 
 
 def unclean_end_not_reported(patch: Patches) -> None:

@@ -19,7 +19,7 @@ from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.messages.transactions import InitProducerIdRequest, InitProducerIdResponse
-from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers, iter_records
+from odradek.proto.kafka.record_batch import Record, build_batch, iter_headers, iter_records, parse_header
 
 _VERSION_PRODUCE = 11
 _VERSION_FETCH = 12
@@ -125,13 +125,14 @@ class Producer:
         topic, index = self._tp
         try:
             wire = await self._client.wire(await self._client.leader(topic, index), "produce")
-            answers = [wire.send(self._request(batch), _VERSION_PRODUCE) for batch in batches]
+            requests = [self._request(batch) for batch in batches]
+            answers = [wire.send(request, _VERSION_PRODUCE) for request in requests]
         except Unanswered:
             self._client.forget_leader(topic, index)
             return 0
         acknowledged = 0
         holds = True  # every batch before this one was acknowledged
-        for batch, answer in zip(batches, answers, strict=True):
+        for batch, request, answer in zip(batches, requests, answers, strict=True):
             try:
                 async with asyncio.timeout(5):
                     response = await answer
@@ -141,6 +142,12 @@ class Producer:
                 break
             assert isinstance(response, ProduceResponse)
             outcome = response.responses[0].partition_responses[0]
+            if (
+                outcome.error_code == E.NOT_LEADER_OR_FOLLOWER
+            ):  # each attempt has its own time, and so checksum
+                self._history.on_not_leader(
+                    self._tp, parse_header(request.topic_data[0].partition_data[0].records).crc
+                )
             if holds and self._judge(batch, E(outcome.error_code), outcome.base_offset):
                 acknowledged += 1
             else:

@@ -399,6 +399,22 @@ class ReplicaChecks:
             holders,
         )
 
+    def on_not_leader(self, tp: TopicPartition, crc: int) -> None:
+        """The batch with this checksum was answered NOT_LEADER_OR_FOLLOWER: without idempotence it would come twice."""
+        place = None if self._image is None else self._image.partition(*tp)
+        for node in self._cluster.nodes:
+            if place is None or place.leader != node.node_id or node.broker is None or node.is_stopping:
+                continue
+            led = node.broker._services.replicas.get(*tp)
+            if led is not None and led.replica.is_leader and led.replica.leader_epoch == place.leader_epoch:
+                own = range(led.replica.epoch_start_offset, led.replica.log_end_offset)
+                kept = [
+                    one for one in self.cursor(node, tp).batches if one.crc == crc and one.base_offset in own
+                ]
+                self._verdict.check(
+                    not kept, "P10 a leader that stays refuses no write that it keeps", node, tp, kept
+                )
+
     def on_served(self, tp: TopicPartition, host: str, leader_epoch: int, asked_us: int) -> None:
         """A fetch that named a leader epoch was answered with records, or with none yet."""
         node = next(node for node in self._cluster.nodes if node.machine.address == host)

@@ -210,6 +210,7 @@ class Services:
         for home in self.log_dirs.dirs:
             home.on_damage = self.replication.on_damage
         self.replicas = self.replication.replicas
+        self.lease.on_renewed = self.replicas.acknowledgements.on_lease_renewed
         self.produce = Produces(self.replicas, ports.wall_ms, new_alarm)
         self.fetch = Fetches(
             self.replication,

@@ -1,8 +1,8 @@
 """Appends the batches of Produce requests, and keeps the requests that wait until their batches are safe.
 
 `acks=all` waits for the high watermark, which counts only records that are fsynced on every in-sync replica. `acks=1`
-waits for the disk of this node. `acks=0` gets no answer but waits like `acks=1`, so that the next request on its
-connection finds the records of a topic without followers.
+waits for the disk and the lease of this node (`partition/acknowledgements`). `acks=0` gets no answer but waits like
+`acks=1`, so that the next request on its connection finds the records of a topic without followers.
 
 A request with many partitions or a large batch is appended in slices. Later requests of its connection follow it.
 """

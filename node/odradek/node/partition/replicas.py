@@ -6,7 +6,7 @@ turn of the loop, however many of their partitions changed in it.
 
 A new image reaches the partitions in slices. Meanwhile `find` brings a partition up to date before a request uses it.
 
-A node acknowledges and appends only while it holds its lease: one that was paused may have been replaced meanwhile.
+A node appends only while it holds its lease: one that was paused may have been replaced meanwhile.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from odradek.node.controller.image import PartitionImage, TopicImage
+from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged import must_step_aside
 from odradek.node.partition.deletions import Deletions
 from odradek.node.partition.directories import assigned_directory
@@ -74,6 +75,7 @@ class Replicas:
         self.watchers: PartitionWatchers[Partition, FetchWaiter] = PartitionWatchers()
         self.updates = WorkQueue(_UNPAUSED_STEPS)
         """Changes of the image that have not reached all partitions yet."""
+        self.acknowledgements = Acknowledgements(node_id, ports, self.updates)
         self.on_outdated: Callable[[Partition], None] = lambda partition: None
         """Hears of a partition that a request needs before `updates` has reached it."""
         self.on_closed: Callable[[Partition], None] = lambda partition: None
@@ -320,34 +322,16 @@ class Replicas:
         if replica.advance():
             self.advance(partition)
         if len(partition.durable_waiters):
-            self._confirm(partition, partition.durable_waiters.advance(replica.offsets.acknowledgeable_end))
+            self.acknowledgements.on_durable(partition)
 
     def advance(self, partition: Partition) -> None:
         """The high watermark of the replica has moved."""
-        offsets = partition.replica.offsets
-        if offsets.first_unstable is not None:
+        if partition.replica.offsets.first_unstable is not None:
             partition.log.update_first_unstable()
         partition.visible_bytes = partition.appended_bytes
         if len(partition.produce_waiters):
-            self._confirm(partition, partition.produce_waiters.advance(offsets.high_watermark))
+            self.acknowledgements.on_committed(partition)
         self._wake_soon(partition, ADVANCED)
-
-    def _confirm(self, partition: Partition, passed: list[OffsetWaiter]) -> None:
-        if not passed:
-            return
-        if self._ports.is_lease_held() and not (self.updates and self._is_deposed(partition)):
-            for waiter in passed:
-                waiter.on_passed(partition)
-        else:
-            for waiter in passed:
-                waiter.on_failed(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
-
-    def _is_deposed(self, partition: Partition) -> bool:
-        """By an image that has not reached the partition yet."""
-        topic = self._ports.image().topic(partition.topic)
-        if topic is None or topic.topic_id != partition.topic_id:
-            return True
-        return topic.partitions[partition.index].leader != self.node_id
 
     def delete_before(self, partition: Partition, offset: int) -> ErrorCode:
         """Move the log start of a partition that is led here; its followers hear of it at once."""

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.unit.node.app.stream_node import on_node
+from tests.unit.node.app.stream_node import on_node, settle
 
 from odradek.node.app.calls import after
 from odradek.node.app.named_producers import LENT_MAX, NUMBER_MAX, Identity, ProducerPool
@@ -16,7 +16,7 @@ from odradek.node.app.publish import size_of
 from odradek.node.grpc_api.refusal import RefusalError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, MAX_SEQUENCE, build_new_batch
-from odradek.v1.record_pb2 import Record
+from odradek.v1.record_pb2 import ACKS_ALL, ACKS_LEADER, Record
 
 E = ErrorCode
 ONE = Record(value=b"v", partition=0)
@@ -59,6 +59,29 @@ async def test_the_error_at_the_deadline_says_whether_a_retry_is_safe(node, firs
     node.errors["Produce"] = [first, *[E.NOT_ENOUGH_REPLICAS] * 100]
     with pytest.raises(RefusalError, match=f"^{text}"):
         await node.publish(ONE, Record(partition=1, value=bytes(1_048_550)), producer_name=name, timeout_s=1)
+
+
+@pytest.mark.parametrize("acks", [ACKS_ALL, ACKS_LEADER])
+@on_node
+async def test_a_lease_that_ends_after_the_append_fails_no_request(node, acks):
+    lease, replicas = node.services.lease, node.services.replicas
+    append, appended = replicas.append, asyncio.Event()
+
+    def append_and_lapse(*arguments):
+        result, lease.is_alone = append(*arguments), False
+        appended.set()
+        return result
+
+    replicas.append = append_and_lapse
+    while node.services.publish._pool.borrow():  # so that nothing is sent again
+        pass
+    publishing = asyncio.create_task(node.publish(ONE, acks=acks))
+    if acks == ACKS_LEADER:
+        await appended.wait()
+        await settle()
+        assert replicas.get("t", 0).replica.high_watermark == 1 and not publishing.done()
+        lease.renew(node.services.elapsed_ms())
+    assert (await publishing).offsets == [0]
 
 
 @on_node

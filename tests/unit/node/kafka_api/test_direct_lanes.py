@@ -160,3 +160,20 @@ def test_the_id_of_a_deleted_topic_does_not_reach_a_new_topic_of_its_name():
     side.topics.known["u"] = Topic("u", b"U" * 16)
     side.send(frame)
     assert side.partition("u").log.log_end_offset == 0
+
+
+@pytest.mark.parametrize("acks", [-1, 1])
+@pytest.mark.parametrize("has_lanes", [False, True])
+def test_a_lease_that_ends_after_the_append_changes_no_answer(has_lanes, acks):
+    request = produce_request([("u", 0, batch())], acks)
+    frame = b"".join(encode_request_frame(RequestHeader(0, 9, 1, "a"), request))[4:]
+    sides = steady, lapsed = [Side(LogConfig(), has_lanes=has_lanes) for _ in range(2)]
+    for side in sides:
+        for is_held in (True, side is steady):  # the first request opens the partition for the lane
+            side.send(frame)
+            side.lease.held = is_held
+            side.flush()
+    assert lapsed.written == (steady.written[:1] if acks == 1 else steady.written)
+    lapsed.lease.held = True
+    lapsed.replicas.acknowledgements.on_lease_renewed()
+    assert lapsed.written == steady.written and len(steady.written) == 2

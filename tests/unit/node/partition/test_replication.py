@@ -1,5 +1,6 @@
 """Three replicas in one process: the whole way from a produce to a follower's disk and back, and its stories."""
 
+import pytest
 from tests.unit.node.partition.cluster import ClusterWorld, batch
 
 from odradek.node.partition.replication_config import ReplicationConfig
@@ -132,16 +133,52 @@ async def test_below_min_insync_replicas_nothing_is_taken_and_what_waits_is_told
     assert (await cluster.result(cluster.nodes[1].produce(batch()))).error is ErrorCode.NONE
 
 
-async def test_a_node_without_its_lease_acknowledges_nothing(cluster):
+async def test_a_node_without_its_lease_appends_nothing_and_acknowledges_what_is_committed(cluster):
     cluster.create()
     await following(cluster)
     leader = cluster.nodes[1]
     begun = leader.produce(batch())
     leader.lease.held = False
-    assert (await cluster.result(begun)).error is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert (await cluster.result(begun)).error is ErrorCode.NONE
     assert (await cluster.result(leader.produce(batch()))).error is ErrorCode.NOT_LEADER_OR_FOLLOWER
+    assert leader.partition().replica.log_end_offset == 1
     leader.lease.held = True
     assert (await cluster.result(leader.produce(batch()))).error is ErrorCode.NONE
+
+
+async def test_without_a_lease_acks_all_still_waits_for_the_next_leader(cluster):
+    cluster.create()
+    await following(cluster)
+    cluster.part(1, 2)
+    leader = cluster.nodes[1]
+    begun = leader.produce(batch())
+    leader.lease.held = False
+    cluster.deaf.add(1)
+    cluster.elect(2, (2, 3))
+    cluster.heal()
+    await cluster.settle(200)
+    assert not begun.done
+    cluster.listen(1)
+    assert (await cluster.result(begun)).error is ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_acks_1_waits_for_the_lease(cluster, is_replaced):
+    cluster.create()
+    await following(cluster)
+    leader = cluster.nodes[1]
+    begun, renewed = leader.produce(batch(), acks=1), leader.replicas.acknowledgements.on_lease_renewed
+    leader.lease.held = False
+    await cluster.until(lambda: leader.partition().replica.high_watermark == 1)
+    renewed()  # by a heartbeat whose answer took longer than a lease
+    await cluster.settle(20)
+    assert not begun.done
+    if is_replaced:
+        cluster.elect(2, (2, 3))
+    leader.lease.held = True
+    renewed()
+    expected = ErrorCode.NOT_LEADER_OR_FOLLOWER if is_replaced else ErrorCode.NONE
+    assert (await cluster.result(begun)).error is expected
 
 
 async def test_a_follower_that_hears_of_a_new_leader_first_asks_until_that_one_knows(cluster):
