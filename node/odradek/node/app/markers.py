@@ -1,18 +1,21 @@
 """Sends the markers of prepared transactions to the leaders of their partitions, until each partition has one.
 
 A task for each transaction runs while this node coordinates it. The next coordinator begins again.
+
+A leader has a limited number of requests under way, and markers that find none free share the next one. The leader
+answers soon also if a partition is stuck (`kafka_api/handlers/markers`). So any number of markers that wait for one
+partition delay the others by one request at most.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterable
-from functools import partial
 from itertools import groupby
 from operator import itemgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 from odradek.node.app.calls import CATCH_UP_S, Calls, NoAnswerError, after
 from odradek.node.controller.topics import CONSUMER_OFFSETS
@@ -21,7 +24,7 @@ from odradek.node.coordinator.transaction.shard import TransactionShard
 from odradek.node.coordinator.transaction.states import State, Transaction
 from odradek.node.runtime.attempts import attempt_until_done
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.transactions import WriteTxnMarkersRequest
+from odradek.proto.kafka.messages.transactions import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from odradek.proto.slices import Steps, run
 from odradek.storage.repeats import Repeats
 
@@ -36,6 +39,13 @@ _WARN_AFTER_S: Final = 30.0
 log = logging.getLogger(__name__)
 
 
+class _Queued(NamedTuple):
+    marker: WriteTxnMarkersRequest.WritableTxnMarker
+    partitions: int
+    stored: asyncio.Future[set[Key]]
+    """The partitions that have confirmed the marker."""
+
+
 class Markers:
     """`catch_up` returns when this node has applied all metadata that was committed before."""
 
@@ -46,9 +56,8 @@ class Markers:
         self._coordinators = coordinators
         self._catch_up = catch_up
         self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._room: defaultdict[int, asyncio.Semaphore] = defaultdict(
-            partial(asyncio.Semaphore, _REQUESTS_PER_NODE_MAX)
-        )
+        self._queues: defaultdict[int, deque[_Queued]] = defaultdict(deque)
+        self._senders: defaultdict[int, set[asyncio.Task[None]]] = defaultdict(set)
         self._delays = Repeats(log)
 
     def send(self, transactional_id: str, transaction: Transaction) -> None:
@@ -59,6 +68,9 @@ class Markers:
     def stop(self) -> None:
         while self._tasks:
             self._tasks.popitem()[1].cancel()
+        for senders in self._senders.values():
+            for task in senders:
+                task.cancel()
 
     async def _send_all(self, transactional_id: str, transaction: Transaction) -> None:
         await asyncio.sleep(0)  # the response to EndTxn leaves first
@@ -101,31 +113,46 @@ class Markers:
         """Returns the partitions that may still lack the marker."""
         if leader is None:
             return await self._not_deleted(keys)
-        request = WriteTxnMarkersRequest(are_numbered=True)
-        marker = request.WritableTxnMarker(
+        marker = WriteTxnMarkersRequest.WritableTxnMarker(
             producer_id=transaction.producer.producer_id,
             producer_epoch=transaction.producer.epoch,
             transaction_result=transaction.state is State.PREPARE_COMMIT,
             coordinator_epoch=transaction.number,
             topics=[
-                request.WritableTxnMarkerTopic(name=name, partition_indexes=[index for _, index in some])
+                WriteTxnMarkersRequest.WritableTxnMarkerTopic(
+                    name=name, partition_indexes=[index for _, index in some]
+                )
                 for name, some in groupby(keys, itemgetter(0))
             ],
         )
-        request.markers = [marker]
+        queued = _Queued(marker, len(keys), asyncio.get_running_loop().create_future())
+        self._queues[leader].append(queued)
+        if len(self._senders[leader]) < _REQUESTS_PER_NODE_MAX:
+            self._senders[leader].add(asyncio.create_task(self._empty_queue(leader)))
+        stored = await queued.stored
+        return [key for key in keys if key not in stored]
+
+    async def _empty_queue(self, leader: int) -> None:
+        queue = self._queues[leader]
+        while queue:
+            taken, room = [], _PARTITIONS_PER_REQUEST_MAX
+            while queue and (room := room - queue[0].partitions) >= 0:
+                taken.append(queue.popleft())
+            for queued, stored in zip(taken, await self._ask(taken), strict=True):
+                if not queued.stored.cancelled():
+                    queued.stored.set_result(stored)
+        self._senders[leader].discard(asyncio.current_task())
+
+    async def _ask(self, taken: list[_Queued]) -> list[set[Key]]:
+        request = WriteTxnMarkersRequest(markers=[one.marker for one in taken], are_numbered=True)
         try:
-            async with self._room[leader]:
-                response = await self._calls.attempt(self._calls.own, request, after(REQUEST_TIMEOUT_S))
+            response = await self._calls.attempt(self._calls.own, request, after(REQUEST_TIMEOUT_S))
+            return [_confirmed(result) for _, result in zip(taken, response.markers, strict=True)]
         except NoAnswerError:
-            return keys
-        done = {
-            (topic.name, one.partition_index)
-            for result in response.markers
-            for topic in result.topics
-            for one in topic.partitions
-            if one.error_code == ErrorCode.NONE
-        }
-        return [key for key in keys if key not in done]
+            pass
+        except Exception:  # the boundary of this task
+            log.exception("sending markers failed and will be retried")
+        return [set() for _ in taken]
 
     async def _not_deleted(self, keys: list[Key]) -> list[Key]:
         """A partition that the image lacks may also be newer than the image."""
@@ -140,3 +167,12 @@ class Markers:
 
     def _exists(self, key: Key) -> bool:
         return key[0] == CONSUMER_OFFSETS or self._coordinators.now().image.partition(*key) is not None
+
+
+def _confirmed(result: WriteTxnMarkersResponse.WritableTxnMarkerResult) -> set[Key]:
+    return {
+        (topic.name, one.partition_index)
+        for topic in result.topics
+        for one in topic.partitions
+        if one.error_code == ErrorCode.NONE
+    }
