@@ -1,6 +1,9 @@
 """Nodes that are only brokers or only controllers, as real processes."""
 
+import asyncio
 import shutil
+import socket
+from contextlib import ExitStack
 
 import pytest
 from confluent_kafka import TopicPartition
@@ -9,8 +12,14 @@ from tests.compat.audit import assert_exactly_once_in_order
 from tests.compat.clusters import Cluster, OdradekFromFile, until
 from tests.compat.exactly_once import read
 from tests.compat.load import PARTITIONS, Load
+from tests.compat.raw_producer import over
 from tests.compat.roles import Isolated
 from tests.compat.servers import HOST, Server, quiet_ports
+from tests.property.kafka_messages import build
+from tests.unit.node.kafka_api.kafka_errors import errors_in
+
+from odradek.proto.kafka.api import ApiKey, request_class
+from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -52,6 +61,39 @@ def test_groups_and_transactions_outlive_the_active_controller_and_a_broker(tmp_
         listed = admin.list_consumer_groups(request_timeout=30).result()
         assert ([one.group_id for one in listed.valid], listed.errors) == (["copiers"], [])
         member.close()
+
+
+@pytest.mark.long
+async def test_requests_that_were_given_up_at_a_frozen_broker_undo_no_later_ones(tmp_path):
+    def changes(value):
+        topics = [{"name": "t", "partitions": [{"committed_offset": value}]}]
+        resource = {"resource_type": 2, "resource_name": "t"}
+        resource["configs"] = [{"name": "retention.ms", "value": str(value)}]
+        return {
+            "OFFSET_COMMIT": {"group_id": "g", "topics": topics},
+            "ALTER_CONFIGS": {"resources": [resource]},
+        }
+
+    with Isolated(tmp_path, brokers=2, controllers=1) as cluster, ExitStack() as stack:
+        cluster.start()
+        cluster.create_topic("t", 1, 2)
+        cluster.pause(1)
+        given_up = [stack.enter_context(cluster.nodes[1].connect(60)) for _ in range(2)]
+        for connection, (api, fields) in zip(given_up, changes(10).items()):
+            request = build(request_class(ApiKey[api]), fields)
+            connection.send(b"".join(encode_request_frame(RequestHeader(ApiKey[api], 2, 0, "raw"), request)))
+            connection.socket.shutdown(socket.SHUT_WR)
+        await asyncio.sleep(0.05)  # the kernel counts in ticks
+        ask = over(stack.enter_context(cluster.nodes[2].connect(60)))
+        for api, fields in changes(20).items():
+            assert not any(errors_in(await ask(api, 2, **fields)))
+        cluster.resume(1)
+        for connection in given_up:
+            connection.receive()
+        fetched = await ask("OFFSET_FETCH", 5, group_id="g", topics=None)
+        assert fetched.topics[0].partitions[0].committed_offset == 20
+        resource = {"resource_type": 2, "resource_name": "t", "configuration_keys": ["retention.ms"]}
+        assert (await ask("DESCRIBE_CONFIGS", 2, resources=[resource])).results[0].configs[0].value == "20"
 
 
 def test_the_settings_of_a_broker_count_for_its_groups_and_new_topics(tmp_path):

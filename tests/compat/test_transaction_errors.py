@@ -9,7 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tests.compat.conftest import PROPERTIES, create_topic, flavour, on_kafka
 from tests.compat.raw_producer import V1, V2, RawProducer, over, read_committed
+from tests.compat.roles import Isolated
 from tests.compat.servers import Server
+from tests.unit.node.kafka_api.kafka_errors import errors_in
+
+from odradek.proto.kafka.errors import ErrorCode
 
 OK, FENCED, OLD_EPOCH = "NONE", "PRODUCER_FENCED", "INVALID_PRODUCER_EPOCH"
 MAPPING, STATE, ABORTABLE = "INVALID_PRODUCER_ID_MAPPING", "INVALID_TXN_STATE", "TRANSACTION_ABORTABLE"
@@ -137,9 +141,14 @@ CASES = {
 }
 
 
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
+@pytest.fixture(scope="module", params=["direct", pytest.param("passed on", marks=pytest.mark.long)])
+def server(request, tmp_path_factory):
     properties = PROPERTIES | {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "100"}
+    if request.param == "passed on":
+        with Isolated(tmp_path_factory.mktemp("roles"), 1, 1, properties) as cluster:
+            cluster.start()
+            yield cluster.nodes[1]
+        return
     with Server(flavour(), tmp_path_factory.mktemp("node"), properties) as server:
         server.start()
         yield server
@@ -197,6 +206,43 @@ async def test_a_transaction_commits_without_a_partition_that_has_vanished(serve
 
     await producer.reach("CompleteCommit")
     assert await read_committed(ask, producer.topic) == ([b"kept"], False)
+
+
+@pytest.mark.long
+def test_while_the_controller_is_silent_every_request_gets_an_error_that_clients_retry(tmp_path):
+    group, name = {"group_id": "g"}, {"transactional_id": "x"}
+    topics = [{"name": "t", "partitions": [{}]}]
+    added = {"v3_and_below_transactional_id": "x", "v3_and_below_topics": [{"name": "t", "partitions": [0]}]}
+    requests = [
+        ("INIT_PRODUCER_ID", 4, name),
+        ("ADD_PARTITIONS_TO_TXN", 3, added),
+        ("ADD_OFFSETS_TO_TXN", 3, name | group),
+        ("TXN_OFFSET_COMMIT", 3, name | group | {"topics": topics}),
+        ("END_TXN", 3, name),
+        ("END_TXN", 5, name),
+        ("DESCRIBE_TRANSACTIONS", 0, {"transactional_ids": ["x", "y"]}),
+        ("JOIN_GROUP", 5, group),
+        ("HEARTBEAT", 4, group),
+        ("LEAVE_GROUP", 2, group),
+        ("DESCRIBE_GROUPS", 5, {"groups": ["g", "h"]}),
+        ("DELETE_GROUPS", 2, {"groups_names": ["g", "h"]}),
+        ("OFFSET_COMMIT", 8, group | {"topics": topics}),
+        ("OFFSET_FETCH", 1, group | {"topics": [{"name": "t", "partition_indexes": [0]}]}),
+        ("OFFSET_FETCH", 8, {"groups": [group]}),
+        ("OFFSET_DELETE", 0, group | {"topics": topics}),
+    ]
+
+    def errors_of(request):
+        api, version, fields = request
+        with cluster.nodes[1].connect(60) as connection:
+            response = asyncio.run(over(connection)(api, version, **fields))
+        return api, set(errors_in(response)) - {0}
+
+    with Isolated(tmp_path, 1, 1) as cluster, ThreadPoolExecutor(len(requests)) as pool:
+        cluster.start()
+        cluster.pause(101)
+        expected = [(api, {ErrorCode.COORDINATOR_NOT_AVAILABLE}) for api, *_ in requests]
+        assert list(pool.map(errors_of, requests)) == expected
 
 
 @pytest.mark.long

@@ -49,4 +49,5 @@ def context_of(listener: str, connection: Connection, client_id: str | None) -> 
         client_host=connection.peer_host,
         connected_ms=connection.connected_ms,
         is_token_login=connection.is_token_login,
+        presence=connection.presence,
     )

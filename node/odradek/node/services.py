@@ -158,7 +158,7 @@ class Services:
         self.feed = Feed(self.controller, ports.wall_ms)
         if config.controller_listeners:
             self.controller.machine.on_entry = self.feed.on_entry
-            self.controller.on_leadership_change = self.coordinators.on_leadership_change = self.feed.wake
+        self.controller.on_leadership_change = self.coordinators.on_leadership_change = self._on_leadership
         self.remote_quorum: RemoteQuorum | None = None
         if not config.is_controller:
             dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
@@ -319,6 +319,10 @@ class Services:
         """Of replication, in bytes a second, as leader and as follower."""
         node = self.node_config
         return node.leader_replication_throttled_rate, node.follower_replication_throttled_rate
+
+    def _on_leadership(self) -> None:
+        self.feed.wake()
+        self.calls.order.on_leadership_change()
 
     def _send_markers(self, transactional_id: str, transaction: Transaction) -> None:
         self._markers.send(transactional_id, transaction)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from itertools import islice
 from typing import Final
 
@@ -59,6 +60,7 @@ class AutoTopics:
         replicas = config.default_replication_factor if config.is_set("default.replication.factor") else -1
         topics = [topic(name=name, num_partitions=partitions, replication_factor=replicas) for name in names]
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
+        context = replace(context, presence=None)  # the client has its response, and need not stay
         try:
             response = await self._calls.attempt(context, request, after(TIMEOUT_MS / 1000))
             for result in response.topics:

@@ -1,7 +1,8 @@
 """The path of every request: find its owner, run the handler here or send the request there, retry, answer.
 
 Kafka connections, the gRPC services, Publish, Consume and the node's own requests all use it. The row of the API table
-says who owns a request and whether it may be repeated. A deadline is a time of the event loop, in seconds.
+says who owns a request and whether it may be repeated. None is repeated after its client has left, and
+`app/request_order` stops those that were under way. A deadline is a time of the event loop, in seconds.
 
 Source: KIP-590; Kafka's ForwardingManager and NodeToControllerRequestThread, observed.
 """
@@ -30,14 +31,17 @@ from odradek.node.app.api import (
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import unwrap_response, wrap
 from odradek.node.app.fronts import BATCHES, LISTINGS, Fronts
+from odradek.node.app.request_order import RequestOrder, subjects_of
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
+from odradek.node.controller.features import DATA_VERSION
 from odradek.node.controller.operations import ControllerError, not_controller
 from odradek.node.controller.topics import CONSUMER_OFFSETS
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.peer import CLIENT_ID, PeerNotReachedError, Peers, decode_response
 from odradek.proto.durations import Durations, new_durations
+from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response_steps, with_errors
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.primitives import EncodeError
@@ -53,6 +57,10 @@ CATCH_UP_S: Final = 1.0
 """How long a response waits at most until this node has applied the change."""
 WATCH_S: Final = 0.2
 """How often a request under way checks whether another node has replaced its owner."""
+MAY_BE_LATE: Final = ErrorCode.OPERATION_NOT_ATTEMPTED
+"""The error of an Envelope whose stamp is older than the last change of its subject."""
+_ALL_TAKE_ENVELOPES_LEVEL: Final = 4
+"""Of the data format. Below it there may be nodes that take an Envelope only as the active controller."""
 
 _MOVED: Final = {
     Owner.CONTROLLER: (ErrorCode.NOT_CONTROLLER,),
@@ -113,6 +121,7 @@ class Calls:
         self._catch_up = catch_up
         self._is_broker = config.is_broker
         self._has_authorizer = bool(config.value("authorizer.class.name"))
+        self.order = RequestOrder(self._node_id)
         self._fronts = Fronts(controller, coordinators, self.call)
         self.apis: dict[int | None, Api] = {int(api.key): api for api in table}
         self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
@@ -159,6 +168,9 @@ class Calls:
         if api.precheck and (refusal := await api.precheck(self._node, context, request)):
             return refusal
         moved, pause_s, was_unknown = _MOVED[api.owner], PAUSE_MS_MIN / 1000, False
+        is_of_kafka = context.connected_ms is not None
+        # A repeated commit may be fenced although the first has succeeded. `app/transactions` must know that.
+        once = api.once or (api.key == ApiKey.END_TXN and not is_of_kafka)
         while True:
             try:
                 response = await self.attempt(
@@ -166,7 +178,7 @@ class Calls:
                 )
                 if not isinstance(response, Message) or not await run(with_errors(response, moved)):
                     return response
-                was_unknown |= api.once and bool(await run(with_errors(response, _RESIGNED)))
+                was_unknown |= once and bool(await run(with_errors(response, _RESIGNED)))
             except NoAnswerError as failure:
                 error, reason = failure.error, str(failure)
                 if error is ErrorCode.UNSUPPORTED_VERSION and encoded:
@@ -177,15 +189,19 @@ class Calls:
                 response = await run(error_response_steps(request, error, reason))
                 if error not in moved and error is not ErrorCode.REQUEST_TIMED_OUT:
                     return response
-            if to is not None or (was_unknown and api.once) or after(pause_s) >= deadline:
-                if was_unknown and bool(await run(with_errors(response, moved))):
-                    reason = (
-                        f"the {api.owner.value} did not answer in time: check whether the change was made"
-                    )
-                    return await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT, reason))
-                return response
+            if to is not None or (was_unknown and once) or after(pause_s) >= deadline:
+                break
             await asyncio.sleep(pause_s)
+            if not context.is_waiting():
+                break
             pause_s = min(2 * pause_s, PAUSE_MS_MAX / 1000)
+        if was_unknown and api.owner is Owner.COORDINATOR and is_of_kafka:
+            # Kafka's coordinators answer so when a write times out. Some clients end at REQUEST_TIMED_OUT.
+            return await run(error_response_steps(request, ErrorCode.COORDINATOR_NOT_AVAILABLE))
+        if was_unknown and bool(await run(with_errors(response, moved))):
+            reason = f"the {api.owner.value} did not answer in time: check whether the change was made"
+            return await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT, reason))
+        return response
 
     async def attempt(
         self,
@@ -211,7 +227,9 @@ class Calls:
             target = self._node_id  # as its front
         is_direct = api.owner is not Owner.CONTROLLER and self._is_broker and is_broker
         is_wrapped = not api.is_inter_broker and (
-            not is_direct or (self._has_authorizer and not context.is_node)
+            not is_direct
+            or (self._has_authorizer and not context.is_node)
+            or self._needs_stamp(api, context, request, version)
         )
         try:
             if target == self._node_id:
@@ -239,10 +257,24 @@ class Calls:
                     await self._catch_up()
         return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
 
+    def _needs_stamp(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
+        return (
+            bool(subjects_of(api, context, request, version))
+            and self._controller.image.features.get(DATA_VERSION, 0) >= _ALL_TAKE_ENVELOPES_LEVEL
+        )
+
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
-        """Check the access and run the handler on this node. Returns an `Answer`."""
+        """Check the order and the access, and run the handler on this node. Returns an `Answer`."""
         api = self.apis[request.INFO.key]
-        return self.access.guard(api, context, request, _version(api, version), self._carry_out)
+        version = _version(api, version)
+        if not self.admit(context, request, version):
+            reason = "the connection was closed, and a later request has been carried out"
+            return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
+        return self.access.guard(api, context, request, version, self._carry_out)
+
+    def admit(self, context: RequestContext, request: Message, version: int) -> bool:
+        """False if the request may have been overtaken. A handler that waits before its change asks again."""
+        return self.order.admit(context, subjects_of(self.apis[request.INFO.key], context, request, version))
 
     def _carry_out(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
         if api.owner is Owner.CONTROLLER:
@@ -313,16 +345,25 @@ class Calls:
         is_wrapped: bool,
     ) -> Any:
         """`is_direct`: to its listener for brokers, else by a controller listener. `is_wrapped`: in an Envelope."""
-        timeout_ms = max(int((deadline - after(0)) * 1000), 1)
-        if is_wrapped:
-            request, version = (
-                await run(wrap(context, request, version, self._node_id, int(after(0) * 1000))),
-                0,
-            )
-            request.accepts_deflated = not is_direct
-        if is_direct:
-            return await self._brokers.request(target, request, version, timeout_ms, context.client_id or "")
-        return await self._controllers.request(target, request, version, timeout_ms)
+
+        def ask(message: Message, version: int) -> Awaitable[Any]:
+            timeout_ms = max(int((deadline - after(0)) * 1000), 1)
+            if is_direct:
+                return self._brokers.request(target, message, version, timeout_ms, context.client_id or "")
+            return self._controllers.request(target, message, version, timeout_ms)
+
+        if not is_wrapped:
+            return await ask(request, version)
+        is_last = False
+        while True:
+            stamp = self.order.stamp(context, target)
+            envelope = await run(wrap(context, request, version, self._node_id, int(after(0) * 1000), stamp))
+            envelope.accepts_deflated = not is_direct
+            response = await ask(envelope, 0)
+            self.order.on_response(target, response.clock_us)
+            if response.error_code != MAY_BE_LATE or is_last or after(0) >= deadline:
+                return response
+            is_last = not context.is_waiting()  # then the stamp stays, but the owner's clock is known better
 
     async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
         """A frozen owner breaks no connection, so the request is given up when a successor is known."""
@@ -355,7 +396,7 @@ def _version(api: Api, version: int | None) -> int:
 
 def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
     """For the error of an Envelope."""
-    if api.owner is not Owner.CONTROLLER:
+    if api.owner is not Owner.CONTROLLER or error is MAY_BE_LATE:
         return NoAnswerError(
             _MOVED[api.owner][0], f"the {api.owner.value} rejected the request: {error.name}"
         )

@@ -3,9 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from odradek.node.controller.image import MetadataImage
 from odradek.node.net.peer import CLIENT_ID
+from odradek.node.net.presence import Presence
+
+
+class Stamp(NamedTuple):
+    """A time at which a client was waiting for a response: see `app/request_order`."""
+
+    node_id: int
+    """The node that has the client."""
+    node_us: int
+    """By the clock of that node."""
+    owner_us: int
+    """By the clock of the request's owner. It may be too early, but never too late."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,7 +29,8 @@ class RequestContext:
     `advertised.listeners` answers Metadata and FindCoordinator with it. `received_by` is the node whose connection
     it is, where another node passed the request on; None where it is this node's. `connected_ms` is
     when a Kafka connection was accepted, by the event loop's clock. `is_token_login`: the client has logged in with a
-    delegation token. `is_node`: a node makes the request for itself, and may do everything.
+    delegation token. `is_node`: a node makes the request for itself, and may do everything. `presence` is that
+    of a client of this node, and `stamp` has come with a request that another node passed on.
     """
 
     client_id: str | None
@@ -31,6 +45,12 @@ class RequestContext:
     is_token_login: bool = False
     is_node: bool = False
     greeting: str | None = field(default=None, repr=False)
+    presence: Presence | None = field(default=None, repr=False, compare=False)
+    stamp: Stamp | None = None
+
+    def is_waiting(self) -> bool:
+        """Whether this node may repeat the request. One with a stamp is repeated by the node that has the client."""
+        return self.stamp is None and (self.presence is None or self.presence.is_there())
 
     def is_of_broker(self, image: MetadataImage) -> bool:
         """Whether the connection began with the greeting of a registered broker."""

@@ -16,7 +16,7 @@ from ipaddress import ip_address
 from struct import Struct
 from typing import Final
 
-from odradek.node.app.context import RequestContext
+from odradek.node.app.context import RequestContext, Stamp
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.headers import RequestHeader, request_frame_steps
 from odradek.proto.kafka.messages.controller import EnvelopeRequest, EnvelopeResponse
@@ -44,6 +44,9 @@ class ForwardedIdentity(Message, versions="0", flexible="0+"):
     connection_id: str = string("0+", tag=1004)
     is_node: bool = boolean("0+", tag=1005)
     connection_age_ms: int = int64("0+", default=-1, tag=1006)
+    stamp_node_id: int = int32("0+", default=_NOBODY, tag=1007)
+    stamp_node_us: int = int64("0+", tag=1008)
+    stamp_owner_us: int = int64("0+", tag=1009)
 
 
 class IdentityError(Exception):
@@ -51,7 +54,12 @@ class IdentityError(Exception):
 
 
 def wrap(
-    context: RequestContext, request: Message, version: int, node_id: int, now_ms: int
+    context: RequestContext,
+    request: Message,
+    version: int,
+    node_id: int,
+    now_ms: int,
+    stamp: Stamp | None = None,
 ) -> Steps[EnvelopeRequest]:
     """An envelope for a request that `node_id` received. `now_ms` is by the event loop's clock."""
     kind, _, name = context.principal.partition(":")
@@ -67,6 +75,8 @@ def wrap(
         local_port=context.local_port,
         connection_id=context.connection_id,
     )
+    if stamp is not None:
+        identity.stamp_node_id, identity.stamp_node_us, identity.stamp_owner_us = stamp
     assert request.INFO.key is not None, request
     frame = yield from request_frame_steps(
         RequestHeader(request.INFO.key, version, 0, context.client_id), request
@@ -85,6 +95,7 @@ def unwrap(envelope: EnvelopeRequest, carrier: RequestContext, now_ms: int) -> R
     Raises DecodeError for an address that cannot be read, IdentityError.
     """
     identity = _identity(envelope.request_principal)
+    stamp = Stamp(identity.stamp_node_id, identity.stamp_node_us, identity.stamp_owner_us)
     return RequestContext(
         client_id=None,
         principal=f"{identity.type}:{identity.name}",
@@ -97,6 +108,7 @@ def unwrap(envelope: EnvelopeRequest, carrier: RequestContext, now_ms: int) -> R
         connected_ms=None if identity.connection_age_ms < 0 else now_ms - identity.connection_age_ms,
         is_token_login=identity.token_authenticated,
         is_node=identity.is_node,
+        stamp=None if stamp.node_id == _NOBODY else stamp,
     )
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
+from odradek.node.net.presence import Presence
 from odradek.node.net.tcp_progress import is_sending
 from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
 from odradek.proto import slices
@@ -85,6 +86,7 @@ class Connection(asyncio.BufferedProtocol):
         "memory",
         "peer_host",
         "peer_port",
+        "presence",
         "principal",
         "transport",
     )
@@ -118,6 +120,7 @@ class Connection(asyncio.BufferedProtocol):
         self.peer_port = 0
         self.local_address = ("", 0)
         self.connected_ms = 0
+        self.presence: Presence | None = None
         self.principal = "User:ANONYMOUS"
         """TLS and the login set it."""
         self.is_token_login = False
@@ -135,6 +138,7 @@ class Connection(asyncio.BufferedProtocol):
         local = transport.get_extra_info("sockname")
         self.local_address = (local[0], local[1]) if local else ("", 0)
         self.connected_ms = int(asyncio.get_running_loop().time() * 1000)
+        self.presence = Presence(transport)
         if not self._listener.admit(self):
             return
         self.transport.set_write_buffer_limits(high=SMALL_BYTES)
@@ -187,6 +191,8 @@ class Connection(asyncio.BufferedProtocol):
             self._reject(error)
 
     def eof_received(self) -> bool:
+        if self.presence is not None:
+            self.presence.end()
         # A half-closed peer may still read: answers to what it already sent go out before we close.
         self._eof = self._handler is not None and self._handler.unanswered() > 0
         return self._eof or self._listener.closing.add(self)

@@ -15,11 +15,16 @@ _TCP_INFO = Struct("=24xI16xI96xI")  # tcpi_unacked, tcpi_last_data_sent, tcpi_n
 
 def is_sending(sock: socket.socket | None, within_s: float) -> bool:
     """Whether the kernel has bytes for the peer, and has sent some in that time. False where that is unknown."""
-    if sock is None or sys.platform != "linux":
-        return False
-    try:
-        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
-    except OSError:
-        return False
-    unacknowledged, silent_ms, unsent = _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\0"))
+    unacknowledged, silent_ms, unsent = tcp_info(sock, _TCP_INFO) or (0, 0, 0)
     return bool((unacknowledged or unsent) and silent_ms < 1000 * within_s)
+
+
+def tcp_info(sock: socket.socket | None, fields: Struct) -> tuple[int, ...] | None:
+    """Fields of the kernel's `struct tcp_info`. None where there is none."""
+    if sock is None or sys.platform != "linux":
+        return None
+    try:
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, fields.size)
+    except OSError:
+        return None
+    return fields.unpack(info.ljust(fields.size, b"\0"))

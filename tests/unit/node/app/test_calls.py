@@ -5,13 +5,14 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+from tests.property.kafka_messages import build
 from tests.unit.node.kafka_api.kafka_errors import errors_in
 
 from odradek.node.app import calls
 from odradek.node.app.access import Access
-from odradek.node.app.api import CloseConnection, settled
+from odradek.node.app.api import CloseConnection, Owner, settled
 from odradek.node.app.calls import Calls, after
-from odradek.node.app.context import RequestContext
+from odradek.node.app.context import RequestContext, Stamp
 from odradek.node.app.envelope import unwrap, unwrap_response, wrap
 from odradek.node.config import NodeConfig
 from odradek.node.controller.image import EMPTY_IMAGE
@@ -19,6 +20,8 @@ from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.handlers.envelope import answer_node
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError, decode_response
+from odradek.node.net.presence import Presence
+from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.headers import encode_response_frame
@@ -27,6 +30,7 @@ from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, Enve
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.reassignment import ElectLeadersRequest
 from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteTopicsRequest
+from odradek.proto.kafka.messages.transactions import EndTxnRequest
 from odradek.proto.slices import finish
 from odradek.testing import Broker
 
@@ -63,7 +67,7 @@ class Cluster:
 
     def __init__(self, first, successor=3):
         self.first, self.successor, self.active_controller_id = first, successor, 2
-        self.events, self.image, self.catch_up_s = [], self, 0
+        self.events, self.image, self.catch_up_s, self.features = [], self, 0, {}
         table = [api._replace(handler=self.handler) for api in TABLE]
         self.calls = Calls(table, None, self, self, self, self, self.catch_up, NodeConfig(), ACCESS)
 
@@ -140,6 +144,44 @@ async def test_without_an_owner_the_error_says_whether_something_may_be_done(ask
     assert await Cluster(BROKEN, None).call(asked, 0.02) == (E.REQUEST_TIMED_OUT, [2])
 
 
+@pytest.mark.parametrize(
+    "api", [api for api in TABLE if api.owner is Owner.COORDINATOR], ids=lambda api: api.key.name
+)
+async def test_a_silent_coordinator_is_not_available_to_kafkas_clients_and_timed_out_for_grpc(api):
+    names = {"groups": ["g"] if api.key.name == "DESCRIBE_GROUPS" else [{"group_id": "g"}]}
+    names |= {"groups_names": ["g"], "transactional_ids": ["g"], "group_id": "g", "transactional_id": "g"}
+    names |= {"v3_and_below_transactional_id": "g", "topics": [{"name": "t", "partitions": [{}]}]}
+    names["v3_and_below_topics"] = [{"name": "t", "partitions": [0]}]
+    if api.key.name == "OFFSET_FETCH":
+        del names["topics"]
+    cls = request_class(api.key)
+    request = build(cls, {one.name: names[one.name] for one in cls.FIELDS if one.name in names})
+    for connected_ms, error in ((0, E.COORDINATOR_NOT_AVAILABLE), (None, E.REQUEST_TIMED_OUT)):
+        client = replace(CLIENT, connected_ms=connected_ms)
+        response = await Cluster(BROKEN, None).calls.call(client, request, after(0.005))
+        assert set(errors_in(response)) - {E.NONE} == {error}
+
+
+@pytest.mark.parametrize("asked", [ELECT, HEARTBEAT])
+async def test_nothing_is_sent_again_for_a_client_that_has_left(asked):
+    cluster, client = Cluster(REFUSED), replace(CLIENT, presence=Presence())
+    client.presence.end()
+    await cluster.calls.call(client, asked, after(5))
+    assert cluster.events == [2]
+
+
+async def test_the_caller_of_a_grpc_commit_learns_of_each_unknown_outcome():
+    commit = EndTxnRequest(transactional_id="g", committed=True)
+    assert await Cluster(BROKEN).call(commit) == (E.REQUEST_TIMED_OUT, [2])
+
+
+async def test_a_request_that_may_be_late_is_sent_again_within_its_attempt():
+    cluster = Cluster(calls.MAY_BE_LATE, 2)
+    cluster.asked, cluster.features = DeleteGroupsRequest(groups_names=["g"]), {"odradek.data.version": 4}
+    response = await cluster.calls.attempt(CLIENT, cluster.asked, after(5))
+    assert (set(errors_in(response)), cluster.events) == ({E.NONE}, [2, 2])
+
+
 async def test_the_successor_may_be_this_node_and_a_named_broker_has_none():
     assert await Cluster(REFUSED, 1).call(DELETE) == (E.NONE, [2, 1])
     assert await Cluster(E.NOT_COORDINATOR).call(HEARTBEAT, to=5) == (E.NOT_COORDINATOR, [5])
@@ -184,8 +226,8 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
     async with Broker(grpc=False, settings={"delete.topic.enable": False}) as broker:
         node = broker._node._services
 
-        async def sent(request=ELECT, version=0, context=node.calls.own, **changes):
-            envelope = finish(wrap(CLIENT, request, version, 2, 0))
+        async def sent(request=ELECT, version=0, context=node.calls.own, stamp=None, **changes):
+            envelope = finish(wrap(CLIENT, request, version, 2, 0, stamp))
             for name, value in changes.items():
                 setattr(envelope, name, value)
             response = await settled(node.calls.here(context, envelope))
@@ -197,6 +239,7 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
             assert (await sent(DeleteTopicsRequest(topic_names=["t"]), version)).responses[
                 0
             ].error_code == error
+        assert await sent(stamp=Stamp(2, 1, 0)) == calls.MAY_BE_LATE
         assert await sent(context=CLIENT) == E.CLUSTER_AUTHORIZATION_FAILED
         assert await sent(BrokerHeartbeatRequest()) == E.INVALID_REQUEST
         assert await sent(request_data=b"\0") == await sent(client_host_address=bytes(5)) == E.INVALID_REQUEST

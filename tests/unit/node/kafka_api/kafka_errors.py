@@ -133,7 +133,7 @@ def errors_in(structure):
     """Every `error_code` of a structure and of what is in it."""
     for field in structure.FIELDS:
         value = getattr(structure, field.name)
-        if field.name == "error_code":
+        if field.name in ("error_code", "partition_error_code"):
             yield value
         for inner in value if isinstance(value, list) else (value,):
             if isinstance(inner, Struct):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Final
 
 from odradek.node.app.calls import Calls, NoAnswerError, after
@@ -18,6 +19,7 @@ from odradek.node.app.consume.subscription import (
 from odradek.node.app.context import RequestContext
 from odradek.node.app.own_requests import drained
 from odradek.node.controller.controller import Controller
+from odradek.node.net.presence import Presence
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetCommitResponse
 from odradek.proto.slices import Steps, run
@@ -43,7 +45,8 @@ class Commits:
     ) -> None:
         self._calls = calls
         self._controller = controller
-        self._context = context
+        self._presence = Presence()
+        self._context = replace(context, presence=self._presence)
         self._subscription = subscription
         self._membership = membership
         self._progress = progress
@@ -123,6 +126,11 @@ class Commits:
         if (offset := progress.past_gap(offset)) > progress.acknowledged:
             progress.acknowledged = offset
             self._commit_later()
+
+    def on_reader_gone(self) -> None:
+        """What is left must not undo the commits of the reader's next stream. A member's generation sees to that."""
+        if self._membership is None:
+            self._presence.end()
 
     async def on_unstable(self) -> None:
         """An open transaction has offsets for a partition that the stream is about to read."""

@@ -227,6 +227,9 @@ class Consumer:
         while self._outbox:
             await self._write(self._outbox.popleft())
 
+    def on_reader_gone(self) -> None:
+        self._commits.on_reader_gone()
+
     async def farewell(self, reason: str, *, leaves: bool) -> bool:
         """After `run`, however it ended: commit what is acknowledged, and give up the place in the group. Whether
         all of it is committed."""

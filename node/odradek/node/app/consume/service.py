@@ -133,6 +133,7 @@ class ConsumeService:
             except Exception:  # the boundary of this task: the group does without
                 log.exception("a consumer could not leave its group")
 
+        consumer.on_reader_gone()
         task = asyncio.get_running_loop().create_task(part())
         self._farewells.add(task)
         task.add_done_callback(self._farewells.discard)

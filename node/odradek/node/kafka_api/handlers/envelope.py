@@ -9,6 +9,7 @@ from dataclasses import replace
 from time import perf_counter_ns
 
 from odradek.node.app.api import Owner, settled
+from odradek.node.app.calls import MAY_BE_LATE
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import IdentityError, unwrap, wrap_response
 from odradek.node.controller.operations import ControllerError
@@ -29,6 +30,12 @@ from odradek.proto.slices import Steps
 async def envelope(
     node: Services, context: RequestContext, request: EnvelopeRequest, version: int
 ) -> EnvelopeResponse:
+    response = await _carry_out(node, context, request)
+    response.clock_us = node.calls.order.now_us()
+    return response
+
+
+async def _carry_out(node: Services, context: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse:
     try:
         client = unwrap(request, context, node.monotonic_ms())
         header, inner = await slices.run(_decode(node, request.request_data))
@@ -44,6 +51,8 @@ async def envelope(
     if api.owner is not Owner.CONTROLLER and not node.controller.is_open:
         return EnvelopeResponse(error_code=ErrorCode.BROKER_NOT_AVAILABLE)
     client = replace(client, client_id=header.client_id)
+    if not node.calls.admit(client, inner, header.api_version):
+        return EnvelopeResponse(error_code=MAY_BE_LATE)
     response = await settled(node.calls.here(client, inner, header.api_version))
     if not isinstance(response, Message):  # a Produce with acks=0
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)

@@ -24,7 +24,9 @@ from odradek.proto.kafka.record_batch import EndTxnMarker
 from odradek.proto.slices import Steps, run
 
 _TIMEOUT_S: Final = 5.0
-"""The request has no timeout of its own. The sender tries again."""
+"""The request has no timeout of its own."""
+_NUMBERED_TIMEOUT_S: Final = 0.25
+"""Other markers wait for the coordinator's request to end. It asks again for those that are not confirmed."""
 _MARKERS_PER_STEP: Final = 16
 """The markers of one step share a round of syncs."""
 
@@ -41,7 +43,7 @@ async def write_txn_markers(
         return response
     writes = await run(_write_all(node, request, response))
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_TIMEOUT_S):
+        async with asyncio.timeout(_NUMBERED_TIMEOUT_S if request.are_numbered else _TIMEOUT_S):
             for _, write in writes:
                 await write.wait()
     for result, write in writes:
@@ -75,6 +77,7 @@ def _to_groups(node: Services, marker: _Marker, index: int) -> Deferred[ErrorCod
     shards = node.coordinators.state_machines()
     if not 0 <= index < len(shards):
         return Deferred.resolved(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    node.calls.order.on_marker(marker.producer_id)
     record = OffsetMarkerRecord(
         producer_id=marker.producer_id, number=marker.coordinator_epoch, is_commit=marker.transaction_result
     )
@@ -96,6 +99,8 @@ class _Write(Deferred[ErrorCode]):
             self.resolve(ErrorCode.KAFKA_STORAGE_ERROR)
         elif found.replica.high_watermark >= found.replica.log_end_offset:
             self.resolve(ErrorCode.NONE)
+        elif not found.replica.has_enough_replicas:
+            self.resolve(ErrorCode.NOT_ENOUGH_REPLICAS)
         else:  # also for a duplicate, whose original a new leader may lack
             found.produce_waiters.add(found.replica.log_end_offset, self)
 

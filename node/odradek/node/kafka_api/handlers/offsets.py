@@ -90,6 +90,8 @@ async def txn_offset_commit(
             adds=version >= _FIRST_OF_V2,
         )
         error, commit.transaction = verified.error, (request.producer_id, verified.number)
+        if not error and not node.calls.admit(context, request, version):
+            error = RETRY  # the number may be that of a later transaction
     if not error:
         return await commit.write() if commit.offsets else commit.response
     # NOT_AVAILABLE would send the client to look for the coordinator of the group again.

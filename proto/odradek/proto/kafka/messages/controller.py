@@ -73,6 +73,7 @@ class EnvelopeResponse(Message, key=58, versions="0", flexible="0+"):
     response_data: bytes | None = octets("0+", nullable="0+", default=None)
     error_code: int = int16("0+")
     inflated_bytes: int = int32("0+", tag=10000)
+    clock_us: int = int64("0+", tag=10001)
 
 
 class BrokerRegistrationRequest(Message, key=62, versions="0-4", flexible="0+"):

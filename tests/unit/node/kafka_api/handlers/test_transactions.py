@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import ExitStack
+from copy import copy
 from functools import partial
 
 import pytest
@@ -9,10 +10,12 @@ from tests.compat.raw_producer import V1, V2, RawProducer, over, read_committed
 from tests.compat.wire import Connection
 from tests.unit.node.kafka_api.handlers.responses import error, pick
 
+from odradek.node.app import request_order
+from odradek.node.app.context import Stamp
 from odradek.node.app.markers import Markers
 from odradek.node.controller.metadata_records import FeatureLevelRecord, Result
 from odradek.node.coordinator.transaction import shard
-from odradek.node.kafka_api.handlers import produce
+from odradek.node.kafka_api.handlers import markers, offsets, produce
 from odradek.raft.ports import NotLeaderError
 
 both = pytest.mark.parametrize("versions", [V1, V2], ids=["V1", "V2"])
@@ -132,6 +135,32 @@ async def test_a_late_end_txn_leaves_the_next_transaction_open(kafka, versions):
     assert await read_committed(kafka.ask) == ([b"first"], False)
 
 
+@pytest.mark.parametrize("waits", ["before its verification", "for its verification"])
+async def test_offsets_of_v1_that_were_given_up_join_no_later_transaction(kafka, monkeypatch, waits):
+    """Only the marker reaches this node: the coordinator of the transaction is another one."""
+    producer, goes_on = await started(kafka, V1), asyncio.Event()
+    await producer.add_offsets("g")
+    late, verify = copy(producer), offsets.verify
+    late.ask = partial(kafka.ask, context={"stamp": Stamp(2, 1, kafka.node.calls.order.now_us())})
+
+    async def held(*arguments, **options):
+        await goes_on.wait()
+        return await verify(*arguments, **options)
+
+    monkeypatch.setattr(offsets, "verify", held)
+    monkeypatch.setattr(request_order, "_OF_TRANSACTIONS", ())
+    sending = late.commit_offsets("g", 1)
+    if waits == "for its verification":
+        sending = asyncio.create_task(sending)
+    await producer.abort()
+    await producer.add_offsets("g")
+    goes_on.set()
+    assert await sending in ("COORDINATOR_NOT_AVAILABLE", "COORDINATOR_LOAD_IN_PROGRESS")
+    await producer.commit()
+    await producer.reach("CompleteCommit")
+    assert await offset_of(kafka, stable=True) == -1
+
+
 async def test_a_batch_that_its_marker_overtakes_opens_no_transaction(kafka, monkeypatch):
     """KAFKA-14402."""
     producer = await started(kafka, V1)
@@ -225,6 +254,31 @@ async def test_a_marker_and_its_repetition_are_confirmed_when_the_isr_has_it(kaf
     await kafka.ask("FETCH", 12, replica_id=2, topics=topics)
     for response in await asyncio.gather(*writes):
         assert error(response.markers[0].topics[0].partitions) == ["NONE"]
+
+
+async def test_a_repeated_marker_does_not_wait_for_a_partition_below_its_minimum_isr(kafka):
+    await kafka.register(2)
+    await kafka.create("u", [1, 2])
+    marker = {"producer_id": 7, "coordinator_epoch": 1, "topics": [{"name": "u", "partition_indexes": [0]}]}
+    for expected in ("REQUEST_TIMED_OUT", "NOT_ENOUGH_REPLICAS"):
+        response = await kafka.ask("WRITE_TXN_MARKERS", markers=[marker], are_numbered=True)
+        assert error(response.markers[0].topics[0].partitions) == [expected]
+        kafka.node.replicas.get("u", 0).replica.has_enough_replicas = False
+
+
+async def test_markers_that_wait_for_a_silent_follower_hold_up_no_others(kafka, monkeypatch):
+    monkeypatch.setattr("odradek.node.app.markers._REQUESTS_PER_NODE_MAX", 1)
+    monkeypatch.setattr(markers, "_TIMEOUT_S", 600)
+    await kafka.register(2)
+    await kafka.create("u", [1, 2])
+    stuck, healthy = [await started(kafka, V1, topic="u") for _ in range(20)], await started(kafka, V1)
+    await asyncio.gather(*(one.add() for one in stuck), healthy.send())
+    requests, write_all = [], markers._write_all
+    monkeypatch.setattr(markers, "_write_all", lambda *given: requests.append(given) or write_all(*given))
+    await asyncio.gather(*(one.commit() for one in (*stuck, healthy)))
+    await healthy.reach("CompleteCommit")
+    assert len(requests) < len(stuck) / 2
+    assert {await one.state() for one in stuck} == {"PrepareCommit"}
 
 
 async def test_an_administrator_aborts_in_one_partition_under_kafkas_rules(kafka):

@@ -1,0 +1,61 @@
+"""Whether a client still waits for its responses, and when it last did. `app/request_order` needs that.
+
+The event loop reports a close only after all bytes before it, and not while reading is paused. So the kernel is asked.
+Source: `struct tcp_info` in linux/tcp.h.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from struct import Struct
+from typing import Final
+
+from odradek.node.net.tcp_progress import tcp_info
+
+_TCP_INFO: Final = Struct("=B51xI")  # tcpi_state, tcpi_last_data_recv
+_ESTABLISHED: Final = 1
+_KERNEL_TICK_MS: Final = 10
+
+
+class Presence:
+    """Of one connection or stream. Times are microseconds of the event loop's clock."""
+
+    __slots__ = ("_began_us", "_is_over", "_seen_us", "_transport")
+
+    def __init__(self, transport: asyncio.BaseTransport | None = None) -> None:
+        self._transport = transport
+        self._began_us = loop_us()
+        self._seen_us: int | None = None
+        self._is_over = False
+
+    def end(self) -> None:
+        """The client has closed its side."""
+        self._is_over = True
+
+    def is_there(self) -> bool:
+        if self._transport is not None and self._transport.is_closing():
+            self._is_over = True
+        if not self._is_over and (info := self._info()) is not None and info[0] != _ESTABLISHED:
+            self._is_over = True
+        return not self._is_over
+
+    def last_seen_us(self, now_us: int) -> int:
+        """`now_us` while the client is there. After that, a time before it left."""
+        if self.is_there():
+            self._seen_us = now_us
+        elif self._seen_us is None:
+            # A process that was stopped accepts connections which were closed long ago.
+            _, silent_ms = self._info() or (0, 0)
+            if silent_ms > _KERNEL_TICK_MS:
+                silent_ms += _KERNEL_TICK_MS
+            self._seen_us = min(self._began_us, now_us - 1000 * silent_ms)
+        return self._seen_us
+
+    def _info(self) -> tuple[int, ...] | None:
+        if self._transport is None or self._transport.is_closing():
+            return None
+        return tcp_info(self._transport.get_extra_info("socket"), _TCP_INFO)
+
+
+def loop_us() -> int:
+    return int(asyncio.get_running_loop().time() * 1_000_000)
