@@ -14,6 +14,7 @@ from struct import Struct
 from typing import NamedTuple, TypeVar, cast
 
 from tests.sim.loop import HostLoop
+from tests.sim.streams import SimTransport
 
 from odradek.proto.kafka.api import response_class
 from odradek.proto.kafka.codec import decode
@@ -92,6 +93,10 @@ class Wire(asyncio.Protocol):
         self._transport.writelines(encode_request_frame(header, message))
         return answer
 
+    @property
+    def has_ended_there(self) -> bool:
+        return cast(SimTransport, self._transport).peer.has_ended
+
     def close(self) -> None:
         self.is_lost = True
         if self._transport is not None:
@@ -112,6 +117,8 @@ class Client:
         self._bootstrap = bootstrap
         self._addresses: dict[int, Address] = {}
         self._wires: dict[tuple[Address, str], Wire] = {}
+        self._open: list[Wire] = []
+        """As the other ends see it."""
 
     async def pause(self, low_ms: int = 20, high_ms: int = 200) -> None:
         await asyncio.sleep(self.random.randint(low_ms, high_ms) / 1000)
@@ -127,7 +134,12 @@ class Client:
         except (OSError, TimeoutError) as error:
             raise Unanswered(f"{address} cannot be reached: {error}") from error
         self._wires[address, purpose] = wire
+        self._open = [one for one in self._open if not one.has_ended_there] + [wire]
         return cast(Wire, wire)
+
+    async def until_closes_have_arrived(self) -> None:
+        while any(one.is_lost and not one.has_ended_there for one in self._open):  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
 
     async def ask(
         self,

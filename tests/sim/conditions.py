@@ -156,6 +156,12 @@ def transactions(world: World, random: Random) -> None:
         }
 
 
+def impatient_clients(world: World, _: Random) -> None:
+    """A consumer and a transactional producer give requests up, while nodes are often frozen."""
+    world.has_impatient_clients = True
+    world.nemesis.kinds += [world.nemesis.freeze, world.nemesis.hold_one_connection]
+
+
 CONDITIONS: Final[dict[Condition, float]] = {
     separate_roles: 0.15,
     metadata_folder: 0.25,
@@ -168,6 +174,7 @@ CONDITIONS: Final[dict[Condition, float]] = {
     hanging_disk: 0.15,
     paused_controllers: 0.5,
     transactions: 0.4,
+    impatient_clients: 0.25,
 }
 """Each with the share of seeds that have it."""
 

@@ -42,6 +42,7 @@ class Mutant(NamedTuple):
 
 
 _HANDLERS = "tests/unit/node/kafka_api/handlers/test_transactions.py"
+_IMPATIENT = ("impatient_clients", "separate_roles")
 
 MUTANTS = [
     Mutant(consensus.vote_not_persisted, 80, incident="PySyncObj 201"),
@@ -100,6 +101,8 @@ MUTANTS = [
         scenario=f"{_HANDLERS}::test_a_late_end_txn_leaves_the_next_transaction_open",
         incident="KAFKA-17754",
     ),
+    Mutant(transactions.abandoned_requests_overtake_later_ones, 10, conditions=_IMPATIENT),
+    Mutant(transactions.abandoned_offsets_join_the_next_transaction, 10, conditions=_IMPATIENT),
     Mutant(transactions.repeated_markers_written, 40, conditions=("transactions",)),
     Mutant(
         transactions.markers_confirmed_before_they_are_replicated,

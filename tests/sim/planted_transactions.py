@@ -4,7 +4,9 @@ from tests.sim.cluster import everywhere
 
 from odradek.client.consumer_exactly_once import ExactlyOnceState
 from odradek.node.app import calls, verification
+from odradek.node.app.context import RequestContext
 from odradek.node.app.markers import Markers
+from odradek.node.app.request_order import RequestOrder
 from odradek.node.coordinator.group.pending import PendingOffsets
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.coordinator.transaction import states
@@ -57,6 +59,20 @@ def late_end_txn_of_v2_taken(patch):
         return original(before, request, now_ms)
 
     patch.setattr(states, "decide", decide)
+
+
+def abandoned_requests_overtake_later_ones(patch):
+    patch.setattr(RequestOrder, "admit", lambda *_: True)
+    patch.setattr(RequestContext, "is_waiting", lambda self: True)
+
+
+def abandoned_offsets_join_the_next_transaction(patch):
+    original = RequestOrder.admit
+
+    def admit(self, context, subjects):
+        return original(self, context, subjects) or len(subjects) > 1
+
+    patch.setattr(RequestOrder, "admit", admit)
 
 
 def repeated_markers_written(patch):

@@ -9,6 +9,7 @@ Supports both kinds of protocols; a `BufferedProtocol` is given as many bytes as
 from __future__ import annotations
 
 import asyncio
+import struct
 from collections import deque
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
@@ -21,6 +22,7 @@ _WINDOW_BYTES = 256 * 1024
 _SEGMENT_BYTES_MAX = 64 * 1024
 _HIGH_WATER_BYTES = 64 * 1024
 _FIN, _RESET = b"FIN", b"RST"
+_ESTABLISHED, _CLOSE_WAIT = 1, 8
 
 
 class Pipe:
@@ -107,6 +109,23 @@ class Pipe:
         self._move()
 
 
+class _Kernel:
+    """What a socket tells of its connection before the process has read it."""
+
+    def __init__(self, network: Network) -> None:
+        self._scheduler = network.scheduler
+        self.has_ended = False
+        self.last_data_us = self._scheduler.now_us
+
+    def fileno(self) -> int:
+        return -1
+
+    def getsockopt(self, *_: int) -> bytes:
+        """TCP_INFO, with the state and the time since the last data."""
+        silent_ms = -((self.last_data_us - self._scheduler.now_us) // 1000)
+        return struct.pack("=B51xI", _CLOSE_WAIT if self.has_ended else _ESTABLISHED, silent_ms)
+
+
 class SimTransport(asyncio.Transport):
     """One end of a connection."""
 
@@ -122,6 +141,7 @@ class SimTransport(asyncio.Transport):
         self.local_port = 0
         self.remote_port = 0
         self._network = network
+        self._kernel = _Kernel(network)
         self._loop = loop
         self._number = network.scheduler.number()
         self._protocol: Any = None
@@ -162,6 +182,7 @@ class SimTransport(asyncio.Transport):
         known = {
             "peername": (self.remote.address, self.remote_port),
             "sockname": (self.machine.address, self.local_port),
+            "socket": self._kernel,
         }
         return known.get(name, default)
 
@@ -240,8 +261,16 @@ class SimTransport(asyncio.Transport):
             self._lose(ConnectionResetError(104, "connection reset by peer"))
             return
         self.received += data
+        if data:
+            self._kernel.last_data_us = self._network.scheduler.now_us
+        self._kernel.has_ended |= kind is _FIN
         self._end = self._end or kind
         self._deliver_soon()
+
+    @property
+    def has_ended(self) -> bool:
+        """This machine knows that nothing more will come."""
+        return self._is_lost or self._kernel.has_ended
 
     def break_off(self) -> None:
         """Both ends are reset."""

@@ -13,6 +13,7 @@ from functools import partial
 from random import Random
 
 from tests.sim import ledger, transacting
+from tests.sim.abandoning import Impatient
 from tests.sim.administering import Administrator
 from tests.sim.client import Client
 from tests.sim.cluster import Cluster, Node
@@ -92,6 +93,8 @@ class World:
         self.administrators: list[Administrator] = []
         self.transactional_ids: list[str] = []
         self.transactors: list[transacting.Transactor] = []
+        self.has_impatient_clients = False
+        self.impatient: list[Impatient] = []
         self.ledger = ledger.Ledger(self.verdict)
 
     def new_random(self, concern: str) -> Random:
@@ -129,7 +132,7 @@ class World:
         """Clients finish what they have begun, and everything that was acknowledged is found."""
         for producer in self.producers:
             producer.stop()
-        for client in (*self.administrators, *self.transactors):
+        for client in (*self.administrators, *self.transactors, *self.impatient):
             client.is_stopping = True
         self.until(
             lambda: all(task.done() for task in (*self.producing, *self.administering)),
@@ -168,6 +171,10 @@ class World:
         for tp in ledger.PARTITIONS if self.transactors else ():
             client = self.new_client(f"reader of {tp[0]}-{tp[1]}")
             self._spawn(client.loop, partial(transacting.follow, client, self.ledger, tp))
+        for work in (Impatient.commit, Impatient.transact) if self.has_impatient_clients else ():
+            client = self.new_client(f"impatient to {work.__name__}")
+            self.impatient.append(Impatient(client, self.verdict, client.loop.name, self.partitions[0]))
+            self._spawn(client.loop, partial(work, self.impatient[-1]), self.producing)
 
     def add_producer(self, client: Client, tp: TopicPartition, pause_ms: int) -> Producer:
         """It sends until `read_back`."""
