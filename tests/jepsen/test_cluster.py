@@ -142,7 +142,7 @@ from odradek.jepsen.db.cluster import cluster
 
 class Sleeper:
     name, ports = "sleeper", {}
-    def properties(self, node, addresses, data): return {}
+    def properties(self, node, addresses, roles, data): return {}
     def command(self, config, data): return ["sleep", "600"]
 
 with cluster(Sleeper(), 2, Path(sys.argv[1]), sys.argv[2], image_mib=32) as nodes:

@@ -96,6 +96,7 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
         run.add_argument(name, type=type(default), default=default, metavar=metavar, help=text)
 
     add("--nodes", 3, "N", "size of the cluster")
+    add("--controllers", 0, "N", "so many of the nodes are only controllers, and the others only brokers")
     add(
         "--workload",
         "queue",
@@ -269,6 +270,7 @@ def options_of(given: argparse.Namespace) -> Options:
         seed=seed,
         folder=folder,
         nodes=given.nodes,
+        controllers=given.controllers,
         workloads=_workloads(given.workload),
         nemeses=tuple(_split(given.nemesis)),
         seconds=given.seconds,

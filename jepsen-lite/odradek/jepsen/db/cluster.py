@@ -20,7 +20,8 @@ from types import MappingProxyType
 from odradek.jepsen.db import control_groups, leftovers, network, requests
 from odradek.jepsen.db.image import LoopImage
 from odradek.jepsen.db.node import Flavour, ServerNode, await_starts
-from odradek.jepsen.db.odradek import CLIENT, GRPC
+from odradek.jepsen.db.odradek import CLIENT, CONTROLLER, GRPC
+from odradek.jepsen.db.roles import Roles
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.metadata import MetadataResponse
 from odradek.proto.kafka.messages.raft import DescribeQuorumResponse
@@ -48,10 +49,13 @@ class TopicRefused(ValueError):
 class ServerCluster:
     """All nodes, and the hosts of clients and proxy."""
 
-    def __init__(self, flavour: Flavour, net: network.Network, nodes: Mapping[int, ServerNode]) -> None:
+    def __init__(
+        self, flavour: Flavour, net: network.Network, nodes: Mapping[int, ServerNode], controllers: int = 0
+    ) -> None:
         self._flavour = flavour
         self._network = net
         self._nodes = MappingProxyType(dict(nodes))
+        self.roles = Roles.of(list(nodes), controllers)
 
     @property
     def nodes(self) -> Mapping[int, ServerNode]:
@@ -72,20 +76,20 @@ class ServerCluster:
 
     @property
     def ports(self) -> Mapping[str, int]:
-        """By listener, the same at every node: CLIENT, INTERNAL, CONTROLLER, and GRPC if there is one."""
+        """By listener, the same at every node that has it: CLIENT, INTERNAL, CONTROLLER, and GRPC if there is one."""
         return self._flavour.ports
 
     @property
     def bootstrap(self) -> str:
-        """HOST:PORT,... of the CLIENT listeners of all nodes."""
-        return ",".join(f"{node.address}:{self.ports[CLIENT]}" for node in self.nodes.values())
+        """HOST:PORT,... of the CLIENT listeners of all brokers."""
+        return ",".join(f"{self.nodes[node].address}:{self.ports[CLIENT]}" for node in self.roles.brokers)
 
     @property
     def grpc(self) -> str:
         """HOST:PORT,... of the gRPC listeners; empty when there are none."""
         if GRPC not in self.ports:
             return ""
-        return ",".join(f"{node.address}:{self.ports[GRPC]}" for node in self.nodes.values())
+        return ",".join(f"{self.nodes[node].address}:{self.ports[GRPC]}" for node in self.roles.brokers)
 
     # -- what is done
 
@@ -144,7 +148,7 @@ class ServerCluster:
     ) -> requests.M:
         """Any Kafka request to one node. Raises OSError when there is no answer in time."""
         asked = self.nodes[node]
-        address = (asked.address, self.ports[CLIENT])
+        address = (asked.address, self.ports[CLIENT if node in self.roles.brokers else CONTROLLER])
         return requests.ask(asked.namespace, address, message, version, expected, max(timeout_s, 0.001))
 
     def ask_all(
@@ -155,15 +159,15 @@ class ServerCluster:
         nodes: Iterable[int] | None = None,
         timeout_s: float = _ANSWER_S,
     ) -> dict[int, requests.M]:
-        """The answers of all nodes (or those), asked at once; one that is down, paused or silent has none."""
+        """The answers of all brokers (or of those nodes), asked at once. One that is down or silent has none."""
 
         def one(node: int) -> requests.M | None:
             with contextlib.suppress(OSError):
                 return self.ask(node, message, version, expected, timeout_s)
             return None
 
-        asked = [node for node in self.nodes if nodes is None or node in nodes]
-        asked = [node for node in asked if self.nodes[node].pid is not None and not self.nodes[node].paused]
+        named = self.roles.brokers if nodes is None else sorted(nodes)
+        asked = [node for node in named if self.nodes[node].pid is not None and not self.nodes[node].paused]
         if not asked:
             return {}
         with ThreadPoolExecutor(len(asked)) as pool:
@@ -183,7 +187,9 @@ class ServerCluster:
 
     def controller(self) -> int | None:
         """The leader of the metadata quorum, or None if no node names one."""
-        answers = self.ask_all(requests.quorum_request(), _QUORUM, DescribeQuorumResponse)
+        answers = self.ask_all(
+            requests.quorum_request(), _QUORUM, DescribeQuorumResponse, self.roles.controllers
+        )
         return requests.quorum_leader(answers.values())
 
     def _all_led(self, topics: Mapping[str, int]) -> bool:
@@ -192,14 +198,14 @@ class ServerCluster:
         return bool(views) and all(requests.all_in_sync(view, topics, 1) for view in views.values())
 
     def in_sync(self, topics: Mapping[str, int], size: int) -> bool:
-        """As every single node says; False when one of them does not answer."""
+        """As every single broker says; False when one of them does not answer."""
         return self._whole_view(topics, size) is not None
 
     def _whole_view(
         self, topics: Mapping[str, int], size: int
     ) -> Mapping[int, Mapping[str, requests.Seen]] | None:
         views = self.view(list(topics))
-        everyone = len(views) == len(self.nodes)
+        everyone = len(views) == len(self.roles.brokers)
         return (
             views if everyone and all(requests.all_in_sync(v, topics, size) for v in views.values()) else None
         )
@@ -223,9 +229,10 @@ class ServerCluster:
         self._until(look, deadline, lambda: str(self.view(list(topics))))
 
     def await_serving(self, nodes: Sequence[int] | None = None, timeout_s: float = 60.0) -> None:
-        """Raises TimeoutError at once when one of them has ended."""
-        wanted = set(self.nodes if nodes is None else nodes)
-        left = set(wanted)
+        """Raises TimeoutError at once when one of them has ended. A node that is only a controller serves when it
+        answers and has the log of the quorum."""
+        left = set(self.nodes if nodes is None else nodes)
+        wanted = left & set(self.roles.brokers)
 
         def look() -> bool:
             ended = [node for node in left if self.nodes[node].pid is None]
@@ -233,10 +240,19 @@ class ServerCluster:
                 status = {node: self.nodes[node].exit_status for node in ended}
                 raise TimeoutError(f"nodes do not run (exit status {status})\n{self.log_tails(ended)}")
             request = requests.metadata_request([])
-            answers = self.ask_all(request, _METADATA, MetadataResponse, left, _FIRST_ANSWER_S)
+            answers = self.ask_all(request, _METADATA, MetadataResponse, left & wanted, _FIRST_ANSWER_S)
             for node, answer in answers.items():
                 if wanted <= {broker.node_id for broker in answer.brokers}:
                     left.discard(node)
+            if left - wanted:
+                told = self.ask_all(
+                    requests.quorum_request(),
+                    _QUORUM,
+                    DescribeQuorumResponse,
+                    self.roles.controllers,
+                    _FIRST_ANSWER_S,
+                )
+                left.difference_update(requests.caught_up(told.values()) & told.keys())
             return not left
 
         self._until(
@@ -255,7 +271,7 @@ class ServerCluster:
 
     def _round_robin(self, deadline: float, what: str) -> Iterator[int]:
         while True:
-            for node in self.nodes:
+            for node in self.roles.brokers:
                 if time.monotonic() > deadline:
                     raise TimeoutError(f"{what}: no answer that counts")
                 if self.nodes[node].pid is not None and not self.nodes[node].paused:
@@ -265,7 +281,7 @@ class ServerCluster:
 
 @contextlib.contextmanager
 def cluster(
-    flavour: Flavour, nodes: int, folder: Path, tag: str, image_mib: int = 128
+    flavour: Flavour, nodes: int, folder: Path, tag: str, image_mib: int = 128, controllers: int = 0
 ) -> Iterator[ServerCluster]:
     """A cluster that is set up and not started, with its things in `folder`/node<id>; at the end it is taken down.
 
@@ -279,10 +295,10 @@ def cluster(
             for node, host in net.nodes.items():
                 own = folder.resolve() / f"node{node}"
                 image = LoopImage(own / leftovers.IMAGE, own / leftovers.MOUNT_POINT, image_mib)
-                made.append(ServerNode(node, host, own, image, flavour, addresses))
+                made.append(ServerNode(node, host, own, image, flavour, addresses, controllers))
                 image.create()
                 image.mount()
-            yield ServerCluster(flavour, net, {node.id: node for node in made})
+            yield ServerCluster(flavour, net, {node.id: node for node in made}, controllers)
         finally:
             with leftovers.uninterrupted():
                 await_starts()

@@ -1,4 +1,4 @@
-"""Apache Kafka as the cluster under test, in KRaft mode: broker and controller in one process.
+"""Apache Kafka as the cluster under test, in KRaft mode.
 
 Decides: the settings of its nodes and the command that formats and runs one. Does not decide: where the jars come from
 (`kafka_jars`), nor how processes live (`node`).
@@ -13,6 +13,7 @@ from pathlib import Path
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 from odradek.jepsen.db.odradek import KAFKA_PORTS, common_properties
+from odradek.jepsen.db.roles import Roles
 
 CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 #: The collector that Kafka's own scripts choose.
@@ -49,10 +50,10 @@ class Kafka:
         self._heap = heap
         self._class_path = kafka_classpath() if class_path is None else class_path
 
-    def properties(self, node: int, addresses: Mapping[int, str], data: Path) -> dict[str, str]:
-        most = len(addresses)
+    def properties(self, node: int, addresses: Mapping[int, str], roles: Roles, data: Path) -> dict[str, str]:
+        most = len(roles.brokers)
         internal = {name: str(min(value, most)) for name, value in _INTERNAL_TOPICS.items()}
-        return common_properties(node, addresses, data) | internal | _SMALL
+        return common_properties(node, addresses, roles, data) | internal | _SMALL
 
     def command(self, config: Path, data: Path) -> Sequence[str]:
         """An empty folder is formatted first; the shell that does so becomes the server afterwards."""

@@ -24,6 +24,7 @@ from typing import NamedTuple, Protocol
 
 from odradek.jepsen.db.image import LoopImage
 from odradek.jepsen.db.network import Host, entering
+from odradek.jepsen.db.roles import Roles
 
 _STAND_S = 10.0
 _POLL_S = 0.001
@@ -49,7 +50,7 @@ class Flavour(Protocol):
     @property
     def ports(self) -> Mapping[str, int]: ...
 
-    def properties(self, node: int, addresses: Mapping[int, str], data: Path) -> dict[str, str]:
+    def properties(self, node: int, addresses: Mapping[int, str], roles: Roles, data: Path) -> dict[str, str]:
         """The settings of a node among nodes with those addresses."""
 
     def command(self, config: Path, data: Path) -> Sequence[str]:
@@ -75,13 +76,16 @@ class ServerNode:
         image: LoopImage,
         flavour: Flavour,
         addresses: Mapping[int, str],
+        controllers: int = 0,
     ) -> None:
         self._id = node
         self._host = host
         self._folder = folder
         self._image = image
         self._flavour = flavour
-        self._properties = flavour.properties(node, addresses, self.data)
+        self._properties = flavour.properties(
+            node, addresses, Roles.of(list(addresses), controllers), self.data
+        )
         self._environment: dict[str, str | None] = {}
         self._process: subprocess.Popen[bytes] | None = None
         self._lock = threading.RLock()

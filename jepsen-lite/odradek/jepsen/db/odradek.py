@@ -10,27 +10,39 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from odradek.jepsen.db.roles import Roles
+
 CLIENT, INTERNAL, CONTROLLER, GRPC = "CLIENT", "INTERNAL", "CONTROLLER", "GRPC"
 KAFKA_PORTS: Mapping[str, int] = {CLIENT: 9092, INTERNAL: 9093, CONTROLLER: 9094}
 
 
-def common_properties(node: int, addresses: Mapping[int, str], data: Path) -> dict[str, str]:
-    """What Odradek and Apache Kafka are told alike: three listeners on the node's own address, and no more."""
+def has_listener(roles: Roles, node: int, listener: str) -> bool:
+    return node in (roles.controllers if listener == CONTROLLER else roles.brokers)
+
+
+def common_properties(node: int, addresses: Mapping[int, str], roles: Roles, data: Path) -> dict[str, str]:
+    """What Odradek and Apache Kafka are told alike: the listeners of its roles on the node's own address."""
     own = addresses[node]
-    replication = min(3, len(addresses))
-    spoken = ",".join(f"{name}://{own}:{port}" for name, port in KAFKA_PORTS.items())
-    voters = ",".join(f"{other}@{there}:{KAFKA_PORTS[CONTROLLER]}" for other, there in addresses.items())
+    replication = min(3, len(roles.brokers))
+    spoken = {
+        name: f"{name}://{own}:{port}"
+        for name, port in KAFKA_PORTS.items()
+        if has_listener(roles, node, name)
+    }
+    voters = ",".join(f"{other}@{addresses[other]}:{KAFKA_PORTS[CONTROLLER]}" for other in roles.controllers)
+    own_roles = {"broker": roles.brokers, "controller": roles.controllers}
+    of_broker = {
+        "advertised.listeners": ",".join(spoken[name] for name in spoken if name != CONTROLLER),
+        "inter.broker.listener.name": INTERNAL,
+    }
     return {
         "node.id": str(node),
-        "process.roles": "broker,controller",
+        "process.roles": ",".join(role for role, nodes in own_roles.items() if node in nodes),
         "controller.quorum.voters": voters,
         "controller.listener.names": CONTROLLER,
-        "listeners": spoken,
-        "advertised.listeners": ",".join(
-            item for item in spoken.split(",") if not item.startswith(CONTROLLER)
-        ),
+        "listeners": ",".join(spoken.values()),
+        **(of_broker if node in roles.brokers else {}),
         "listener.security.protocol.map": ",".join(f"{name}:PLAINTEXT" for name in KAFKA_PORTS),
-        "inter.broker.listener.name": INTERNAL,
         "log.dirs": str(data),
         "default.replication.factor": str(replication),
         "min.insync.replicas": str(min(2, replication)),
@@ -51,10 +63,10 @@ class Odradek:
             command = [str(Path(sys.executable).parent / "odradek")]
         self._command = shlex.split(command) if isinstance(command, str) else list(command)
 
-    def properties(self, node: int, addresses: Mapping[int, str], data: Path) -> dict[str, str]:
+    def properties(self, node: int, addresses: Mapping[int, str], roles: Roles, data: Path) -> dict[str, str]:
         spoken = f"{addresses[node]}:{self.ports[GRPC]}"
         own = {"odradek.grpc.listener": spoken, "odradek.grpc.advertised.listener": spoken}
-        return common_properties(node, addresses, data) | own
+        return common_properties(node, addresses, roles, data) | (own if node in roles.brokers else {})
 
     def command(self, config: Path, data: Path) -> Sequence[str]:
         """An empty folder is initialised by the node itself."""

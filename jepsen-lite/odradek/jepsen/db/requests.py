@@ -135,6 +135,19 @@ def quorum_leader(answers: Iterable[DescribeQuorumResponse]) -> int | None:
     return max(named)[1] if named else None
 
 
+def caught_up(answers: Iterable[DescribeQuorumResponse]) -> set[int]:
+    """The voters that have all committed entries, as any answer says."""
+    return {
+        voter.replica_id
+        for answer in answers
+        for topic in answer.topics
+        for part in topic.partitions
+        if part.error_code == 0
+        for voter in part.current_voters
+        if voter.log_end_offset >= part.high_watermark
+    }
+
+
 def all_in_sync(view: Mapping[str, Seen], topics: Mapping[str, int], size: int) -> bool:
     """Whether all partitions of the topics are there with a leader and an ISR of that size at least."""
     found = [view.get(f"{topic}/{partition}") for topic in topics for partition in range(topics[topic])]

@@ -1,7 +1,7 @@
 """What an operator asks of a cluster: replicas elsewhere, another leader, controllers in and out of the quorum.
 
 Decides: the Kafka requests and how their answers are read. Does not decide: what is asked for (`membership`), nor
-what an outcome that nobody knows means there. Nodes are asked from within their own namespaces, the controller first,
+what an outcome that nobody knows means there. Brokers are asked from within their own namespaces, the controller first,
 until one gives an answer; an error code is an answer.
 """
 
@@ -30,11 +30,14 @@ from odradek.proto.kafka.messages.reassignment import (
     ListPartitionReassignmentsRequest,
     ListPartitionReassignmentsResponse,
 )
-from odradek.proto.kafka.schema import Message
+from odradek.proto.kafka.schema import ZERO_UUID, Message
 
 ANSWER_S = 3.0
 _UPGRADE = 1
 _PREFERRED = 0
+#: The quorum knows no directory of a node that is only a controller and is named in controller.quorum.voters. A change
+#: of the voters must name one all the same, and any is accepted.
+_ANY_DIRECTORY = bytes(range(1, 17))
 #: The level of the feature kraft.version from which the voters can change (KIP-853).
 DYNAMIC_VOTERS = 1
 
@@ -74,7 +77,10 @@ class Administration:
         if answer.error_code or not parts:
             return None
         voters, observers = (
-            tuple(Voter(one.replica_id, bytes(one.replica_directory_id)) for one in members)
+            tuple(
+                Voter(one.replica_id, bytes(one.replica_directory_id).replace(ZERO_UUID, _ANY_DIRECTORY))
+                for one in members
+            )
             for members in (parts[0].current_voters, parts[0].observers)
         )
         return Quorum(parts[0].leader_id, voters, observers)
@@ -172,7 +178,8 @@ class Administration:
 
     def _reach(self, message: Message, version: int, expected: type[requests.M]) -> requests.M:
         controller = self._cluster.controller()
-        nodes = sorted(self._cluster.nodes.values(), key=lambda node: (node.id != controller, node.id))
+        nodes = [self._cluster.nodes[node] for node in self._cluster.roles.brokers]
+        nodes.sort(key=lambda node: node.id != controller)
         failed: list[str] = []
         for node in nodes:
             if node.pid is None:

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from odradek.jepsen.db.cluster import ServerCluster
+from odradek.jepsen.db.odradek import has_listener
 from odradek.jepsen.proxy.behaviour import Behaviour
 from odradek.jepsen.proxy.controller import Proxy
 
@@ -90,10 +91,11 @@ def links_to(
         for listener in ("CLIENT", "GRPC", "INTERNAL", "CONTROLLER"):
             if listener not in cluster.ports or (listeners and listener not in listeners):
                 continue
+            if not has_listener(cluster.roles, node, listener):
+                continue
             by_clients = listener in ("CLIENT", "GRPC")
-            diallers = (
-                [CLIENTS] if by_clients else [other for other in sorted(cluster.nodes) if other != node]
-            )
+            peers = cluster.roles.brokers if listener == "INTERNAL" else sorted(cluster.nodes)
+            diallers = [CLIENTS] if by_clients else [other for other in peers if other != node]
             found += [Link(one, node, listener) for one in diallers if dialler in (None, one)]
     return found
 

@@ -29,6 +29,7 @@ class Kind(NamedTuple):
     `empties`: its node may come back with an empty disk. A voter that has forgotten its votes is as dangerous as two
     that are lost, so that nothing else runs from there to the full recovery.
     `alone`: nothing else runs while it runs.
+    `only`: it has an effect only on nodes with this role.
     """
 
     name: str
@@ -40,6 +41,7 @@ class Kind(NamedTuple):
     damages: bool = False
     empties: bool = False
     alone: bool = False
+    only: Literal["brokers", "controllers"] | None = None
 
 
 class UnknownKindError(ValueError):
@@ -68,13 +70,15 @@ KINDS: Final[dict[str, Kind]] = {
         Kind("partition-halves", ("partition",), ("half",), (1, 20), _NETWORK),
         Kind("partition-ring", ("partition",), ("order",), (1, 20), _NETWORK),
         Kind("partition-one-way", ("partition",), _ONE_OR_FOUND, (1, 20), _NETWORK),
-        Kind("partition-clients", ("partition",), (*_ONE_OR_FOUND, "some"), (1, 20), _NETWORK),
+        Kind(
+            "partition-clients", ("partition",), (*_ONE_OR_FOUND, "some"), (1, 20), _NETWORK, only="brokers"
+        ),
         Kind("partition-brokers", ("partition",), (*_ONE_OR_FOUND, "half"), (1, 20), _NETWORK),
         Kind("partition-kill", ("power", "composite"), ("order",), (2, 10), _NETWORK | _LOOP, takes=True),
         Kind("link-slow", ("link",), ("some", "leader"), (3, 15), _PROXY),
         Kind("link-lossy", ("link",), ("some", "leader"), (3, 15), _PROXY),
         Kind("link-silent", ("link",), ("some", "leader"), (3, 15), _PROXY),
-        Kind("acks-dropped", ("link",), ("some", "leader"), (3, 15), _PROXY),
+        Kind("acks-dropped", ("link",), ("some", "leader"), (3, 15), _PROXY, only="brokers"),
         Kind("request-delayed", ("link",), ("all",), (3, 15), _PROXY),
         Kind("connection-reset", ("link",), ("some", "leader"), (2, 10), _PROXY),
         Kind("power-one", ("power",), _ONE_OR_FOUND, (0.2, 5), _LOOP, takes=True),
@@ -94,7 +98,7 @@ KINDS: Final[dict[str, Kind]] = {
         Kind(
             "cpu", ("resource",), ("one", "leader", "controller", "all"), (3, 15), frozenset({"cgroup-cpu"})
         ),
-        Kind("membership", ("topology",), ("one",), (3, 10), alone=True),
+        Kind("membership", ("topology",), ("one",), (3, 10), alone=True, only="controllers"),
         Kind("reassign", ("topology",), ("none",), (2, 10)),
         Kind("leader-move", ("topology",), ("none",), (0.1, 1)),
         Kind("client-crash", ("client",), ("none",), (0.1, 2)),

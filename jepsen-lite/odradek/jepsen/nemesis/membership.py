@@ -103,7 +103,7 @@ class LeaderMove:
 
 
 class Membership:
-    """A controller leaves the quorum, and is put back. It stays a broker meanwhile."""
+    """A controller leaves the quorum, and is put back. If it is a broker too, it stays one meanwhile."""
 
     name = "membership"
 

@@ -77,9 +77,9 @@ class _Order(NamedTuple):
         return self.scene.diversions
 
     def split(self) -> tuple[Target, Target]:
-        """A minority, and one of the others: from all nodes in their order."""
-        few = minority(len(self.cluster.nodes))
+        """A minority, and one of the others: from all nodes in their order, in which those of one role come first."""
         nodes = self.target.nodes
+        few = minority(len(self.cluster.roles.group_of(nodes[0])))
         return Target("minority", nodes[:few]), Target("one", nodes[few : few + 1])
 
 
@@ -175,7 +175,7 @@ _FACTORIES: Final[dict[str, Callable[[_Order], Nemesis]]] = {
     "cpu": lambda order: Cpu(order.step.number, order.cluster, order.random, order.target),
     "membership": lambda order: Membership(order.administration, order.target),
     "reassign": lambda order: Reassign(
-        order.administration, order.random, order.scene.keys, sorted(order.cluster.nodes)
+        order.administration, order.random, order.scene.keys, order.cluster.roles.brokers
     ),
     "leader-move": lambda order: LeaderMove(order.administration, order.random, order.scene.keys),
     "client-crash": lambda order: ClientCrash(order.workers, order.random),

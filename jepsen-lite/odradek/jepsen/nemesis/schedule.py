@@ -11,6 +11,7 @@ Invariants:
   until all replicas are in sync: no second disk is harmed before the first one is whole again. Faults after which a
   disk may be empty come last in their period, when everything else is healed.
 * Whatever leaves no majority that serves is healed after 5 s at most: a run in which nothing happens proves nothing.
+* With separate roles, "minority" and "majority" hold for the controllers and for the brokers, each by themselves.
 * The run ends quiet.
 Source: the mixes of the Bufstream and NATS suites (a random subset every stable period, one in four empty).
 """
@@ -22,6 +23,7 @@ from itertools import pairwise
 from random import Random
 from typing import Final, Literal, NamedTuple
 
+from odradek.jepsen.db.roles import Roles
 from odradek.jepsen.nemesis.kinds import FOUND_LATER, WEIGHTS, Aim, Kind, resolve
 
 #: The name of the step that waits until every replica is in sync. Its `hold` is what the plan leaves for it: the run
@@ -93,16 +95,18 @@ def plan(
     interval: tuple[float, float] = (15.0, 30.0),
     spacing: tuple[float, float] = (3.0, 9.0),
     at_least: Mapping[str, int] | None = None,
+    controllers: int = 0,
 ) -> Sequence[Step]:
     """The steps of a whole run in the order of their times.
 
     `names` are kinds and groups; `quiet` is the part of periods without a fault; `interval` the length of a period and
     `spacing` the time between two faults of one, both (least, most) seconds. `at_least` says of kinds or groups how
-    many faults there must be ("all" counts every fault). Raises UnknownKindError, and PlanError when the time
-    is too short.
+    many faults there must be ("all" counts every fault). `controllers` is that of `Roles.of`. Raises
+    UnknownKindError, and PlanError when the time is too short.
     """
     random = Random(f"plan {seed}")
-    kinds = [kind for kind in resolve(names) if not kind.damages or _minority(nodes)]
+    roles = Roles.of(nodes, controllers)
+    kinds = [kind for kind in resolve(names) if not kind.damages or any(map(_minority, roles.groups))]
     periods = _periods(random, seconds, interval)
     if not kinds or not periods:
         if at_least and any(at_least.values()):
@@ -119,7 +123,7 @@ def plan(
     _insist(at_least or {}, kinds, periods, random, spacing)
     steps: list[Step] = []
     for period in periods:
-        steps += _laid_out(period, nodes, random)
+        steps += _laid_out(period, roles, random)
     return _numbered(steps)
 
 
@@ -291,18 +295,18 @@ class _Drawn(NamedTuple):
             return set()
         return set(nodes) if self.aim in FOUND_LATER else set(self.targets)
 
-    def leaves_no_majority(self, nodes: Sequence[int]) -> bool:
+    def leaves_no_majority(self, roles: Roles) -> bool:
         """Composites strike a minority and one more; a ring leaves no majority among fewer than five."""
         if "composite" in self.kind.groups:
-            return 2 * (_minority(nodes) + 1) >= len(nodes)
+            return True
         if self.kind.name == "partition-ring":
-            return len(nodes) < 5
+            return len(roles.groups) > 1 or len(roles.brokers) < 5
         if self.kind.takes or self.kind.name in ("pause", "partition-clients"):
-            return 2 * len(self.targets) >= len(nodes)
+            return roles.lack_majority(self.targets)
         return False
 
 
-def _laid_out(period: _Period, nodes: Sequence[int], random: Random) -> list[Step]:
+def _laid_out(period: _Period, roles: Roles, random: Random) -> list[Step]:
     """Targets and times of one period's faults; a period that damages disks ends with a wait."""
     damaging = any(kind.damages for kind in period.kinds)
     length = period.ends - period.begins
@@ -314,11 +318,17 @@ def _laid_out(period: _Period, nodes: Sequence[int], random: Random) -> list[Ste
     others = [kind for kind in period.kinds if not kind.empties]
     alone_from = times[len(others)] - _SLACK_S * squeezed if emptying else healed
     kinds = [*_longest_first(times, others, alone_from), *emptying]
-    victims = tuple(random.sample(nodes, max(1, _minority(nodes))))  # whose disks may suffer
+    nodes = [node for group in roles.groups for node in group]
+    victims = _targets("minority", roles.groups, random)  # whose disks may suffer
     drawn = []
     for at, kind in zip(times, kinds):
-        aim = random.choice(kind.aims)
-        targets = (random.choice(victims),) if kind.damages else _targets(aim, nodes, random)
+        groups = roles.groups
+        aims = kind.aims
+        if kind.only is not None and len(groups) > 1:
+            groups = (roles.brokers if kind.only == "brokers" else roles.controllers,)
+            aims = tuple(aim for aim in aims if aim != "controller")
+        aim = random.choice(aims)
+        targets = (random.choice(victims),) if kind.damages else _targets(aim, groups, random)
         drawn.append(_Drawn(at, kind, aim, targets))
     steps = []
     for place, fault in enumerate(drawn):
@@ -328,7 +338,7 @@ def _laid_out(period: _Period, nodes: Sequence[int], random: Random) -> list[Ste
                 latest = min(latest, later.at - _SLACK_S * squeezed)
                 break
         hold = min(random.uniform(*fault.kind.hold), latest - fault.at)
-        if fault.leaves_no_majority(nodes):
+        if fault.leaves_no_majority(roles):
             hold = min(hold, _OUTAGE_S)
         seed = random.getrandbits(48)
         hold = max(_LEAST_HOLD_S, hold)
@@ -350,7 +360,13 @@ def _longest_first(slots: Sequence[float], kinds: Sequence[Kind], ends: float) -
     return ordered
 
 
-def _targets(aim: Aim, nodes: Sequence[int], random: Random) -> tuple[int, ...]:
+def _targets(aim: Aim, groups: Sequence[Sequence[int]], random: Random) -> tuple[int, ...]:
+    if len(groups) > 1 and aim in ("minority", "half", "order"):
+        able = [group for group in groups if aim == "order" or len(group) > 2] or [random.choice(groups)]
+        return tuple(
+            node for group in random.sample(able, len(able)) for node in _targets(aim, [group], random)
+        )
+    nodes = [node for group in groups for node in group]
     count = {
         "minority": max(1, _minority(nodes)),
         "half": max(1, len(nodes) // 2),

@@ -33,7 +33,7 @@ class Target(NamedTuple):
 
 def told(cluster: ServerCluster, down: Collection[int], **more: object) -> Mapping[str, object]:
     """What a start returns: the nodes struck, and whether those that cannot serve are so many that none can."""
-    majority = {"majority": True} if 2 * len(down) >= len(cluster.nodes) else {}
+    majority = {"majority": True} if cluster.roles.lack_majority(down) else {}
     return {"nodes": sorted(down), **majority, **more}
 
 

@@ -93,7 +93,14 @@ class Run:
             contextlib.closing(journal),
             quiet_writeback(),
             clocks.swept(),
-            cluster(flavour_of(options), options.nodes, options.folder, tag, options.image_mib) as nodes,
+            cluster(
+                flavour_of(options),
+                options.nodes,
+                options.folder,
+                tag,
+                options.image_mib,
+                options.controllers,
+            ) as nodes,
             prepared(nodes, self._steps, options.seed, loses_answers=self._loses_answers) as (
                 build,
                 end_of_losses,
@@ -122,7 +129,7 @@ class Run:
                 node.set_property(name, value)
         took = nodes.start(_STARTS_WITHIN_S)
         self._say(f"{len(nodes.nodes)} nodes started in {took:.1f} s")
-        replication = min(3, len(nodes.nodes))
+        replication = min(3, len(nodes.roles.brokers))
         for topics in self.recorded.topics.values():
             for topic, partitions in topics.items():
                 nodes.create_topic(topic, partitions, replication, self._options.topic_configs)
@@ -136,7 +143,7 @@ class Run:
         everything = {
             topic: count for topics in self.recorded.topics.values() for topic, count in topics.items()
         }
-        nodes.await_in_sync(everything | self._compacted, min(3, len(nodes.nodes)), timeout_s)
+        nodes.await_in_sync(everything | self._compacted, min(3, len(nodes.roles.brokers)), timeout_s)
 
     # -- under load
 

@@ -69,4 +69,6 @@ def survey(options: Options, found: Capabilities) -> Survey:
 def _has_place(kind: Kind, options: Options) -> bool:
     if options.flavour != "odradek" and kind.name in _ODRADEK_ALONE:
         return False
+    if kind.only == "controllers" and options.controllers:
+        return options.controllers >= _NEEDS_NODES[kind.name]
     return options.nodes >= _NEEDS_NODES.get(kind.name, 1)

@@ -22,6 +22,7 @@ class OptionsError(ValueError):
 class Options:
     """`seconds` is the time under faults; set-up, healing and the final reads come on top.
 
+    So many of the `nodes` as `controllers` says are only controllers, and the others only brokers; 0: all are both.
     `at_least` counts faults that the plan must hold, by kind or group of kinds. `acknowledged` is the number of
     acknowledged records below which a run says "unknown": a history of nothing is no proof. `command` replaces the
     command that starts a node (a planted fault, another build); `properties` are lines for every server.properties,
@@ -31,6 +32,7 @@ class Options:
     seed: int
     folder: Path
     nodes: int = 3
+    controllers: int = 0
     workloads: tuple[str, ...] = ("queue",)
     nemeses: tuple[str, ...] = ("kill",)
     seconds: int = 60
@@ -51,6 +53,11 @@ class Options:
             raise OptionsError(f"--cluster {self.flavour}: allowed are {', '.join(FLAVOURS)}")
         if not 1 <= self.nodes <= MOST_NODES:
             raise OptionsError(f"--nodes {self.nodes}: allowed are 1 to {MOST_NODES}")
+        if not 0 <= self.controllers < self.nodes:
+            raise OptionsError(
+                f"--controllers {self.controllers}: allowed are 0 to {self.nodes - 1}, because --nodes"
+                f" {self.nodes} counts the controllers and the brokers"
+            )
         if self.seconds < 5:
             raise OptionsError(f"--seconds {self.seconds}: the least is 5")
         if not self.workloads:

@@ -69,6 +69,7 @@ def steps_of(options: Options, able: Sequence[str]) -> Sequence[Step]:
         interval=options.interval_s,
         spacing=options.spacing_s,
         at_least=at_least,
+        controllers=options.controllers,
     )
 
 

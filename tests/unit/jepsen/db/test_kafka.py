@@ -3,13 +3,14 @@
 from pathlib import Path
 
 from odradek.jepsen.db.kafka import Kafka
+from odradek.jepsen.db.roles import Roles
 
 ADDRESSES = {1: "10.77.0.11", 2: "10.77.0.12", 3: "10.77.0.13"}
 CONFIG = Path("/results/a b/server.properties")
 
 
 def test_when_it_flushes_is_left_to_it():
-    values = Kafka(class_path="libs/*").properties(1, ADDRESSES, Path("/d"))
+    values = Kafka(class_path="libs/*").properties(1, ADDRESSES, Roles.of(list(ADDRESSES)), Path("/d"))
     assert [name for name in values if "flush" in name] == []
 
 

@@ -41,7 +41,7 @@ class Script:
     def __init__(self, code):
         self.code = code
 
-    def properties(self, node, addresses, data):
+    def properties(self, node, addresses, roles, data):
         return {"node.id": str(node), "log.dirs": str(data)}
 
     def command(self, config, data):

@@ -4,6 +4,8 @@ import errno
 import json
 import shutil
 
+from odradek.jepsen.db.roles import Roles
+
 
 def by_name(root, path):
     """Which file a file is, where there are no inodes to ask."""
@@ -103,6 +105,7 @@ class FolderNode:
 class FolderCluster:
     def __init__(self, root, size=3):
         self.nodes = {number: FolderNode(number, root) for number in range(1, size + 1)}
+        self.roles = Roles.of(list(self.nodes))
         self.led = 1
         self.watched = []
 

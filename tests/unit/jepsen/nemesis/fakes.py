@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from odradek.jepsen.db.roles import Roles
+
 
 class FakeHost(NamedTuple):
     namespace: str
@@ -60,6 +62,7 @@ class FakeCluster:
     def __init__(self, size=3, leads=None, folder=Path("/nowhere")):
         self.notes = []
         self.fakes = {node: FakeNode(node, self.notes, folder / f"node{node}") for node in range(1, size + 1)}
+        self.roles = Roles.of(range(1, size + 1))
         self.leads = leads
         self.asked = []
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from odradek.jepsen.db.roles import Roles
+
 PORTS = {"CLIENT": 9092, "INTERNAL": 9093, "CONTROLLER": 9094, "GRPC": 50051}
 
 
@@ -19,6 +21,7 @@ class NamedCluster:
     def __init__(self, ports=PORTS):
         self.ports = dict(ports)
         self.nodes = {node: Host(node, f"n{node}", f"10.77.0.{10 + node}") for node in (1, 2, 3)}
+        self.roles = Roles.of(list(self.nodes))
         self.clients = Host(0, "clients", "10.77.0.100")
         self.proxy = Host(0, "proxy", "10.77.0.200")
 
