@@ -14,9 +14,9 @@ record, more than everything else a produce request costs. So here:
   `PROBE_RECORDS` record lengths followed; where that reaches the end, count and size have to agree. 1 to 5
   us without compression. With it, what the codec's first block costs: 2 to 20 us, and up to 80 us for the
   128 KiB blocks of zstd.
-* A batch of up to `FULL_SCAN_RECORDS` records: every field of every record, as Kafka does.
+* A batch of up to `FULL_SCAN_RECORDS` records that fits in the probe: every field of every record, as Kafka does.
 * One batch in 32, picked by its CRC: all of it decompressed and every record length followed (0.15 us a
-  record), so that a client that writes broken batches is found out soon whatever their size.
+  record). That finds a client whose lengths or compression are broken, and nothing inside a record.
 * Every field of every record, in any batch, when a rule needs it: a compacted topic (null keys); a time
   range that is out of bounds or contradicts itself (then `record_errors` names the records, and a wrong
   maximum is put right).
@@ -25,10 +25,10 @@ record, more than everything else a produce request costs. So here:
 
 With `proto.kafka.records` compiled by mypyc a scan costs 0.02 us a record, and FULL_SCAN_RECORDS is large.
 
-What can slip through, compared with Kafka: in a large batch, inner damage that its producer has covered
-with a valid CRC, and a single timestamp outside the bounds while the header claims otherwise. Retention and
-the time index use the header's maximum, so the second does no harm here. What is stricter than Kafka: a
-cut-off batch after the first, offset deltas that do not count 0, 1, 2, a delete horizon, a transactional
+What can slip through, compared with Kafka: in a batch that is not scanned, whatever its producer has covered with
+a valid CRC. A malformed record stops consumers, an offset delta beyond the batch makes them skip records, and
+retention and the time index believe a maximum timestamp that is too low. What is stricter than Kafka: a cut-off
+batch after the first, offset deltas of a scanned batch that do not count 0, 1, 2, a delete horizon, a transactional
 batch without producer id, and a batch that would inflate beyond 64 MiB are refused. What Kafka answers with
 UNKNOWN_SERVER_ERROR (an unknown codec, a records area that does not decompress) has a real error here.
 
