@@ -1,7 +1,7 @@
 r"""The -f of produce: a template that cuts an input into records. Does no I/O of its own beyond `read` of what it is
 given.
 
-    %t topic   %p partition   %k key   %s value   %T timestamp in ms   %h headers as name=value,name=value
+    %t topic   %p partition   %k key   %s value   %T timestamp (`times`)   %h headers as name=value,name=value
     %K %S the length in bytes of the %k or %s that follows, in digits (-1: none)   %R that of %s as 4 bytes, big-endian
 
 A letter without a length reads up to the literal text behind it, so there has to be some. The end of the input closes
@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import re
 import struct
+import time
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, getincrementaldecoder
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
@@ -23,7 +24,7 @@ from typing import Final, NamedTuple
 from odradek.client.cli.commands import complain
 from odradek.client.cli.header_text import parse_headers
 from odradek.client.cli.record_format import split_template
-from odradek.client.cli.times import format_time_ms
+from odradek.client.cli.times import parse_timestamp_ms
 
 LETTERS: Final = "tpksThKSR"
 _SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}
@@ -31,8 +32,6 @@ _CHUNK_BYTES: Final = 256 * 1024
 _DIGITS: Final = re.compile(rb"\s*[+-]?[0-9]{1,20}\s*")
 #: UTF-32, and two letters of UTF-16 without a byte-order mark.
 _NOT_UTF8: Final = re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff|(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}")
-#: As milliseconds these are in January 1970 to April 1971, as seconds from 2001 on.
-_LIKE_SECONDS: Final = range(10**9, 40 * 10**9)
 
 Read = Callable[[int], bytes]
 
@@ -198,13 +197,17 @@ def parse_header(text: str) -> tuple[str, bytes | None]:
     return name, value.encode(errors="surrogateescape") if found else None
 
 
+def parse_timestamp(text: str) -> int:
+    """The time of -T, of %T, or of a line of JSON. Raises ValueError."""
+    return parse_timestamp_ms(text, round(time.time() * 1000))
+
+
 def _record(fields: Mapping[str, bytes | None]) -> InputRecord:
     topic, headers = fields.get("t"), fields.get("h") or b""
-    timestamp_ms = _number(fields["T"], "%T", -1, 2**63) if "T" in fields else None
-    if timestamp_ms is not None and timestamp_ms in _LIKE_SECONDS:
-        raise ValueError(
-            f"%T must be in ms, and {timestamp_ms} looks like seconds: in ms it is {format_time_ms(timestamp_ms)}"
-        )
+    try:
+        timestamp_ms = parse_timestamp((fields["T"] or b"").decode()) if "T" in fields else None
+    except ValueError as error:
+        raise ValueError(f"%T: {reason(error)}") from None
     return InputRecord(
         value=fields.get("s", b""),
         key=fields.get("k"),

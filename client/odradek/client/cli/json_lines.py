@@ -4,16 +4,22 @@
      "headers":[{"name":"source","value":"import"}]}
 
 Bytes that are no UTF-8 are in `key_base64` and `value_base64` instead of `key` and `value`. `produce` also reads what
-`kcat -J` writes, which has `payload` and `ts` instead of `value` and `timestamp_ms`."""
+`kcat -J` writes, which has `payload` and `ts` instead of `value` and `timestamp_ms`.
+
+A line with an `offset` is the copy of a record, and keeps its timestamp. In other lines it is read as `times` says."""
 
 from __future__ import annotations
 
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
+from decimal import Decimal
+from functools import cache
 from typing import Any, Final
 
-from odradek.client.cli.input_format import InputRecord, Read, lines_with_keys, reason
+from odradek.client.cli.commands import complain
+from odradek.client.cli.input_format import InputRecord, Read, lines_with_keys, parse_timestamp, reason
+from odradek.client.cli.times import LIKE_SECONDS
 from odradek.client.records import ConsumerRecord
 
 _NAMES: Final = frozenset(
@@ -101,8 +107,33 @@ def _record(line: Any) -> InputRecord:
         key=_bytes_of(line, "key"),
         topic=topic,
         partition=_number(line, "partition", 0, 2**31),
-        timestamp_ms=_number(line, "timestamp_ms", -1, 2**63),
+        timestamp_ms=_timestamp_ms(line),
         headers=tuple(map(_header, headers)),
+    )
+
+
+def _timestamp_ms(line: dict[str, Any]) -> int | None:
+    found = line.get("timestamp_ms")
+    if found is None:
+        return None
+    if type(found) is int and line.get("offset") is not None:
+        if found in LIKE_SECONDS:
+            _warn_of_seconds()
+        return _number(line, "timestamp_ms", -1, 2**63)
+    if type(found) not in (int, float, str):
+        raise ValueError("timestamp_ms must be a number or a string")
+    try:
+        return parse_timestamp(f"{Decimal(repr(found)):f}" if type(found) is float else str(found))
+    except ValueError as error:
+        raise ValueError(f"timestamp_ms: {error}") from None
+
+
+@cache
+def _warn_of_seconds() -> None:
+    """Once."""
+    complain(
+        "a timestamp_ms looks like seconds, but a line with an offset is copied as it is: the record is from 1970 or"
+        " 1971, and retention may delete it at once; remove the offset to have the time read as seconds"
     )
 
 

@@ -22,10 +22,15 @@ from odradek.client.cli.commands import (
     report,
     target_of,
 )
-from odradek.client.cli.input_format import InputFormat, InputRecord, lines_with_keys, parse_header
+from odradek.client.cli.input_format import (
+    InputFormat,
+    InputRecord,
+    lines_with_keys,
+    parse_header,
+    parse_timestamp,
+)
 from odradek.client.cli.record_format import unescape
 from odradek.client.cli.times import ALLOWED as TIMES
-from odradek.client.cli.times import parse_time_ms
 
 if TYPE_CHECKING:
     from odradek.client.cli.feeding import Cut
@@ -39,7 +44,7 @@ _EXAMPLES = r"""  echo hello | odradek produce greetings
   odradek produce orders -f '%k\t%h\t%s\n' dump.tsv
   odradek consume orders -e -f json | odradek produce copy -f json
   odradek produce users -k 42 --tombstone
-format (-f): %t topic %p partition %k key %s value %T timestamp in ms %h headers name=value,...
+format (-f): %t topic %p partition %k key %s value %T timestamp, as for -T %h headers name=value,...
   %K %S length of the key or value that follows, %R that of the value as 4 bytes; \n \t \xHH
   json: lines as `odradek consume -f json` writes them; their topics are used if TOPIC is -"""
 
@@ -76,7 +81,7 @@ def fill(parser: CommandParser) -> None:
         "-p", "--partition", type=int, metavar="N", help="of every record; default: chosen by the key"
     )
     parser.add_argument(
-        "-T", "--timestamp", type=argument(_timestamp_ms), metavar="TIME",
+        "-T", "--timestamp", type=argument(parse_timestamp), metavar="TIME",
         help=f"the timestamp of every record: {TIMES} (ms if below 1000000000); -1: none; default: now",
     )  # fmt: skip
     parser.add_argument("-z", "--compression", choices=COMPRESSIONS, default="none", help="default: none")
@@ -104,15 +109,6 @@ def fill(parser: CommandParser) -> None:
         default=30_000,
         help="give up on a record after this time; default: 30s",
     )
-
-
-def _timestamp_ms(text: str) -> int:
-    """`-1` is Kafka's mark of a record without a time."""
-    import time
-
-    if text == "-1":
-        return -1
-    return parse_time_ms(text, round(time.time() * 1000), small_is_ms=True)
 
 
 def input_format(template: str) -> InputFormat | Literal["json"]:

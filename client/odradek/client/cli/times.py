@@ -1,7 +1,7 @@
 """Times as people write and read them. Every command reads and shows times with these functions. Pure: the clock is an
 argument. Wrong and ambiguous times raise ValueError with a sentence that names what is allowed.
 
-1790000000                 since 1970 in s, ms, us or ns: the magnitude tells which
+1790000000                 since 1970 in s, ms, us or ns: the magnitude tells which; 1790000000.25 has a fraction
 2026-01-31, 20260131       the start of this day in UTC
 2026-01-31T08:00:00+01:00  ISO 8601; without a zone it is UTC
 -1h30m                     this long ago; the unit is required
@@ -27,9 +27,12 @@ ALLOWED: Final = (
 _FIRST_MILLISECONDS: Final = 40_000_000_000
 #: As seconds, smaller numbers are before September 2001.
 _SMALL: Final = 1_000_000_000
+#: Numbers that are seconds also where small ones are milliseconds.
+LIKE_SECONDS: Final = range(_SMALL, _FIRST_MILLISECONDS)
 #: Numbers of today's length in any unit end in November 2286. No record is as new as those with one digit more: to
 #: trim a topic up to there would delete everything.
 _DIGIT_TOO_MANY_MS: Final = 10**13
+_FRACTION: Final = re.compile(r"([0-9]+)\.([0-9]+)")
 _DATE_AND_SIGN: Final = re.compile(r"(\d{4}-\d\d-\d\d|\d{8})[+-]")
 
 
@@ -39,6 +42,8 @@ def parse_time_ms(text: str, now_ms: int, *, small_is_ms: bool = False) -> int:
     text = text.strip()
     if text.isdecimal():
         time_ms = _number_ms(text, now_ms, small_is_ms)
+    elif fraction := _FRACTION.fullmatch(text):
+        time_ms = _fraction_ms(fraction[1], fraction[2], now_ms)
     elif text.startswith("-"):
         time_ms = now_ms - parse_duration_ms(text[1:])
         if text[1:].isdecimal() and time_ms != now_ms:
@@ -56,6 +61,11 @@ def parse_time_ms(text: str, now_ms: int, *, small_is_ms: bool = False) -> int:
     if time_ms < 0:
         raise ValueError(f"{text!r} is before 1970, and no record is that old")
     return time_ms
+
+
+def parse_timestamp_ms(text: str, now_ms: int) -> int:
+    """The timestamp of a record that is written. `-1` is Kafka's mark of a record without one."""
+    return -1 if text.strip() == "-1" else parse_time_ms(text, now_ms, small_is_ms=True)
 
 
 def format_time_ms(time_ms: int) -> str:
@@ -94,6 +104,14 @@ def _number_ms(text: str, now_ms: int, small_is_ms: bool) -> int:
     if time_ms >= _DIGIT_TOO_MANY_MS:
         raise ValueError(f"{text!r} has a digit too many: it would be {format_time_ms(time_ms)}")
     return time_ms
+
+
+def _fraction_ms(whole: str, fraction: str, now_ms: int) -> int:
+    """Only a fraction of a second is large enough to count."""
+    if len(whole.lstrip("0")) < len(str(_SMALL)):
+        raise ValueError(f"'{whole}.{fraction}' is not a time: write {ALLOWED}")
+    time_ms = _number_ms(whole, now_ms, small_is_ms=False)
+    return time_ms + (int(f"{fraction:0<3.3}") if int(whole) < _FIRST_MILLISECONDS else 0)
 
 
 def _ambiguous(text: str, one: str, other: str) -> ValueError:

@@ -3,8 +3,8 @@ import json
 
 import pytest
 
-from odradek.client.cli.input_format import InputRecord
-from odradek.client.cli.json_lines import as_json_line, read_json_lines
+from odradek.client.cli.input_format import InputFormat, InputRecord, parse_timestamp
+from odradek.client.cli.json_lines import _warn_of_seconds, as_json_line, read_json_lines
 from odradek.client.records import ConsumerRecord
 
 HEADERS = (("a", b"1,2"), ("b", None), ("b", b"\xff"), ("", b""))
@@ -72,7 +72,11 @@ def test_lines_of_kcat():
         (b'{"value":"1","topic":7}', "topic must be a string"),
         (b'{"value":"1","partition":true}', "partition must be a whole number"),
         (b'{"value":"1","partition":-1}', "partition must be a whole number"),
-        (b'{"value":"1","timestamp_ms":1e3}', "timestamp_ms must be a whole number"),
+        (b'{"value":"1","timestamp_ms":1e3}', "timestamp_ms: '1000.0' is not a time"),
+        (b'{"value":"1","timestamp_ms":NaN}', "timestamp_ms: 'NaN' is not a time"),
+        (b'{"value":"1","timestamp_ms":true}', "timestamp_ms must be a number or a string"),
+        (b'{"value":"1","timestamp_ms":-3600}', "timestamp_ms: '-3600' is ambiguous"),
+        (b'{"value":"1","timestamp_ms":-1.5}', "timestamp_ms: '1.5' is not a duration"),
         (b'{"value":"1","headers":{"a":"1"}}', "headers must be a list"),
         (b'{"value":"1","headers":["a","1"]}', "a header must be a JSON object"),
         (b'{"value":"1","headers":[{"value":"1"}]}', "the name of a header must be a string"),
@@ -83,3 +87,37 @@ def test_a_line_that_is_no_record_is_named(line, said):
     assert next(records) == InputRecord(b"0")
     with pytest.raises(ValueError, match=f"line 3 of the input: .*{said}"):
         next(records)
+
+
+@pytest.mark.parametrize(
+    ("given", "time_ms"),
+    [
+        (1_700_000_000, 1_700_000_000_000),
+        (1_700_000_000.25, 1_700_000_000_250),
+        (1_700_000_000_123, 1_700_000_000_123),
+        (1_700_000_000_123.9, 1_700_000_000_123),
+        (1_700_000_000_123_456, 1_700_000_000_123),
+        (1_700_000_000_123_456_789, 1_700_000_000_123),
+        ("1700000000", 1_700_000_000_000),
+        ("2023-11-14T22:13:20Z", 1_700_000_000_000),
+        (17, 17),
+        (-1, -1),
+    ],
+)
+def test_every_entrance_reads_a_time_alike(given, time_ms):
+    (of_json,) = _read(json.dumps({"value": "v", "timestamp_ms": given}).encode())
+    (of_template,) = InputFormat("%T %s\\n").records(io.BytesIO(f"{given} v\n".encode()).read)
+    assert of_json.timestamp_ms == of_template.timestamp_ms == parse_timestamp(str(given)) == time_ms
+
+
+def test_a_number_with_an_exponent_is_a_time():
+    assert _read(b'{"value":"v","timestamp_ms":1.7e18}')[0].timestamp_ms == 1_700_000_000_000
+
+
+@pytest.mark.parametrize(
+    "time_ms", [20_260_131, 1_700_000_000, 199_901_011_200, 1_700_000_000_123_456, 2**63 - 1]
+)
+def test_a_copy_keeps_any_timestamp(time_ms, capsys):
+    _warn_of_seconds.cache_clear()
+    assert _read(as_json_line(RECORD._replace(timestamp_ms=time_ms)))[0].timestamp_ms == time_ms
+    assert ("looks like seconds" in capsys.readouterr().err) == (time_ms == 1_700_000_000)
