@@ -15,6 +15,7 @@ import pytest
 from tests.compat.clusters import Cluster, until
 from tests.compat.conftest import OF_THREE, cluster_flavour, on_kafka
 from tests.compat.servers import HOST, quiet_ports
+from tests.unit.client.cli.test_confirming import at_terminal
 
 from odradek.client.cli import exits
 
@@ -41,13 +42,13 @@ class CommandLine:
 
     def __init__(self, cluster: Cluster, servers: str) -> None:
         self.cluster = cluster
-        self._servers = servers
+        self.servers = servers
 
     def start(self, *arguments: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
             [str(PROGRAM), *arguments],
             env={
-                "ODRADEK_SERVER": self._servers,
+                "ODRADEK_SERVER": self.servers,
                 "ODRADEK_CONFIG": "/nonexistent/profiles.toml",
                 "PATH": "/usr/bin:/bin",
             },
@@ -121,6 +122,39 @@ def test_a_topic_moves_to_another_node_and_back(odradek: CommandLine) -> None:
     code, text = odradek.run("consume", "moves", "-e")
     assert code == exits.OK and sorted(map(int, text.split())) == list(range(1000))
     assert {one["node"] for one in odradek.json("cluster", "logdirs")} == set(NODES)
+    assert odradek.run("topic", "delete", "moves")[0] == exits.OK
+
+
+def test_a_move_to_fewer_replicas_says_so_and_asks(odradek: CommandLine) -> None:
+    assert odradek.run("topic", "create", "thin", "-a", "1,2,3", "-c", "min.insync.replicas=2")[0] == exits.OK
+    code, printed = at_terminal(odradek.servers, b"n\n", "cluster", "reassign", "thin/0:1,2")
+    assert code == exits.FAILED and "fewer replicas than now" in printed and "nothing was changed" in printed
+    assert odradek.json("cluster", "partitions", "thin")[0]["replicas"] == [1, 2, 3]
+    code, _, errors = odradek.ended("cluster", "reassign", "thin/0:1", "--wait")
+    assert code == exits.OK and "thin/0 will have fewer replicas than min.insync.replicas" in errors
+    until(lambda: "thin has" in str(odradek.doctor().problems.get("replication")), 60, "a finding")
+    assert odradek.run("topic", "delete", "thin")[0] == exits.OK
+
+
+@pytest.mark.long
+def test_a_node_that_stops_is_named(odradek: CommandLine) -> None:
+    assert odradek.run("topic", "create", "held", "-a", "1")[0] == exits.OK
+    until(lambda: odradek.run("cluster", "health", "--without", "2")[0] == exits.OK, 60, "node 2 to be spare")
+    odradek.cluster.kill(3)
+    try:
+        code, out, _ = odradek.ended("cluster", "health", "--without", "2", "-o", "json")
+        told = json.loads(out)
+        assert (code, told["healthy"], told["nodes_down"]) == (exits.FAILED, False, [3])
+        assert "metadata" in told["without"]["without_majority"]
+        with odradek.start("cluster", "reassign", "held/0:1,3", "--wait") as move:
+            assert move.stderr is not None
+            try:
+                assert "node 3 is down, and the move of held/0" in move.stderr.readline()
+            finally:
+                move.kill()
+    finally:
+        odradek.cluster.start([3])
+    assert odradek.run("topic", "delete", "held")[0] == exits.OK
 
 
 @pytest.mark.long
@@ -158,7 +192,7 @@ def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
 
 @pytest.mark.long
 def test_the_doctor_sees_a_group_whose_members_flap(odradek: CommandLine) -> None:
-    assert odradek.run("topic", "create", "flap", "-p", "3", "-r", "1")[0] == exits.OK
+    assert odradek.run("topic", "create", "flap", "-p", "3", "-r", "3")[0] == exits.OK
     over = threading.Event()
 
     def come_and_go() -> None:

@@ -27,6 +27,7 @@ from odradek.client.descriptions import (
     Partition,
     PartitionOutcome,
     Quorum,
+    QuorumProbe,
     Reassignment,
     Topic,
     Transaction,
@@ -35,6 +36,7 @@ from odradek.client.descriptions import (
     group_of,
     log_dir_of,
     outcome_of,
+    probe_of,
     quorum_of,
     topic_of,
     transaction_of,
@@ -285,6 +287,12 @@ class Admin(SecurityAdmin):
     async def get_quorum(self) -> Quorum:
         """The Raft group that holds the metadata."""
         return quorum_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest()))
+
+    async def probe_quorum(self) -> QuorumProbe:
+        """The same, with what the voters say when they are asked now: which run, and how far the shards are.
+
+        Without an active controller, `quorum.leader_id` is -1."""
+        return probe_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest(ask_voters=True)))
 
     async def list_reassignments(self) -> AsyncIterator[Reassignment]:
         """Partitions that are being reassigned."""

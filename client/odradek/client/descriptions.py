@@ -181,6 +181,22 @@ class Quorum(NamedTuple):
     voters: tuple[QuorumVoter, ...] = ()
 
 
+class CoordinatorShard(NamedTuple):
+    shard: int
+    #: -1: no voter that answered leads it.
+    leader_id: int
+    voters: tuple[int, ...]
+    #: Those that answer the leader and have all committed entries, or nearly all.
+    current_voters: tuple[int, ...]
+
+
+class QuorumProbe(NamedTuple):
+    quorum: Quorum
+    unreachable_voters: tuple[int, ...]
+    #: Empty with one voter. Without those whose leader runs an earlier release.
+    shards: tuple[CoordinatorShard, ...]
+
+
 class Reassignment(NamedTuple):
     topic: str
     partition: int
@@ -294,6 +310,11 @@ def cluster_of(message: Any) -> Cluster:
 
 def quorum_of(message: Any) -> Quorum:
     return value_of(Quorum, message, voters=tuple(value_of(QuorumVoter, one) for one in message.voters))
+
+
+def probe_of(message: Any) -> QuorumProbe:
+    shards = tuple(value_of(CoordinatorShard, one) for one in message.shards)
+    return QuorumProbe(quorum_of(message), tuple(message.unreachable_voters), shards)
 
 
 def outcome_of(message: Any) -> PartitionOutcome:

@@ -26,7 +26,7 @@ from odradek.v1 import error_pb2 as odradek_dot_v1_dot_error__pb2
 from odradek.v1 import record_pb2 as odradek_dot_v1_dot_record__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n odradek/v1/cluster_service.proto\x12\nodradek.v1\x1a\x16odradek/v1/error.proto\x1a\x17odradek/v1/record.proto\"\x13\n\x11GetClusterRequest\"\xc5\x02\n\x12GetClusterResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x15\n\rcontroller_id\x18\x02 \x01(\x05\x12&\n\x05nodes\x18\x03 \x03(\x0b\x32\x17.odradek.v1.ClusterNode\x12\x13\n\x0btopic_count\x18\x04 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x05 \x01(\x05\x12\"\n\x1aleaderless_partition_count\x18\x06 \x01(\x05\x12(\n under_replicated_partition_count\x18\x07 \x01(\x05\x12)\n!under_min_in_sync_partition_count\x18\x08 \x01(\x05\x12\x13\n\x0b\x61nswered_by\x18\t \x01(\x05\x12\x0f\n\x07version\x18\n \x01(\t\x12\x0f\n\x07time_ms\x18\x0b \x01(\x03\"\x91\x01\n\x0b\x43lusterNode\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\r\n\x05\x61live\x18\x02 \x01(\x08\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\'\n\tlisteners\x18\x04 \x03(\x0b\x32\x14.odradek.v1.Listener\x12\x14\n\x0cleader_count\x18\x05 \x01(\x05\x12\x15\n\rreplica_count\x18\x06 \x01(\x05\"4\n\x08Listener\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"\x12\n\x10GetQuorumRequest\"s\n\x11GetQuorumResponse\x12\x11\n\tleader_id\x18\x01 \x01(\x05\x12\x0c\n\x04term\x18\x02 \x01(\x03\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x03\x12\'\n\x06voters\x18\x04 \x03(\x0b\x32\x17.odradek.v1.QuorumVoter\"]\n\x0bQuorumVoter\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\x15\n\rlog_end_index\x18\x02 \x01(\x03\x12\x15\n\rlast_heard_ms\x18\x03 \x01(\x03\x12\x0f\n\x07\x63urrent\x18\x04 \x01(\x08\"A\n\x18ListReassignmentsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"e\n\x19ListReassignmentsResponse\x12/\n\rreassignments\x18\x01 \x03(\x0b\x32\x18.odradek.v1.Reassignment\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"v\n\x0cReassignment\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x10\n\x08replicas\x18\x03 \x03(\x05\x12\x17\n\x0f\x61\x64\x64ing_replicas\x18\x04 \x03(\x05\x12\x19\n\x11removing_replicas\x18\x05 \x03(\x05\"L\n\x19\x41lterReassignmentsRequest\x12/\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1e.odradek.v1.ReassignmentChange\"H\n\x12ReassignmentChange\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x10\n\x08node_ids\x18\x03 \x03(\x05\"L\n\x1a\x41lterReassignmentsResponse\x12.\n\x08outcomes\x18\x01 \x03(\x0b\x32\x1c.odradek.v1.PartitionOutcome\"V\n\x10PartitionOutcome\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12 \n\x05\x65rror\x18\x03 \x01(\x0b\x32\x11.odradek.v1.Error\"m\n\x13\x45lectLeadersRequest\x12&\n\x04type\x18\x01 \x01(\x0e\x32\x18.odradek.v1.ElectionType\x12.\n\npartitions\x18\x02 \x03(\x0b\x32\x1a.odradek.v1.TopicPartition\"F\n\x14\x45lectLeadersResponse\x12.\n\x08outcomes\x18\x01 \x03(\x0b\x32\x1c.odradek.v1.PartitionOutcome\"%\n\x12ListLogDirsRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\";\n\x13ListLogDirsResponse\x12$\n\x08log_dirs\x18\x01 \x03(\x0b\x32\x12.odradek.v1.LogDir\"(\n\x15UnregisterNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\"\x18\n\x16UnregisterNodeResponse\"\x94\x01\n\x06LogDir\x12\x0c\n\x04path\x18\x01 \x01(\t\x12 \n\x05\x65rror\x18\x02 \x01(\x0b\x32\x11.odradek.v1.Error\x12\x13\n\x0btotal_bytes\x18\x03 \x01(\x03\x12\x14\n\x0cusable_bytes\x18\x04 \x01(\x03\x12/\n\npartitions\x18\x05 \x03(\x0b\x32\x1b.odradek.v1.LogDirPartition\"[\n\x0fLogDirPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x12\n\noffset_lag\x18\x04 \x01(\x03*e\n\x0c\x45lectionType\x12\x1d\n\x19\x45LECTION_TYPE_UNSPECIFIED\x10\x00\x12\x1b\n\x17\x45LECTION_TYPE_PREFERRED\x10\x01\x12\x19\n\x15\x45LECTION_TYPE_UNCLEAN\x10\x02\x32\xea\x04\n\x0e\x43lusterService\x12K\n\nGetCluster\x12\x1d.odradek.v1.GetClusterRequest\x1a\x1e.odradek.v1.GetClusterResponse\x12H\n\tGetQuorum\x12\x1c.odradek.v1.GetQuorumRequest\x1a\x1d.odradek.v1.GetQuorumResponse\x12`\n\x11ListReassignments\x12$.odradek.v1.ListReassignmentsRequest\x1a%.odradek.v1.ListReassignmentsResponse\x12\x63\n\x12\x41lterReassignments\x12%.odradek.v1.AlterReassignmentsRequest\x1a&.odradek.v1.AlterReassignmentsResponse\x12Q\n\x0c\x45lectLeaders\x12\x1f.odradek.v1.ElectLeadersRequest\x1a .odradek.v1.ElectLeadersResponse\x12N\n\x0bListLogDirs\x12\x1e.odradek.v1.ListLogDirsRequest\x1a\x1f.odradek.v1.ListLogDirsResponse\x12W\n\x0eUnregisterNode\x12!.odradek.v1.UnregisterNodeRequest\x1a\".odradek.v1.UnregisterNodeResponseB:\n\x0e\x64\x65v.odradek.v1P\x01Z&odradek.dev/proto/odradek/v1;odradekv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n odradek/v1/cluster_service.proto\x12\nodradek.v1\x1a\x16odradek/v1/error.proto\x1a\x17odradek/v1/record.proto\"\x13\n\x11GetClusterRequest\"\xc5\x02\n\x12GetClusterResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x15\n\rcontroller_id\x18\x02 \x01(\x05\x12&\n\x05nodes\x18\x03 \x03(\x0b\x32\x17.odradek.v1.ClusterNode\x12\x13\n\x0btopic_count\x18\x04 \x01(\x05\x12\x17\n\x0fpartition_count\x18\x05 \x01(\x05\x12\"\n\x1aleaderless_partition_count\x18\x06 \x01(\x05\x12(\n under_replicated_partition_count\x18\x07 \x01(\x05\x12)\n!under_min_in_sync_partition_count\x18\x08 \x01(\x05\x12\x13\n\x0b\x61nswered_by\x18\t \x01(\x05\x12\x0f\n\x07version\x18\n \x01(\t\x12\x0f\n\x07time_ms\x18\x0b \x01(\x03\"\x91\x01\n\x0b\x43lusterNode\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\r\n\x05\x61live\x18\x02 \x01(\x08\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\'\n\tlisteners\x18\x04 \x03(\x0b\x32\x14.odradek.v1.Listener\x12\x14\n\x0cleader_count\x18\x05 \x01(\x05\x12\x15\n\rreplica_count\x18\x06 \x01(\x05\"4\n\x08Listener\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x0c\n\x04port\x18\x03 \x01(\x05\"&\n\x10GetQuorumRequest\x12\x12\n\nask_voters\x18\x01 \x01(\x08\"\xbd\x01\n\x11GetQuorumResponse\x12\x11\n\tleader_id\x18\x01 \x01(\x05\x12\x0c\n\x04term\x18\x02 \x01(\x03\x12\x14\n\x0c\x63ommit_index\x18\x03 \x01(\x03\x12\'\n\x06voters\x18\x04 \x03(\x0b\x32\x17.odradek.v1.QuorumVoter\x12\x1a\n\x12unreachable_voters\x18\x05 \x03(\x05\x12,\n\x06shards\x18\x06 \x03(\x0b\x32\x1c.odradek.v1.CoordinatorShard\"\\\n\x10\x43oordinatorShard\x12\r\n\x05shard\x18\x01 \x01(\x05\x12\x11\n\tleader_id\x18\x02 \x01(\x05\x12\x0e\n\x06voters\x18\x03 \x03(\x05\x12\x16\n\x0e\x63urrent_voters\x18\x04 \x03(\x05\"]\n\x0bQuorumVoter\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\x12\x15\n\rlog_end_index\x18\x02 \x01(\x03\x12\x15\n\rlast_heard_ms\x18\x03 \x01(\x03\x12\x0f\n\x07\x63urrent\x18\x04 \x01(\x08\"A\n\x18ListReassignmentsRequest\x12\x11\n\tpage_size\x18\x01 \x01(\x05\x12\x12\n\npage_token\x18\x02 \x01(\t\"e\n\x19ListReassignmentsResponse\x12/\n\rreassignments\x18\x01 \x03(\x0b\x32\x18.odradek.v1.Reassignment\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"v\n\x0cReassignment\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x10\n\x08replicas\x18\x03 \x03(\x05\x12\x17\n\x0f\x61\x64\x64ing_replicas\x18\x04 \x03(\x05\x12\x19\n\x11removing_replicas\x18\x05 \x03(\x05\"L\n\x19\x41lterReassignmentsRequest\x12/\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1e.odradek.v1.ReassignmentChange\"H\n\x12ReassignmentChange\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x10\n\x08node_ids\x18\x03 \x03(\x05\"L\n\x1a\x41lterReassignmentsResponse\x12.\n\x08outcomes\x18\x01 \x03(\x0b\x32\x1c.odradek.v1.PartitionOutcome\"V\n\x10PartitionOutcome\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12 \n\x05\x65rror\x18\x03 \x01(\x0b\x32\x11.odradek.v1.Error\"m\n\x13\x45lectLeadersRequest\x12&\n\x04type\x18\x01 \x01(\x0e\x32\x18.odradek.v1.ElectionType\x12.\n\npartitions\x18\x02 \x03(\x0b\x32\x1a.odradek.v1.TopicPartition\"F\n\x14\x45lectLeadersResponse\x12.\n\x08outcomes\x18\x01 \x03(\x0b\x32\x1c.odradek.v1.PartitionOutcome\"%\n\x12ListLogDirsRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\";\n\x13ListLogDirsResponse\x12$\n\x08log_dirs\x18\x01 \x03(\x0b\x32\x12.odradek.v1.LogDir\"(\n\x15UnregisterNodeRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\x05\"\x18\n\x16UnregisterNodeResponse\"\x94\x01\n\x06LogDir\x12\x0c\n\x04path\x18\x01 \x01(\t\x12 \n\x05\x65rror\x18\x02 \x01(\x0b\x32\x11.odradek.v1.Error\x12\x13\n\x0btotal_bytes\x18\x03 \x01(\x03\x12\x14\n\x0cusable_bytes\x18\x04 \x01(\x03\x12/\n\npartitions\x18\x05 \x03(\x0b\x32\x1b.odradek.v1.LogDirPartition\"[\n\x0fLogDirPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x12\n\nsize_bytes\x18\x03 \x01(\x03\x12\x12\n\noffset_lag\x18\x04 \x01(\x03*e\n\x0c\x45lectionType\x12\x1d\n\x19\x45LECTION_TYPE_UNSPECIFIED\x10\x00\x12\x1b\n\x17\x45LECTION_TYPE_PREFERRED\x10\x01\x12\x19\n\x15\x45LECTION_TYPE_UNCLEAN\x10\x02\x32\xea\x04\n\x0e\x43lusterService\x12K\n\nGetCluster\x12\x1d.odradek.v1.GetClusterRequest\x1a\x1e.odradek.v1.GetClusterResponse\x12H\n\tGetQuorum\x12\x1c.odradek.v1.GetQuorumRequest\x1a\x1d.odradek.v1.GetQuorumResponse\x12`\n\x11ListReassignments\x12$.odradek.v1.ListReassignmentsRequest\x1a%.odradek.v1.ListReassignmentsResponse\x12\x63\n\x12\x41lterReassignments\x12%.odradek.v1.AlterReassignmentsRequest\x1a&.odradek.v1.AlterReassignmentsResponse\x12Q\n\x0c\x45lectLeaders\x12\x1f.odradek.v1.ElectLeadersRequest\x1a .odradek.v1.ElectLeadersResponse\x12N\n\x0bListLogDirs\x12\x1e.odradek.v1.ListLogDirsRequest\x1a\x1f.odradek.v1.ListLogDirsResponse\x12W\n\x0eUnregisterNode\x12!.odradek.v1.UnregisterNodeRequest\x1a\".odradek.v1.UnregisterNodeResponseB:\n\x0e\x64\x65v.odradek.v1P\x01Z&odradek.dev/proto/odradek/v1;odradekv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,8 +34,8 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'odradek.v1.cluster_service_
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\016dev.odradek.v1P\001Z&odradek.dev/proto/odradek/v1;odradekv1'
-  _globals['_ELECTIONTYPE']._serialized_start=2083
-  _globals['_ELECTIONTYPE']._serialized_end=2184
+  _globals['_ELECTIONTYPE']._serialized_start=2272
+  _globals['_ELECTIONTYPE']._serialized_end=2373
   _globals['_GETCLUSTERREQUEST']._serialized_start=97
   _globals['_GETCLUSTERREQUEST']._serialized_end=116
   _globals['_GETCLUSTERRESPONSE']._serialized_start=119
@@ -45,41 +45,43 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTENER']._serialized_start=594
   _globals['_LISTENER']._serialized_end=646
   _globals['_GETQUORUMREQUEST']._serialized_start=648
-  _globals['_GETQUORUMREQUEST']._serialized_end=666
-  _globals['_GETQUORUMRESPONSE']._serialized_start=668
-  _globals['_GETQUORUMRESPONSE']._serialized_end=783
-  _globals['_QUORUMVOTER']._serialized_start=785
-  _globals['_QUORUMVOTER']._serialized_end=878
-  _globals['_LISTREASSIGNMENTSREQUEST']._serialized_start=880
-  _globals['_LISTREASSIGNMENTSREQUEST']._serialized_end=945
-  _globals['_LISTREASSIGNMENTSRESPONSE']._serialized_start=947
-  _globals['_LISTREASSIGNMENTSRESPONSE']._serialized_end=1048
-  _globals['_REASSIGNMENT']._serialized_start=1050
-  _globals['_REASSIGNMENT']._serialized_end=1168
-  _globals['_ALTERREASSIGNMENTSREQUEST']._serialized_start=1170
-  _globals['_ALTERREASSIGNMENTSREQUEST']._serialized_end=1246
-  _globals['_REASSIGNMENTCHANGE']._serialized_start=1248
-  _globals['_REASSIGNMENTCHANGE']._serialized_end=1320
-  _globals['_ALTERREASSIGNMENTSRESPONSE']._serialized_start=1322
-  _globals['_ALTERREASSIGNMENTSRESPONSE']._serialized_end=1398
-  _globals['_PARTITIONOUTCOME']._serialized_start=1400
-  _globals['_PARTITIONOUTCOME']._serialized_end=1486
-  _globals['_ELECTLEADERSREQUEST']._serialized_start=1488
-  _globals['_ELECTLEADERSREQUEST']._serialized_end=1597
-  _globals['_ELECTLEADERSRESPONSE']._serialized_start=1599
-  _globals['_ELECTLEADERSRESPONSE']._serialized_end=1669
-  _globals['_LISTLOGDIRSREQUEST']._serialized_start=1671
-  _globals['_LISTLOGDIRSREQUEST']._serialized_end=1708
-  _globals['_LISTLOGDIRSRESPONSE']._serialized_start=1710
-  _globals['_LISTLOGDIRSRESPONSE']._serialized_end=1769
-  _globals['_UNREGISTERNODEREQUEST']._serialized_start=1771
-  _globals['_UNREGISTERNODEREQUEST']._serialized_end=1811
-  _globals['_UNREGISTERNODERESPONSE']._serialized_start=1813
-  _globals['_UNREGISTERNODERESPONSE']._serialized_end=1837
-  _globals['_LOGDIR']._serialized_start=1840
-  _globals['_LOGDIR']._serialized_end=1988
-  _globals['_LOGDIRPARTITION']._serialized_start=1990
-  _globals['_LOGDIRPARTITION']._serialized_end=2081
-  _globals['_CLUSTERSERVICE']._serialized_start=2187
-  _globals['_CLUSTERSERVICE']._serialized_end=2805
+  _globals['_GETQUORUMREQUEST']._serialized_end=686
+  _globals['_GETQUORUMRESPONSE']._serialized_start=689
+  _globals['_GETQUORUMRESPONSE']._serialized_end=878
+  _globals['_COORDINATORSHARD']._serialized_start=880
+  _globals['_COORDINATORSHARD']._serialized_end=972
+  _globals['_QUORUMVOTER']._serialized_start=974
+  _globals['_QUORUMVOTER']._serialized_end=1067
+  _globals['_LISTREASSIGNMENTSREQUEST']._serialized_start=1069
+  _globals['_LISTREASSIGNMENTSREQUEST']._serialized_end=1134
+  _globals['_LISTREASSIGNMENTSRESPONSE']._serialized_start=1136
+  _globals['_LISTREASSIGNMENTSRESPONSE']._serialized_end=1237
+  _globals['_REASSIGNMENT']._serialized_start=1239
+  _globals['_REASSIGNMENT']._serialized_end=1357
+  _globals['_ALTERREASSIGNMENTSREQUEST']._serialized_start=1359
+  _globals['_ALTERREASSIGNMENTSREQUEST']._serialized_end=1435
+  _globals['_REASSIGNMENTCHANGE']._serialized_start=1437
+  _globals['_REASSIGNMENTCHANGE']._serialized_end=1509
+  _globals['_ALTERREASSIGNMENTSRESPONSE']._serialized_start=1511
+  _globals['_ALTERREASSIGNMENTSRESPONSE']._serialized_end=1587
+  _globals['_PARTITIONOUTCOME']._serialized_start=1589
+  _globals['_PARTITIONOUTCOME']._serialized_end=1675
+  _globals['_ELECTLEADERSREQUEST']._serialized_start=1677
+  _globals['_ELECTLEADERSREQUEST']._serialized_end=1786
+  _globals['_ELECTLEADERSRESPONSE']._serialized_start=1788
+  _globals['_ELECTLEADERSRESPONSE']._serialized_end=1858
+  _globals['_LISTLOGDIRSREQUEST']._serialized_start=1860
+  _globals['_LISTLOGDIRSREQUEST']._serialized_end=1897
+  _globals['_LISTLOGDIRSRESPONSE']._serialized_start=1899
+  _globals['_LISTLOGDIRSRESPONSE']._serialized_end=1958
+  _globals['_UNREGISTERNODEREQUEST']._serialized_start=1960
+  _globals['_UNREGISTERNODEREQUEST']._serialized_end=2000
+  _globals['_UNREGISTERNODERESPONSE']._serialized_start=2002
+  _globals['_UNREGISTERNODERESPONSE']._serialized_end=2026
+  _globals['_LOGDIR']._serialized_start=2029
+  _globals['_LOGDIR']._serialized_end=2177
+  _globals['_LOGDIRPARTITION']._serialized_start=2179
+  _globals['_LOGDIRPARTITION']._serialized_end=2270
+  _globals['_CLUSTERSERVICE']._serialized_start=2376
+  _globals['_CLUSTERSERVICE']._serialized_end=2994
 # @@protoc_insertion_point(module_scope)

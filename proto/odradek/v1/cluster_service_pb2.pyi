@@ -75,20 +75,38 @@ class Listener(_message.Message):
     def __init__(self, name: _Optional[str] = ..., host: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
 
 class GetQuorumRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("ask_voters",)
+    ASK_VOTERS_FIELD_NUMBER: _ClassVar[int]
+    ask_voters: bool
+    def __init__(self, ask_voters: _Optional[bool] = ...) -> None: ...
 
 class GetQuorumResponse(_message.Message):
-    __slots__ = ("leader_id", "term", "commit_index", "voters")
+    __slots__ = ("leader_id", "term", "commit_index", "voters", "unreachable_voters", "shards")
     LEADER_ID_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     COMMIT_INDEX_FIELD_NUMBER: _ClassVar[int]
     VOTERS_FIELD_NUMBER: _ClassVar[int]
+    UNREACHABLE_VOTERS_FIELD_NUMBER: _ClassVar[int]
+    SHARDS_FIELD_NUMBER: _ClassVar[int]
     leader_id: int
     term: int
     commit_index: int
     voters: _containers.RepeatedCompositeFieldContainer[QuorumVoter]
-    def __init__(self, leader_id: _Optional[int] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., voters: _Optional[_Iterable[_Union[QuorumVoter, _Mapping]]] = ...) -> None: ...
+    unreachable_voters: _containers.RepeatedScalarFieldContainer[int]
+    shards: _containers.RepeatedCompositeFieldContainer[CoordinatorShard]
+    def __init__(self, leader_id: _Optional[int] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., voters: _Optional[_Iterable[_Union[QuorumVoter, _Mapping]]] = ..., unreachable_voters: _Optional[_Iterable[int]] = ..., shards: _Optional[_Iterable[_Union[CoordinatorShard, _Mapping]]] = ...) -> None: ...
+
+class CoordinatorShard(_message.Message):
+    __slots__ = ("shard", "leader_id", "voters", "current_voters")
+    SHARD_FIELD_NUMBER: _ClassVar[int]
+    LEADER_ID_FIELD_NUMBER: _ClassVar[int]
+    VOTERS_FIELD_NUMBER: _ClassVar[int]
+    CURRENT_VOTERS_FIELD_NUMBER: _ClassVar[int]
+    shard: int
+    leader_id: int
+    voters: _containers.RepeatedScalarFieldContainer[int]
+    current_voters: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, shard: _Optional[int] = ..., leader_id: _Optional[int] = ..., voters: _Optional[_Iterable[int]] = ..., current_voters: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class QuorumVoter(_message.Message):
     __slots__ = ("node_id", "log_end_index", "last_heard_ms", "current")

@@ -84,7 +84,7 @@ class ClusterServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetQuorum(self, request, context):
-        """The Raft group that holds the metadata. UNAVAILABLE while it has no leader.
+        """The Raft group that holds the metadata. UNAVAILABLE while it has no leader, except with `ask_voters`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -20,6 +20,7 @@ from odradek.client.cli.commands import (
 )
 from odradek.client.cli.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.partitions import parse_move, parse_topic_partitions
+from odradek.client.cli.placement import cluster_counts
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -30,9 +31,17 @@ if TYPE_CHECKING:
 def fill(parser: CommandParser) -> None:
     verbs = Verbs(parser)
     verbs.add("info", _info, "the cluster and its nodes", output=True)
-    verbs.add(
-        "health", _health, "whether all nodes and partitions are healthy; exit code 1 if not", output=True
+    health = verbs.add(
+        "health",
+        _health,
+        "whether all nodes and partitions are healthy, and which nodes may stop; exit code 1 if not healthy",
+        output=True,
+        examples="  odradek cluster health\n  odradek cluster health --without 2 && systemctl restart odradek",
     )
+    without = health.add_argument(
+        "--without", type=int, metavar="NODE", help="exit code 0 only if the cluster works without this node"
+    )
+    completes(without, "node")
     verbs.add("brokers", _brokers, "the nodes and their addresses", output=True)
     partitions = verbs.add("partitions", _partitions, "partitions, their leaders and replicas", output=True)
     completes(partitions.add_argument("topics", nargs="*", metavar="TOPIC", help="default: all"), "topic")
@@ -95,6 +104,7 @@ def _fill_reassign(verbs: Verbs) -> None:
         help="cancel a move; repeatable",
     )  # fmt: skip
     reassign.add_argument("--wait", action="store_true", help="wait until the moves are done")
+    add_yes(reassign)
 
 
 def node_rows(cluster: Cluster) -> list[dict[str, Any]]:
@@ -116,25 +126,12 @@ def node_rows(cluster: Cluster) -> list[dict[str, Any]]:
 _NODE_COLUMNS = ("node", "alive", "controller", "rack", "leaders", "replicas", "listeners")
 
 
-def _counts(cluster: Cluster) -> dict[str, Any]:
-    return {
-        "cluster_id": cluster.cluster_id,
-        "version": cluster.version,
-        "controller": cluster.controller_id if cluster.controller_id >= 0 else None,
-        "topics": cluster.topic_count,
-        "partitions": cluster.partition_count,
-        "leaderless_partitions": cluster.leaderless_partition_count,
-        "under_replicated_partitions": cluster.under_replicated_partition_count,
-        "under_min_in_sync_partitions": cluster.under_min_in_sync_partition_count,
-    }
-
-
 async def _info(options: argparse.Namespace) -> int:
     from odradek.client.cli.rendering import Table, properties
 
     async with open_admin(options) as admin:
         cluster = await admin.get_cluster()
-    counts, nodes = _counts(cluster), node_rows(cluster)
+    counts, nodes = cluster_counts(cluster), node_rows(cluster)
     show(options, {**counts, "nodes": nodes}, [properties(counts), Table(nodes, _NODE_COLUMNS)])
     return exits.OK
 
@@ -147,20 +144,9 @@ async def _brokers(options: argparse.Namespace) -> int:
 
 
 async def _health(options: argparse.Namespace) -> int:
-    from odradek.client.cli.rendering import properties
+    from odradek.client.cli.health import health
 
-    async with open_admin(options) as admin:
-        cluster = await admin.get_cluster()
-    counts = _counts(cluster)
-    down = [node.node_id for node in cluster.nodes if not node.alive]
-    healthy = (
-        cluster.controller_id >= 0
-        and not down
-        and not any(counts[name] for name in counts if name.endswith("_partitions"))
-    )
-    data = {"healthy": healthy, "nodes_down": down, **counts}
-    show(options, data, [properties(data)])
-    return exits.OK if healthy else exits.FAILED
+    return await health(options)
 
 
 async def _partitions(options: argparse.Namespace) -> int:
@@ -211,6 +197,8 @@ async def _partition_list(
 
 
 async def _reassign(options: argparse.Namespace) -> int:
+    from odradek.client.cli.moves import confirm_fewer_replicas, watch
+
     changes: dict[TopicPartition, list[int] | None] = {}
     async with open_admin(options) as admin:
         for topic, numbers, nodes in options.moves:
@@ -218,9 +206,11 @@ async def _reassign(options: argparse.Namespace) -> int:
         changes |= dict.fromkeys(await _partition_list(admin, options.cancel), None)
         code = exits.OK
         if changes:
+            await confirm_fewer_replicas(
+                options, admin, {tp: nodes for tp, nodes in changes.items() if nodes}
+            )
             code = _show_outcomes(options, await admin.alter_reassignments(changes))
-        if options.wait:
-            await _wait_for_moves(admin, set(changes))
+        await watch(admin, set(changes), wait=options.wait)
         if changes:
             return code
         rows = [
@@ -235,25 +225,6 @@ async def _reassign(options: argparse.Namespace) -> int:
         ]
     show_rows(options, rows, ("topic", "partition", "replicas", "adding", "removing"))
     return exits.OK
-
-
-async def _wait_for_moves(admin: Admin, only: set[TopicPartition]) -> None:
-    """Return when no partition of `only` (of all, if it is empty) is moving any more."""
-    import asyncio
-
-    from odradek.client.cli.progress import Progress
-    from odradek.client.records import TopicPartition
-
-    async def moving() -> int:
-        left = {TopicPartition(one.topic, one.partition) async for one in admin.list_reassignments()}
-        return len(left & only if only else left)
-
-    total = left = await moving()
-    with Progress("moving", total) as progress:
-        while left:
-            await asyncio.sleep(0.5)
-            left = await moving()
-            progress.update(total - left, f"{left} partitions left")
 
 
 def _show_outcomes(options: argparse.Namespace, outcomes: list[PartitionOutcome]) -> int:

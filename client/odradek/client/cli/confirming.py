@@ -1,7 +1,8 @@
 """The question that commands ask before they delete something.
 
 At a terminal a command shows what it will delete, and asks. With --yes it shows the same and does not ask. A script
-without a terminal gets neither, and costs the cluster no request more: what it prints is the same as ever."""
+without a terminal gets neither, and costs the cluster no request more: what it prints is the same as ever.
+Only `cluster reassign` warns it too, on standard error (`moves`)."""
 
 from __future__ import annotations
 

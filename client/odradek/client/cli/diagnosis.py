@@ -141,6 +141,7 @@ def diagnose(facts: Facts) -> list[Finding]:
         *_quorum(facts),
         *_listeners(facts),
         *_partitions(facts),
+        *_replication(facts),
         *_groups(facts),
         *_log_dirs(facts),
         *_fsync(facts),
@@ -302,7 +303,8 @@ def _listeners(facts: Facts) -> Iterator[Finding]:
             )  # fmt: skip
 
 
-def _few(names: Sequence[str]) -> str:
+def few(names: Sequence[str]) -> str:
+    """The first names, and how many more there are."""
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
@@ -315,7 +317,7 @@ def _partitions(facts: Facts) -> Iterator[Finding]:
     under = [one for one in rest if len(one.in_sync_replicas) < len(one.replicas) and one not in below]
     for missing, some in _by_missing(leaderless):
         yield Finding(
-            "critical", "partition", _few([one.name for one in some]),
+            "critical", "partition", few([one.name for one in some]),
             f"{_count(some)} no leader and can neither be read nor written: the replicas that may lead are on"
             f" {missing}.",
             f"Start {missing}. If its data is lost for good: `odradek cluster elect-leaders --unclean`, which loses"
@@ -323,18 +325,44 @@ def _partitions(facts: Facts) -> Iterator[Finding]:
         )  # fmt: skip
     for missing, some in _by_missing(below):
         yield Finding(
-            "critical", "partition", _few([one.name for one in some]),
+            "critical", "partition", few([one.name for one in some]),
             f"{_count(some)} fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
             f" Missing: {missing}.",
             f"Bring {missing} back and let it catch up.",
         )  # fmt: skip
     for missing, some in _by_missing(under):
         yield Finding(
-            "warning", "partition", _few([one.name for one in some]),
+            "warning", "partition", few([one.name for one in some]),
             f"{_count(some)} fewer in-sync replicas than replicas: they are under-replicated. Missing: {missing}.",
             f"Bring {missing} back. If it runs, it is too slow: look at its disk and network"
             " (replica.lag.time.max.ms).",
         )  # fmt: skip
+
+
+def _replication(facts: Facts) -> Iterator[Finding]:
+    """Topics that cannot lose a node although all their replicas may be in sync. A single broker has no remedy."""
+    if len(facts.nodes) < 2:
+        return
+    single = sorted({one.topic for one in facts.partitions if len(one.replicas) == 1})
+    tight = sorted({one.topic for one in facts.partitions if 1 < len(one.replicas) <= (one.min_in_sync or 1)})
+    if single:
+        yield Finding(
+            "warning", "replication", few(single),
+            f"{_topics(single)} partitions with one replica: they are offline while its node is down, and lost with"
+            " its disk.",
+            "Give them more replicas with `odradek cluster reassign`, and new topics with default.replication.factor.",
+        )  # fmt: skip
+    if tight:
+        yield Finding(
+            "warning", "replication", few(tight),
+            f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
+            " rejected while one of their nodes is down.",
+            "Give them more replicas with `odradek cluster reassign`, or lower min.insync.replicas.",
+        )  # fmt: skip
+
+
+def _topics(names: Sequence[str]) -> str:
+    return f"Topic {names[0]} has" if len(names) == 1 else f"{len(names)} topics have"
 
 
 def _count(partitions: Sequence[PartitionFact]) -> str:

@@ -33,11 +33,11 @@ from odradek.client.cli.diagnosis import (
     GroupSample,
     LogDirFact,
     NodeFact,
-    PartitionFact,
     VoterFact,
     diagnose,
     tls_failure,
 )
+from odradek.client.cli.placement import partition_facts
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -165,7 +165,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
     listeners, clocks, partitions, voters, log_dirs, samples = await asyncio.gather(
         _dial_all(cluster),
         _clocks(admin, cluster, refusals),
-        asked("the partitions", _partitions(admin), ()),
+        asked("the partitions", partition_facts(admin), ()),
         asked("the quorum", _voters(admin), None),
         asked("the log directories", _log_dirs(admin, cluster, unknown), ()),
         asked("the groups", _watch_groups(admin, watch_ms, groups), ()),
@@ -257,30 +257,6 @@ async def _security(admin: Admin, node_id: int) -> list[Finding]:
         async for config in admin.list_configs(ConfigResource.node(node_id), [_SECURITY_FINDINGS])
         for one in json.loads(config.value or "[]")
     ]
-
-
-async def _partitions(admin: Admin) -> tuple[PartitionFact, ...]:
-    """All partitions; those that are not well with their min.insync.replicas."""
-    from odradek.client.descriptions import ConfigResource
-
-    all_partitions = [one async for one in admin.list_partitions()]
-    unwell = {one.topic for one in all_partitions if len(one.in_sync_replicas) < len(one.replicas)}
-    needed: dict[str, int] = {}
-    for topic in sorted(unwell):
-        async for config in admin.list_configs(ConfigResource.topic(topic), ["min.insync.replicas"]):
-            needed[topic] = int(config.value or 1)
-    return tuple(
-        PartitionFact(
-            one.topic,
-            one.partition,
-            one.leader_id,
-            one.replicas,
-            one.in_sync_replicas,
-            # More than there are replicas cannot be asked for.
-            min(needed[one.topic], len(one.replicas)) if one.topic in needed else None,
-        )
-        for one in all_partitions
-    )
 
 
 async def _voters(admin: Admin) -> tuple[VoterFact, ...] | None:

@@ -44,6 +44,7 @@ class Admin(Blocking[admin.Admin]):
     terminate_transaction = blocking(admin.Admin.terminate_transaction)
     get_cluster = blocking(admin.Admin.get_cluster)
     get_quorum = blocking(admin.Admin.get_quorum)
+    probe_quorum = blocking(admin.Admin.probe_quorum)
     list_reassignments = blocking(admin.Admin.list_reassignments)
     alter_reassignments = blocking(admin.Admin.alter_reassignments)
     elect_leaders = blocking(admin.Admin.elect_leaders)

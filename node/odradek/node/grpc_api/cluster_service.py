@@ -5,6 +5,7 @@ Source: proto/odradek/v1/cluster_service.proto.
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterable
 from functools import cache
@@ -12,6 +13,7 @@ from importlib import metadata
 from typing import Any, Final
 
 from odradek.node.app.api import Operation, Resource
+from odradek.node.app.calls import after
 from odradek.node.app.cluster import GRPC_NODES_LISTENER
 from odradek.node.app.own_requests import drained
 from odradek.node.controller.image import NO_LEADER
@@ -22,14 +24,18 @@ from odradek.node.grpc_api.refusal import check, error_of, refused
 from odradek.node.grpc_api.topic_service import may
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages import reassignment
+from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
 from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
 from odradek.proto.kafka.messages.raft import DescribeQuorumRequest
 from odradek.proto.slices import Steps, collect, in_order, release, run
+from odradek.raft.core.status import CAUGHT_UP_MS
 from odradek.v1 import cluster_service_pb2 as pb
 
-CAUGHT_UP_MS: Final = 1_000
-"""A voter that had all committed entries so recently counts as current."""
+_VOTER_TIMEOUT_S: Final = 2.0
+_ELECTION_S: Final = 4.0
+"""How long `ask_voters` waits for an active controller."""
 
 
 async def get_cluster(call: Call, request: pb.GetClusterRequest) -> pb.GetClusterResponse:
@@ -81,7 +87,12 @@ def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
 async def get_quorum(call: Call, request: pb.GetQuorumRequest) -> pb.GetQuorumResponse:
     asked = DescribeQuorumRequest()
     asked.topics = [asked.TopicData(topic_name="__cluster_metadata", partitions=[asked.PartitionData()])]
-    response = await call.ask(asked)
+    if request.ask_voters:
+        response = await call.node.calls.call(call.context, asked, min(after(_ELECTION_S), call.give_up_s))
+        if response.error_code in (ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT):
+            return await _without_leader(call)
+    else:
+        response = await call.ask(asked)
     check(response.error_code)
     quorum = response.topics[0].partitions[0]
     # The leader reports its own time as its last fetch. The clock of this node may differ.
@@ -97,7 +108,49 @@ async def get_quorum(call: Call, request: pb.GetQuorumRequest) -> pb.GetQuorumRe
             last_heard_ms=-1 if one.last_fetch_timestamp < 0 else now_ms - one.last_fetch_timestamp,
             current=was_caught_up or one.log_end_offset >= quorum.high_watermark,
         )
+    if request.ask_voters and len(answer.voters) > 1:
+        await _ask_voters(call, [one.node_id for one in answer.voters], answer)
     return answer
+
+
+async def _without_leader(call: Call) -> pb.GetQuorumResponse:
+    """The voters that this node knows of, and which of them answer."""
+    node = call.node
+    if not node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER):
+        raise refused(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "the quorum needs Describe on the cluster")
+    voters = sorted((node.remote_quorum or node.quorum).voters)
+    unheard = [pb.QuorumVoter(node_id=voter, log_end_index=-1, last_heard_ms=-1) for voter in voters]
+    answer = pb.GetQuorumResponse(leader_id=-1, voters=unheard)
+    await _ask_voters(call, voters, answer)
+    return answer
+
+
+async def _ask_voters(call: Call, voters: list[int], answer: pb.GetQuorumResponse) -> None:
+    """Only the leader of a shard knows how far its voters are. The node asks in its own name: the client's
+    permission is checked."""
+    responses = await asyncio.gather(*(_ask_voter(call, voter) for voter in voters))
+    told = {voter: one for voter, one in zip(voters, responses) if not one.error_code and one.has_log}
+    answer.unreachable_voters.extend(voter for voter in voters if voter not in told)
+    for number, known_id in enumerate(call.node.coordinators.leaders()):
+        led = [(voter, one) for voter in told for one in told[voter].shards if one.number == number]
+        if led:
+            leader_id, shard = max(led, key=lambda claim: claim[1].term)
+            answer.shards.add(
+                shard=number, leader_id=leader_id, voters=shard.voters, current_voters=shard.current_voters
+            )
+        elif known_id not in told or told[known_id].tells_shards:
+            answer.shards.add(shard=number, leader_id=-1)
+
+
+async def _ask_voter(call: Call, voter: int) -> FindQuorumResponse:
+    calls, deadline = call.node.calls, after(_VOTER_TIMEOUT_S)
+    response: FindQuorumResponse = await calls.call(calls.own, FindQuorumRequest(), deadline, to=voter)
+    if response.error_code and voter in call.node.image.brokers and after(0) < deadline:
+        # A release without separate roles does not know the request, and closes the connection.
+        versions = await calls.call(calls.own, ApiVersionsRequest(), deadline, to=voter, version=0)
+        if not versions.error_code:
+            return FindQuorumResponse(has_log=True)
+    return response
 
 
 async def list_reassignments(

@@ -167,6 +167,11 @@ class RemoteQuorum:
             )
         return response
 
+    @property
+    def voters(self) -> frozenset[int]:
+        """As the settings name them, and the controllers last did."""
+        return frozenset(node_id for node_id in self._addresses if node_id >= 0)
+
     def _note_voters(self, response: PollControllerResponse, dialled: Address) -> None:
         """The settings count before what a controller says, and the active one says who has left."""
         told = {one.node_id: (one.host, one.port) for one in response.voters}

@@ -5,12 +5,16 @@ Decides nothing; a value to look at, out of date as soon as it is made.
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Final
 
 from .progress import ProgressState
 from .quorum import Configuration
 from .raft import Raft
 from .replication import Replication
 from .types import NO_NODE, Role
+
+CAUGHT_UP_MS: Final = 1_000
+"""A voter that had all committed entries so recently counts as current."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +44,20 @@ class Status:
     last_index: int
     configuration: Configuration
     members: tuple[MemberStatus, ...]
+
+    def current_voters(self, now_ms: int) -> list[int]:
+        """The voters that have answered lately, and have all committed entries or had them lately."""
+
+        def is_recent(time_ms: int | None) -> bool:
+            return time_ms is not None and now_ms - time_ms <= CAUGHT_UP_MS
+
+        return [
+            one.node_id
+            for one in self.members
+            if one.is_voter
+            and (one.answers or is_recent(one.last_contact_ms))
+            and (one.match_index >= self.commit_index or is_recent(one.last_caught_up_ms))
+        ]
 
 
 def status_of(raft: Raft, applied_index: int, now_ms: int) -> Status:

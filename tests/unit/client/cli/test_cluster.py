@@ -2,6 +2,7 @@ import json
 
 import pytest
 import yaml
+from tests.unit.client.cli.conftest import running_node
 
 from odradek.client.cli import exits
 
@@ -13,6 +14,10 @@ def test_a_cluster_of_one(odradek, server):
     assert info["controller"] == 1 and f"GRPC://{server}" in info["nodes"][0]["listeners"]
     health = odradek("cluster", "health", "-o", "yaml")
     assert health.code == exits.OK and yaml.safe_load(health.out)["healthy"] is True
+    without = odradek("cluster", "health", "--without", "1", "-o", "json")
+    assert without.code == exits.FAILED
+    assert "c-topic/0" in json.loads(without.out)["without"]["offline_partitions"]
+    assert odradek("cluster", "health", "--without", "9").code == exits.NOT_FOUND
     assert json.loads(odradek("cluster", "brokers", "-o", "json").out)[0]["node"] == 1
     quorum = json.loads(odradek("cluster", "quorum", "-o", "json").out)
     assert quorum["voters"][0]["leader"] is True
@@ -44,3 +49,12 @@ def test_a_cluster_of_one(odradek, server):
 def test_moves_and_elections(odradek, arguments, code):
     odradek("topic", "create", "c-moves", "-p", "2", "--if-not-exists")
     assert odradek("cluster", *arguments).code == code
+
+
+def test_health_without_permissions_promises_nothing(alone, tmp_path):
+    authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    with running_node(tmp_path / "node", authorizer) as address:
+        health = alone("cluster", "health", "-s", address, "-o", "json")
+        assert health.code == exits.OK and "cannot tell whether all controllers run" in health.err
+        assert json.loads(health.out)["nodes_that_may_stop"] is None
+        assert alone("cluster", "health", "-s", address, "--without", "1").code == exits.DENIED

@@ -15,7 +15,7 @@ from odradek.client.cli import exits
 _CHILD = "import sys; from odradek.node.cli import main; sys.exit(main())"
 
 
-def _at_terminal(server, answer, *arguments):
+def at_terminal(server, answer, *arguments):
     """The exit code, and what a command printed whose question gets this answer."""
     terminal, inner = pty.openpty()
     environ = {**os.environ, "ODRADEK_SERVER": server}
@@ -52,7 +52,7 @@ def test_a_terminal_is_asked(odradek, server):
         (b"y\n", exits.OK),
     ):
         assert odradek("topic", "describe", "asked").out.splitlines()[-1].split()[-2:] == ["0", "3"]
-        ended, printed = _at_terminal(server, answer, *trim)
+        ended, printed = at_terminal(server, answer, *trim)
         assert ended == code, printed
         assert re.search(
             r"asked/1 +0 +1 +2 +2026-01-31T00:00:00.000Z +2026-02-01T00:00:00.000Z\n"

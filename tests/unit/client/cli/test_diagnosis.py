@@ -192,3 +192,14 @@ def test_clocks():
 def test_what_is_not_known_is_a_note_and_the_worst_comes_first():
     found = diagnose(_with(unknown=("Could not look at x.",), controller_id=-1))
     assert [one.severity for one in found] == ["critical", "note"]
+
+
+@pytest.mark.parametrize(
+    ("replicas", "min_in_sync", "problem"),
+    [((1,), 1, "one replica"), ((1, 2), 2, "no more replicas than min.insync.replicas")],
+)
+def test_a_topic_that_cannot_lose_a_node(replicas, min_in_sync, problem):
+    partitions = tuple(PartitionFact("thin", at, 1, replicas, replicas, min_in_sync) for at in (0, 1))
+    found = _only(_with(partitions=(*HEALTHY.partitions, *partitions)))
+    assert (found.severity, found.subject) == ("warning", "thin") and problem in found.problem
+    assert not diagnose(_with(partitions=partitions, nodes=HEALTHY.nodes[:1]))

@@ -157,6 +157,17 @@ def find_quorum(
                 context.listener, node.image.controllers
             ).items()
         ],
+        tells_shards=True,
+        shards=[
+            FindQuorumResponse.Shard(
+                number=number,
+                term=status.term,
+                voters=sorted(status.configuration.voters),
+                current_voters=status.current_voters(node.monotonic_ms()),
+            )
+            for number, group in enumerate(quorum.shards)
+            if (status := group.status()).members
+        ],
     )
 
 

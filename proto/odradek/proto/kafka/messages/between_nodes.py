@@ -94,7 +94,7 @@ class ReadIndexResponse(Message, key=10003, versions="0", flexible="0+"):
 
 
 class FindQuorumRequest(Message, key=10004, versions="0", flexible="0+"):
-    """A controller asks another one which quorum it belongs to."""
+    """A node asks a controller which quorum it belongs to."""
 
 
 class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
@@ -102,6 +102,12 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
         node_id: int = int32("0+")
         host: str = string("0+")
         port: int = int32("0+")
+
+    class Shard(Struct):
+        number: int = int32("0+")
+        term: int = int64("0+")
+        voters: list[int] = array(int32, "0+")
+        current_voters: list[int] = array(int32, "0+")
 
     error_code: int = int16("0+")
     node_id: int = int32("0+")
@@ -114,3 +120,7 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     voters: list[int] = array(int32, "0+")
     """Without a log: those that it would found a quorum with."""
     controllers: list[Controller] = array("Controller", "0+")
+    tells_shards: bool = boolean("0+", tag=0)
+    """False from an earlier release."""
+    shards: list[Shard] = array("Shard", "0+", tag=1)
+    """The coordinator shards that it leads."""

@@ -1,0 +1,119 @@
+"""`odradek cluster health`: whether every node works, and which nodes may stop. `margins` decides the latter."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+from typing import Any, Final, NamedTuple
+
+from odradek.client.admin import Admin
+from odradek.client.cli import exits
+from odradek.client.cli.commands import complain, open_admin, show
+from odradek.client.cli.diagnosis import VOTER_SILENT_MS, PartitionFact, few
+from odradek.client.cli.margins import METADATA, Loss, RaftGroupFact, lagging_voters, loss_without
+from odradek.client.cli.placement import cluster_counts, partition_facts
+from odradek.client.cli.rendering import properties
+from odradek.client.descriptions import Cluster, QuorumProbe
+from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
+
+_QUORUM_TIMEOUT_S: Final = 10.0
+#: A shard that moves to another leader has none for a moment.
+_PROBES, _PROBE_PAUSE_S = 3, 0.25
+
+
+class _Voters(NamedTuple):
+    groups: list[RaftGroupFact]
+    down: set[int]
+
+
+async def health(options: argparse.Namespace) -> int:
+    voters, partitions = _Voters([], set()), None
+    async with open_admin(options) as admin:
+        cluster = await admin.get_cluster()
+        try:
+            voters = await _voters(admin)
+            cluster = await admin.get_cluster()  # the voters may have elected a leader meanwhile
+            partitions = await _partitions(admin, cluster)
+        except AccessDeniedError as error:
+            if options.without is not None:
+                raise
+            # The counts need no permission, and scripts rely on that.
+            unknown = "which nodes may stop" if voters.groups else "whether all controllers run"
+            complain(f"cannot tell {unknown}: {error.message or error.reason}")
+    groups = voters.groups
+    nodes = sorted({node.node_id for node in cluster.nodes}.union(*(one.voters for one in groups)))
+    down = sorted(voters.down | {node.node_id for node in cluster.nodes if not node.alive})
+    lagging, leaderless = lagging_voters(groups, down), [one.name for one in groups if not one.current]
+    counts = cluster_counts(cluster)
+    troubles = [down, lagging, leaderless, *(counts[name] for name in counts if name.endswith("_partitions"))]
+    losses = {node: loss_without(node, down, groups, partitions or ()) for node in nodes}
+    may_stop = [node for node in nodes if node not in down and not any(losses[node])]
+    data: dict[str, Any] = {
+        "healthy": cluster.controller_id >= 0 and not any(troubles),
+        "nodes_down": down,
+        "controllers_lagging": lagging,
+        "quorums_without_leader": leaderless,
+        "any_node_may_stop": None if partitions is None else not any(map(any, losses.values())),
+        "nodes_that_may_stop": None if partitions is None else may_stop,
+        **counts,
+    }
+    if options.without is None:
+        show(options, data, [properties(data)])
+        return exits.OK if data["healthy"] else exits.FAILED
+    # Without a leader of the metadata, a node that is only a controller may be unknown.
+    if options.without not in nodes and METADATA not in leaderless:
+        known = ", ".join(map(str, nodes))
+        raise exits.CommandError(
+            f"there is no node {options.without}: the nodes are {known}", exits.NOT_FOUND
+        )
+    return _show_loss(options, data, loss_without(options.without, down, groups, partitions or ()))
+
+
+def _show_loss(options: argparse.Namespace, data: dict[str, Any], loss: Loss) -> int:
+    answer = {"node": options.without, "may_stop": not any(loss)}
+    short = {name: few(names) or None for name, names in loss._asdict().items()}
+    tables = [properties(data), properties(answer | short)]
+    show(options, {**data, "without": answer | loss._asdict()}, tables)
+    return exits.OK if answer["may_stop"] else exits.FAILED
+
+
+async def _voters(admin: Admin) -> _Voters:
+    try:
+        async with asyncio.timeout(_QUORUM_TIMEOUT_S):
+            found = _voters_of(await admin.probe_quorum())
+            for _ in range(_PROBES - 1):
+                if found.down or all(one.current and one.current == one.voters for one in found.groups):
+                    break
+                await asyncio.sleep(_PROBE_PAUSE_S)
+                found = _voters_of(await admin.probe_quorum())
+    except (NodeUnavailableError, CallTimeoutError, TimeoutError):
+        return _Voters([RaftGroupFact(METADATA)], set())
+    return found
+
+
+def _voters_of(probe: QuorumProbe) -> _Voters:
+    """A node of an earlier release asks no voters. Then only their silence shows that they are down."""
+    voters = probe.quorum.voters
+    silent = {one.node_id for one in voters if not 0 <= one.last_heard_ms <= VOTER_SILENT_MS}
+    if probe.quorum.leader_id < 0:  # then nobody hears of anybody
+        silent.clear()
+    metadata = RaftGroupFact(
+        METADATA, {one.node_id for one in voters}, {one.node_id for one in voters if one.current}
+    )
+    shards = [
+        RaftGroupFact(f"shard {one.shard}", set(one.voters), set(one.current_voters)) for one in probe.shards
+    ]
+    return _Voters([metadata, *shards], silent | set(probe.unreachable_voters))
+
+
+async def _partitions(admin: Admin, cluster: Cluster) -> tuple[PartitionFact, ...]:
+    """Raises AccessDeniedError unless all is known of them: a node may stop only if no topic needs it."""
+    found = await partition_facts(admin)
+    # Topics may have been deleted since the count.
+    if len(found) < cluster.partition_count and len(found) < (await admin.get_cluster()).partition_count:
+        raise AccessDeniedError("TOPIC_AUTHORIZATION_FAILED", "this user lacks Describe on some topics")
+    if unknown := sorted({one.topic for one in found if one.min_in_sync is None}):
+        raise AccessDeniedError(
+            "TOPIC_AUTHORIZATION_FAILED", f"this user lacks DescribeConfigs on {few(unknown)}"
+        )
+    return found

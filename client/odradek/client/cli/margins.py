@@ -1,0 +1,49 @@
+"""What a cluster loses when a node stops: the majority of a Raft group, or partitions. Pure: no network, no clock."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
+
+from odradek.client.cli.diagnosis import PartitionFact
+
+METADATA = "metadata"
+
+
+class RaftGroupFact(NamedTuple):
+    """`current` are the voters that follow the leader closely. A group without a leader has none."""
+
+    name: str
+    voters: Collection[int] = ()
+    current: Collection[int] = ()
+
+
+class Loss(NamedTuple):
+    """What does not work without a node, by name."""
+
+    without_majority: list[str]
+    offline_partitions: list[str]
+    under_min_in_sync_partitions: list[str]
+
+
+def loss_without(
+    node: int, down: Collection[int], groups: Iterable[RaftGroupFact], partitions: Iterable[PartitionFact]
+) -> Loss:
+    """Partitions without a replica on the node do not count, whatever their state. A replica or a voter that is
+    catching up does not count as a substitute."""
+    gone = {node, *down}
+    loss = Loss([one.name for one in groups if 2 * len(set(one.current) - gone) <= len(one.voters)], [], [])
+    for one in partitions:
+        if node in one.replicas:
+            left = len(set(one.in_sync_replicas) - gone)
+            if not left or one.leader_id < 0:
+                loss.offline_partitions.append(one.name)
+            elif left < (one.min_in_sync or 1):
+                loss.under_min_in_sync_partitions.append(one.name)
+    return loss
+
+
+def lagging_voters(groups: Sequence[RaftGroupFact], down: Collection[int]) -> list[int]:
+    """The voters that run, and are behind the leader of any group."""
+    behind = {voter for one in groups if one.current for voter in one.voters if voter not in one.current}
+    return sorted(behind - set(down))
