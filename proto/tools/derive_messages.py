@@ -114,6 +114,10 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "WriteTxnMarkersRequest": [
         {"name": "AreNumbered", "type": "bool", "versions": "1+", "taggedVersions": "1+", "tag": 10_000},
     ],
+    # For a follower that gets records from below it: the fields of `storage/purge_point`.
+    "FetchResponse.PartitionData": [
+        {"name": "PurgePoint", "type": "[]int64", "versions": "12+", "taggedVersions": "12+", "tag": 10_000},
+    ],
     # For the gRPC API. The responses have these fields only on request, so no Kafka client gets them.
     "DescribeGroupsRequest": [
         {
@@ -148,8 +152,8 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         {"name": "Shards", "type": "[]int32", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},
     ],
 }
-"""What nodes tell each other beyond Kafka's definitions, by message. Always tagged, with tags from 10,000 on: a node of
-an earlier release skips such a field. A tag is never given to another field."""
+"""What nodes tell each other beyond Kafka's definitions, by message or structure. Always tagged, with tags from 10,000
+on: a node of an earlier release skips such a field. A tag is never given to another field."""
 
 SPECIFIERS = {"bool": "boolean", "bytes": "octets", "records": "record_batches"}
 PYTHON_TYPES = {"bool": "bool", "string": "str", "bytes": "bytes", "uuid": "bytes", "float64": "float"}
@@ -173,8 +177,11 @@ def read_definitions(jar: Path) -> dict[str, Facts]:
                 text = "\n".join(line for line in lines if not line.lstrip().startswith("//"))
                 definition = json.loads(re.sub(r'(?m)\s//[^"\n]*$', "", text))
                 if definition["validVersions"] != "none":
-                    definition["fields"] += OWN_FIELDS.get(definition["name"], [])
-                    found[definition["name"]] = definition
+                    name = definition["name"]
+                    definition["fields"] += OWN_FIELDS.get(name, [])
+                    for inner in structures(definition):
+                        inner["fields"] += OWN_FIELDS.get(f"{name}.{inner['name']}", [])
+                    found[name] = definition
     return found
 
 

@@ -1,4 +1,4 @@
-"""Compaction on three nodes: a replica that was away, and one that is rebuilt, end with the leader's table."""
+"""Compaction on three nodes: a replica that was away, is rebuilt or has an old log ends with the leader's table."""
 
 from __future__ import annotations
 
@@ -45,6 +45,8 @@ def test_no_replica_keeps_a_deleted_key(tmp_path):
         )
         away = cluster.leader_of(TOPIC)
         cluster.stop(away)
+        folder = cluster.nodes[away].folder / "data" / f"{TOPIC}-0"
+        shutil.copytree(folder, tmp_path / "old")
         put(cluster, TOPIC, [(b"gone", None), *[(b"hot", b"2")] * 99])
         await_stored(cluster.running, [(1, b"kept", b"1"), (100, b"gone", None), (199, b"hot", b"2")])
         put(cluster, TOPIC, [(b"hot", b"3")])
@@ -54,9 +56,12 @@ def test_no_replica_keeps_a_deleted_key(tmp_path):
         wanted = [(1, b"kept", b"1"), (200, b"hot", b"3")]
         await_stored(cluster.nodes, wanted)
 
-        cluster.stop(away)
-        shutil.rmtree(cluster.nodes[away].folder / "data" / f"{TOPIC}-0")
-        cluster.start([away])
-        cluster.await_in_sync({TOPIC: 1}, 3)
-        await_stored([away], wanted)
+        for is_restored in (False, True):
+            cluster.stop(away)
+            shutil.rmtree(folder)
+            if is_restored:
+                shutil.copytree(tmp_path / "old", folder)
+            cluster.start([away])
+            cluster.await_in_sync({TOPIC: 1}, 3)
+            await_stored([away], wanted)
         assert read_table(cluster, TOPIC) == wanted

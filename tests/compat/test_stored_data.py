@@ -2,8 +2,8 @@
 
 `stored/format-N.tar.xz` is the data directory of a node, written by the last release with data format N. That node was
 stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop.
-That of format 3 has a transaction too, which committed the same offsets again. A change of the format adds the file of
-the one before.
+That of format 3 has a transaction too, which committed the same offsets again. That of format 4 also has a user, and a
+compacted topic whose tombstone is gone. A change of the format adds the file of the one before.
 """
 
 from __future__ import annotations
@@ -19,6 +19,9 @@ from tests.compat.clusters import until
 from tests.compat.compacted import configure, put, read_table
 from tests.compat.servers import Odradek, Server
 from tests.compat.test_durability import read_all
+
+from odradek.storage.os_disk import OsDisk
+from odradek.storage.purge_point import read_purge_point
 
 STORED = sorted((Path(__file__).parent / "stored").glob("format-*.tar.xz"))
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
@@ -96,9 +99,20 @@ def test_a_user_is_added_to_the_metadata_of_an_earlier_release(archive: Path, tm
         check(node)
 
 
+def test_a_log_that_an_earlier_release_has_compacted_counts_as_purged(tmp_path: Path) -> None:
+    with tarfile.open(STORED[3]) as stored:
+        stored.extractall(tmp_path / "data", filter="data")
+    with Server(Odradek(), tmp_path) as node:
+        node.start()
+        put(node, "table", [(b"new", b"1")])
+    assert read_purge_point(OsDisk(), f"{tmp_path}/data/table-0").offset == 100
+
+
 def check(node: Server) -> None:
     topics = confluent.admin(node).list_topics(timeout=30).topics
     topics.pop("__transaction_state", None)
+    if topics.pop("table", None):
+        assert read_table(node, "table") == [(1, b"kept", b"1"), (98, b"hot", b"1")]
     assert {name: len(topic.partitions) for name, topic in topics.items()} == {
         "__consumer_offsets": 8,
         "orders": 2,

@@ -189,6 +189,8 @@ def _check_after_start(storage, wanted, end=48):
     commit(log)
     assert (log.log_end_offset, log.damaged_offset, log.offsets.last_stable) == (end, -1, end)
     assert table(read_committed(log)) == wanted
+    if (1, b"-3") not in [(one.offset, one.key) for one in read_committed(log)] and not log.log_start_offset:
+        assert log.purge_point.offset > 1 or end != 48, "the purge point is durable before the purge"
     for now_ms in (NOW_MS + RETENTION_MS, NOW_MS + 3 * RETENTION_MS):
         compact(log, now_ms)
     assert read_committed(log) == sorted(wanted.values())

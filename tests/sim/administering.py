@@ -8,8 +8,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 
 from tests.sim.client import Client, Unanswered
+from tests.sim.cluster import Cluster, Node
+from tests.sim.faults import Nemesis
 from tests.sim.history import History, TopicPartition
 from tests.sim.verdict import Verdict
 
@@ -110,18 +114,35 @@ class Administrator:
         random = self.client.random
         topic, index = random.choice(self._partitions)
         replicas = random.sample(self._nodes, random.choice([2, 3, 3]) if len(self._nodes) > 2 else 2)
-        part = AlterPartitionReassignmentsRequest.ReassignablePartition(
-            partition_index=index, replicas=replicas
-        )
-        moved = AlterPartitionReassignmentsRequest.ReassignableTopic(name=topic, partitions=[part])
-        request = AlterPartitionReassignmentsRequest(timeout_ms=_TIMEOUT_MS, topics=[moved])
-        response = await self.client.ask(
-            self.client.any_address(), request, 1, AlterPartitionReassignmentsResponse
-        )
-        error = response.error_code
-        if not error:
-            error = response.responses[0].partitions[0].error_code
-        self._verdict.count(f"move replicas {E(error).name}")
+        error = await _reassign(self.client, (topic, index), replicas)
+        self._verdict.count(f"move replicas {error.name}")
+
+
+async def _reassign(client: Client, tp: TopicPartition, replicas: list[int]) -> E:
+    part = AlterPartitionReassignmentsRequest.ReassignablePartition(partition_index=tp[1], replicas=replicas)
+    moved = AlterPartitionReassignmentsRequest.ReassignableTopic(name=tp[0], partitions=[part])
+    request = AlterPartitionReassignmentsRequest(timeout_ms=_TIMEOUT_MS, topics=[moved])
+    response = await client.ask(client.any_address(), request, 1, AlterPartitionReassignmentsResponse)
+    return E(response.error_code or response.responses[0].partitions[0].error_code)
+
+
+async def move_away_and_back(cluster: Cluster, nemesis: Nemesis, tp: TopicPartition, client: Client) -> None:
+    """Kills a broker, and takes the partition from it for a while. It stays down until the faults end."""
+
+    async def move(nodes: list[Node]) -> None:
+        while True:
+            with suppress(Unanswered):
+                if not await _reassign(client, tp, [node.node_id for node in nodes]):
+                    return
+            await client.pause()
+
+    await client.pause(1_000, 2_500)
+    away = client.random.choice(cluster.brokers)
+    others = [node for node in cluster.brokers if node is not away]
+    cluster.scheduler.after(0, partial(nemesis.keep_down, away))
+    await move(others)
+    await client.pause(4_000, 6_000)
+    await move([*others, away])
 
 
 def _was_carried_out_once(began_s: float) -> bool:

@@ -11,6 +11,7 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Final
 
+from tests.sim.administering import move_away_and_back
 from tests.sim.disk import DiskHealth
 from tests.sim.ledger import STATE
 from tests.sim.wal_watch import WalWatch
@@ -162,6 +163,23 @@ def impatient_clients(world: World, _: Random) -> None:
     world.nemesis.kinds += [world.nemesis.freeze, world.nemesis.hold_one_connection]
 
 
+def moves_while_down(world: World, random: Random) -> None:
+    """The compacted partition is moved away from a node that is down, and back before that node starts."""
+    if len(world.cluster.brokers) != 3 or not world.operator.is_idle or world.nemesis.at_start:
+        return
+    transactions(world, random)
+    world.topic_configs[STATE] |= {
+        "segment.ms": "100",
+        "min.cleanable.dirty.ratio": "0.01",
+        "delete.retention.ms": "300",
+    }
+    for node in world.cluster.nodes:
+        world.cluster.settings_of[node.node_id]["log.cleaner.dedupe.buffer.size"] = "1000000"
+    world.ledger.has_short_lived_keys = True
+    moves = partial(move_away_and_back, world.cluster, world.nemesis, (STATE, 0))
+    world.nemesis.at_start.append(partial(world.add_client, "mover", moves))
+
+
 CONDITIONS: Final[dict[Condition, float]] = {
     separate_roles: 0.15,
     metadata_folder: 0.25,
@@ -175,6 +193,7 @@ CONDITIONS: Final[dict[Condition, float]] = {
     paused_controllers: 0.5,
     transactions: 0.4,
     impatient_clients: 0.25,
+    moves_while_down: 0.12,
 }
 """Each with the share of seeds that have it."""
 

@@ -42,6 +42,7 @@ class Nemesis:
         self.at_start: list[Callable[[], None]] = []
         self.lasting: dict[int, DiskHealth] = {}
         """By node: what is wrong with its disk until `mend_disks`, whatever else is mended."""
+        self._kept_down: Node | None = None
         self._cluster = cluster
         self._verdict = verdict
         self._random = random
@@ -125,6 +126,13 @@ class Nemesis:
             node.kill()
             self.start_soon(node)
 
+    def keep_down(self, node: Node) -> None:
+        """Until `heal`."""
+        if not self.is_over:
+            self._kept_down = node
+            if node.is_running:
+                node.kill()
+
     def cut_power(self, node: Node) -> None:
         if not self.may_cut_power(node):
             self.kill(node)
@@ -163,7 +171,7 @@ class Nemesis:
         def start() -> None:
             if node.is_stopping:
                 self.start_soon(node)
-            elif not node.is_running:
+            elif not node.is_running and (self.is_over or node is not self._kept_down):
                 node.start()
 
         self._cluster.scheduler.after(delay_us or self._random.randint(*_RESTART_US), start)

@@ -46,6 +46,9 @@ class Ledger:
         self._transactions = {}  # by transactional id, in the order of their serial numbers
         self._writes = {tp: [] for tp in PARTITIONS}
         self._reads = []
+        self.has_short_lived_keys = False
+        """Keys that get one value and later one tombstone. No later record hides that a replica has missed it."""
+        self._short_lived = []
 
     def begin(self, name):
         earlier = self._transactions.setdefault(name, [])
@@ -55,7 +58,12 @@ class Ledger:
     def new_write(self, transaction, tp, random):
         value = f"{transaction.name} {transaction.serial}.{len(transaction.writes)}".encode()
         is_tombstone = tp[0] == STATE and random.random() < 0.2
-        write = Write(transaction, tp, random.choice(_KEYS), None if is_tombstone else value)
+        key = random.choice(_KEYS)
+        if tp[0] == STATE and self.has_short_lived_keys and random.random() < 0.6:
+            is_tombstone = len(self._short_lived) > 4
+            key = self._short_lived.pop(0) if is_tombstone else value
+            self._short_lived += [] if is_tombstone else [key]
+        write = Write(transaction, tp, key, None if is_tombstone else value)
         transaction.writes.append(write)
         self._writes[tp].append(write)
         return write

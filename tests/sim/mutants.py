@@ -120,6 +120,7 @@ MUTANTS = [
     Mutant(transactions.compaction_keeps_the_first_record_of_a_key, 40, conditions=("transactions",)),
     Mutant(transactions.compaction_forgets_the_values_before_a_tombstone, 40, conditions=("transactions",)),
     Mutant(transactions.markers_go_before_their_records, 40, conditions=("transactions",)),
+    Mutant(transactions.follower_copies_past_a_purge, 20, conditions=("moves_while_down",)),
     Mutant(
         transactions.stale_coordinator_answers_alone,
         scenario=f"{_HANDLERS}::test_a_replaced_coordinator_confirms_no_commit",

@@ -13,6 +13,7 @@ from odradek.node.coordinator.transaction import states
 from odradek.node.coordinator.transaction.shard import TransactionShard
 from odradek.node.kafka_api import session
 from odradek.node.kafka_api.handlers import markers, transactions
+from odradek.node.partition.partition import Partition
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import finish
@@ -149,7 +150,11 @@ def pending_offsets_missing_in_snapshots(patch):
 
 
 def compaction_keeps_aborted_records_as_latest(patch):
-    patch.setattr(BatchCleaner, "_is_aborted", lambda self, header: False)
+    def is_aborted(self, header):
+        return False
+        yield
+
+    patch.setattr(BatchCleaner, "_is_aborted", is_aborted)
 
 
 def compaction_passes_the_last_stable_offset(patch):
@@ -186,6 +191,10 @@ def markers_go_before_their_records(patch):
         yield
 
     patch.setattr(BatchCleaner, "_clean_marker", clean_marker)
+
+
+def follower_copies_past_a_purge(patch):
+    patch.setattr(Partition, "purge_point_for", lambda self, follower_id, fetch_offset: None)
 
 
 # -- guards that a single test shows

@@ -183,6 +183,11 @@ class World:
         self._spawn(client.loop, producer.run, self.producing)
         return producer
 
+    def add_client(self, name: str, work: Work) -> None:
+        """`read_back` waits for its end."""
+        client = self.new_client(name)
+        self._spawn(client.loop, partial(work, client), self.administering)
+
     def add_member(self) -> None:
         """One more in the group."""
         self._members_made += 1

@@ -64,6 +64,8 @@ class BatchCleaner:
         self.mapped_end = first_dirty
         self.horizon_ms = NEVER
         """The earliest of those that were kept."""
+        self.purged_end = 0
+        """The offset after the last batch that has lost a tombstone or marker to its delete horizon."""
         self._next_mark = 0
         self._unmarked: set[int] = set()  # producers with a kept batch whose marker is still to come
         self._window = range(0)
@@ -72,7 +74,8 @@ class BatchCleaner:
     def add_keys(self, header: BatchHeader, batch: bytes) -> Chores:
         """The next dirty batch."""
         self.mapped_end = header.base_offset + header.last_offset_delta + 1
-        if header.attributes & CONTROL or (header.attributes & TRANSACTIONAL and self._is_aborted(header)):
+        attributes = header.attributes
+        if attributes & CONTROL or (attributes & TRANSACTIONAL and (yield from self._is_aborted(header))):
             return
         _, keys, marks = yield from self._decode(header, batch)
         if len(keys) <= STEP_RECORDS:
@@ -87,7 +90,7 @@ class BatchCleaner:
         attributes, count, data = header.attributes, header.record_count, None
         if attributes & CONTROL:
             return (yield from self._clean_marker(header, batch))
-        if attributes & TRANSACTIONAL and self._is_aborted(header):
+        if attributes & TRANSACTIONAL and (yield from self._is_aborted(header)):
             marks = bytearray()
         elif header.base_offset >= self.mapped_end:
             marks = bytearray([VALUE]) * count
@@ -100,7 +103,8 @@ class BatchCleaner:
                 if at:
                     yield None
                 self.keys.drop_replaced(keys[at : at + STEP_RECORDS], marks, at)
-            if self._has_expired(header):
+            if self._has_expired(header) and TOMBSTONE in marks:
+                self.purged_end = header.last_offset + 1
                 marks = marks.replace(bytes([TOMBSTONE]), bytes([DROP]))
         kept = len(marks) - marks.count(DROP)
         if not kept and not self._is_among_last(header):
@@ -121,6 +125,7 @@ class BatchCleaner:
         if entry is not None and entry.epoch == header.producer_epoch and not entry.batches:
             return batch
         if self._has_expired(header) or not header.record_count:
+            self.purged_end = header.last_offset + 1
             return None
         return (yield from self._rewrite(header, batch, None, bytearray([TOMBSTONE])))
 
@@ -133,11 +138,13 @@ class BatchCleaner:
             return False
         return header.base_offset + header.last_offset_delta >= entry.batches[0].last_offset
 
-    def _is_aborted(self, header: BatchHeader) -> bool:
+    def _is_aborted(self, header: BatchHeader) -> Work[bool]:
         offset = header.base_offset
         if offset not in self._window:
             self._window, self._aborts = range(offset, offset + _ABORTS_WINDOW), {}
-            for producer_id, first, marker in self._log.producers.aborted(offset, self._window.stop):
+            while (aborted := self._log.producers.aborted(offset, self._window.stop)) is None:
+                yield from self._log.producers.rebuild_index()
+            for producer_id, first, marker in aborted:
                 self._aborts.setdefault(producer_id, []).append(range(first, marker))
         return any(offset in txn for txn in self._aborts.get(header.producer_id, ()))
 

@@ -150,12 +150,13 @@ class Compaction:
             yield from self._clean(cleaner, left.popleft(), output)
             if not left or not self._may_merge(output.segment, left[0]):
                 break
-        yield from output.swap(self.now_ms)
         old, horizon_ms = self._local.cleaned, cleaner.horizon_ms
-        first_dirty = max(old.first_dirty, min(output.segment.next_offset, cleaner.mapped_end))
-        yield from output.save_checkpoint(
-            Cleaned(first_dirty, min(old.horizon_ms, horizon_ms) if left else horizon_ms)
-        )
+        first_dirty = max(old.first_dirty, min(output.end_offset, cleaner.mapped_end))
+        cleaned = Cleaned(first_dirty, min(old.horizon_ms, horizon_ms) if left else horizon_ms)
+        purge_point = None
+        if cleaner.purged_end > output.segment.base_offset:
+            purge_point = self._local.purge_point.after_purge(cleaner.purged_end, self.now_ms)
+        yield from output.swap(self.now_ms, cleaned, purge_point)
         self._output = None
 
     def _may_merge(self, output: Segment, segment: Segment) -> bool:

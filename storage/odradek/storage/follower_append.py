@@ -11,6 +11,7 @@ from odradek.storage.batch_validator import Rejected, validate_follower
 from odradek.storage.disk import Buffer, DiskError
 from odradek.storage.gaps import from_offset
 from odradek.storage.local_log import LocalLog
+from odradek.storage.purge_point import PurgePoint
 
 if TYPE_CHECKING:
     from odradek.storage.log import PartitionLog
@@ -52,3 +53,20 @@ def append_fetched(
     log.update_first_unstable()
     log.after_append(local, found.size, now_ms, bulk)
     return AppendResult(ErrorCode.NONE, first.base_offset, last.last_offset, -1, log.offsets.log_start)
+
+
+def set_purge_point(log: PartitionLog, point: PurgePoint) -> ErrorCode:
+    """Give the log the purge point under which it copies the next records. Waits for the disk."""
+    local = log.load()
+    if local is None:
+        return ErrorCode.KAFKA_STORAGE_ERROR
+    try:
+        local.create_directory()
+        log.home.disk.sync_dir(
+            local.path
+        )  # segments that were cut off must not return under this purge point
+        local.write_purge_point(point, sync=True)
+    except DiskError as error:
+        return log.home.on_write_error(error)
+    local.purge_point = point
+    return ErrorCode.NONE

@@ -29,6 +29,7 @@ from odradek.storage.flusher import NameSync
 from odradek.storage.local_log import LocalLog
 from odradek.storage.log import PartitionLog
 from odradek.storage.log_dir import FUTURE_SUFFIX, MOVED, LogDir
+from odradek.storage.purge_point import PURGE_POINT
 from odradek.storage.recovery import SEGMENT_FILES
 from odradek.storage.segment import Segment, segment_name
 
@@ -38,7 +39,7 @@ TAIL_BYTES_MAX: Final = 256 * 1024
 _CHUNK_BYTES: Final = 256 * 1024
 _SEGMENTS_PER_STEP: Final = 4
 _SMALL_FILES: Final = (*SEGMENT_FILES[1:], ".snapshot")
-_SYNCED_FILES: Final = (".snapshot", LEADER_EPOCHS)
+_SYNCED_FILES: Final = (".snapshot", LEADER_EPOCHS, PURGE_POINT)
 
 
 class SourceGoneError(Exception):
@@ -265,7 +266,7 @@ class FutureLog:
         whole = set(map(segment_name, self._whole))
         for name in self._files(source):
             if name.partition(".")[0] not in whole and name.endswith(
-                (*_SMALL_FILES, LEADER_EPOCHS, CLEANER_CHECKPOINT)
+                (*_SMALL_FILES, *_SYNCED_FILES, CLEANER_CHECKPOINT)
             ):
                 self._copy_small(f"{source}/{name}", f"{self.path}/{name}", sync=name.endswith(_SYNCED_FILES))
         metadata = encode_partition_metadata(self.source.topic_id)

@@ -28,6 +28,7 @@ from odradek.storage.gaps import offset_behind_empty
 from odradek.storage.log_config import LogConfig
 from odradek.storage.log_dir import LogDir
 from odradek.storage.partition_offsets import PartitionOffsets
+from odradek.storage.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
 from odradek.storage.recovery import SEGMENT_FILES, LoadedLog
 from odradek.storage.region import Region
 from odradek.storage.retention import NEVER, SegmentSummary
@@ -55,9 +56,11 @@ class LocalLog:
         "has_directory",
         "home",
         "is_compacting",
+        "needs_purge_file",
         "offsets",
         "on_flush",
         "path",
+        "purge_point",
         "segments",
         "swap_mark",
         "swaps",
@@ -71,6 +74,7 @@ class LocalLog:
         topic_id: bytes,
         offsets: PartitionOffsets,
         on_flush: Callable[[], None],
+        is_compacted: bool,
     ) -> None:
         self.home = home
         self.offsets = offsets
@@ -90,6 +94,12 @@ class LocalLog:
         self.ahead: Buffer | None = None
         """The batch whose beginning is in the active file, behind the log end."""
         self.cleaned = found.cleaned
+        may_be_purged = is_compacted or found.was_compacted
+        self.purge_point = found.purge_point or (
+            PurgePoint(self.end_offset) if may_be_purged else NOTHING_PURGED
+        )
+        self.needs_purge_file = may_be_purged and found.purge_point is None
+        """Then the next append writes it, or a later load would count the new records as purged too."""
         self.is_compacting = False
         self.swaps = 0
         """How often compaction has replaced segments."""
@@ -189,6 +199,14 @@ class LocalLog:
         replace_file(self.home.disk, f"{self.path}/{name}", data, sync=False)
         if durable:
             self.sync_file(name)
+
+    def write_purge_point(self, point: PurgePoint, *, sync: bool = False) -> None:
+        """Replace the file; durable on return with `sync`, else before the next offset counts as flushed."""
+        self.create_directory()
+        replace_file(self.home.disk, f"{self.path}/{PURGE_POINT}", point.encode(), sync=sync)
+        if not sync:
+            self.sync_file(PURGE_POINT)
+        self.needs_purge_file = False
 
     def sync_file(self, name: str) -> None:
         """A small file and its name are durable before the next offset counts as flushed."""

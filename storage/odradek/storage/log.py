@@ -32,6 +32,7 @@ from odradek.storage.partition_offsets import PartitionOffsets
 from odradek.storage.producer_entry import ProducerEntry
 from odradek.storage.producer_snapshots import StoredProducers
 from odradek.storage.producer_state import ActiveProducer, GapJudge
+from odradek.storage.purge_point import NOTHING_PURGED, PurgePoint
 from odradek.storage.recovery import load_log
 from odradek.storage.region import Region
 from odradek.storage.retention import NEVER
@@ -162,6 +163,10 @@ class PartitionLog:
         """Leader epoch of the last batch, -1 if there is none."""
         return self.epochs.cache.latest_epoch if self._found() is not None else -1
 
+    @property
+    def purge_point(self) -> PurgePoint:
+        return local.purge_point if (local := self._local or self._found()) else NOTHING_PURGED
+
     def update_first_unstable(self) -> None:
         """The producer state has changed, or the high watermark may have passed a marker."""
         self.offsets.first_unstable = self.producers.state.first_unstable_offset(self.offsets.high_watermark)
@@ -208,7 +213,9 @@ class PartitionLog:
             found = yield from load_log(
                 home, self.name, self.topic_id, interval, now_ms, is_mending=is_mending
             )
-            local = LocalLog(home, found, self.topic_id, self.offsets, self._on_flush)
+            local = LocalLog(
+                home, found, self.topic_id, self.offsets, self._on_flush, self.config.is_compacted
+            )
             is_saved = found.epochs_are_saved
             self.epochs = StoredEpochs(
                 found.epochs, is_saved=is_saved, is_durable=is_saved and found.was_clean
@@ -391,6 +398,8 @@ class PartitionLog:
             roll(local, self.producers, now_ms)
         if local.active.file is None:
             local.open_active()
+        if local.needs_purge_file:
+            local.write_purge_point(local.purge_point)
 
     def after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
         self.producers.unsaved_bytes += size
@@ -430,17 +439,19 @@ class PartitionLog:
             return _STORAGE_ERROR
         return local.read(offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max)
 
-    def aborted_transactions(self, first_offset: int, end_offset: int) -> list[tuple[int, int]] | ErrorCode:
-        """Producer id and first offset of each aborted transaction that overlaps [first_offset, end_offset).
+    def aborted_transactions(self, start: int, end: int) -> list[tuple[int, int]] | ErrorCode | None:
+        """Producer id and first offset of each aborted transaction that overlaps [start, end).
 
         Call it in the same step as `read`: compaction forgets a transaction when it has removed its records.
+        None until `producers.rebuild_index` has replaced a lost file.
         """
         if self._found() is None:
             return _STORAGE_ERROR if self.is_offline else []
         try:
-            return [txn[:2] for txn in self.producers.aborted(first_offset, end_offset)]
+            found = self.producers.aborted(start, end)
         except DiskError as error:
             return self.home.on_error(error)
+        return None if found is None else [txn[:2] for txn in found]
 
     # both ends
 

@@ -15,7 +15,7 @@ from bisect import bisect_left, bisect_right
 from typing import Final
 
 from odradek.proto.kafka.record_batch import BatchHeader
-from odradek.proto.slices import finish
+from odradek.proto.slices import Steps, finish
 from odradek.storage.damage import end_of_whole_batches
 from odradek.storage.disk import Buffer, DiskError, DiskFullError
 from odradek.storage.local_log import LocalLog
@@ -35,12 +35,14 @@ SNAPSHOT_BYTES: Final = 4 * 1024 * 1024
 class StoredProducers:
     """`state` as of the log end. `unsaved_bytes` are those behind the newest snapshot."""
 
-    __slots__ = ("_local", "_snapshots", "aborts", "state", "unsaved_bytes")
+    __slots__ = ("_local", "_rebuild_error", "_rebuilding", "_snapshots", "aborts", "state", "unsaved_bytes")
 
     def __init__(self, found: LoadedLog, local: LocalLog) -> None:
         self._local = local
         self.state, self.aborts = found.producers, found.aborts
         self._snapshots = found.snapshots
+        self._rebuilding: Steps[None] | None = None
+        self._rebuild_error: DiskError | None = None
         self._measure()
         self._write_index()
 
@@ -74,46 +76,60 @@ class StoredProducers:
                     self.aborts.add(self._local.active.base_offset, ended)
         self._write_index()
 
-    def aborted(self, start: int, end: int) -> list[tuple[int, int, int]]:
-        """`TxnIndex.overlapping`. Raises DiskError."""
-        while self.aborts.runs:
-            try:
-                return list(self.aborts.overlapping(start, end))
-            except StaleIndexError as stale:
-                self._rebuild_index(stale.offset)
-        return []
-
-    def _write_index(self) -> None:
-        """Entries that find no room stay in memory, and go with the next ones."""
+    def aborted(self, start: int, end: int) -> list[tuple[int, int, int]] | None:
+        """`TxnIndex.overlapping`. None if a file is lost: ask again after `rebuild_index`. Raises DiskError."""
         try:
-            while self.aborts.runs:
-                try:
-                    return self.aborts.write()
-                except StaleIndexError as stale:
-                    self._rebuild_index(stale.offset)
-        except DiskFullError:
+            return list(self.aborts.overlapping(start, end))
+        except StaleIndexError as stale:
+            if (error := self._rebuild_error) is not None:
+                self._rebuild_error = None
+                raise error from None
+            self._rebuilding = self._rebuilding or self._rebuild(stale.offset)
             return None
-        except DiskError as error:
-            self._local.home.on_error(error)
 
-    def _rebuild_index(self, offset: int) -> None:
-        """Replay the segment that holds `offset`, from the snapshot before it. Raises DiskError."""
+    def rebuild_index(self) -> Steps[None]:
+        """Rebuilds the file that `aborted` has missed. All callers advance the same work, and any may give up."""
+        for _ in self._rebuilding or ():
+            yield
+
+    def _rebuild(self, offset: int) -> Steps[None]:
+        try:
+            yield from self._local.unless_changed(self._replay_segment(offset), None)
+        except DiskError as error:
+            self._rebuild_error = error
+        finally:
+            self._rebuilding = None
+
+    def _replay_segment(self, offset: int) -> Steps[None]:
+        """Takes the entries of the segment that holds `offset` from its batches and the snapshot before it."""
         local = self._local
+        if not local.segments[0].base_offset <= offset < local.end_offset or local.home.error is not None:
+            return
         segments = local.segments.all()[: local.segments.number_of(offset) + 1]
         segment, whole = segments[-1], local.damaged_offset
         start, end = segment.base_offset, segment.next_offset
         local.segments.use(segment)
         if not start <= whole < end:
-            whole = finish(end_of_whole_batches(segment, 0))
+            whole = yield from end_of_whole_batches(segment, 0)
         if whole < end:
             error = CorruptSegmentError(segment.log_path, "damaged, and so is its transaction index")
             local.on_unreadable(whole, error)
             raise error
         log.warning("%s%s is missing or damaged, and is rebuilt from the batches", segment.path, SUFFIX)
         snapshots = self._snapshots[: bisect_right(self._snapshots, start)]
-        _, rebuilt = finish(load_producers(local.home, local.path, segments, snapshots, start))
-        self.aborts.replace(start, end, rebuilt)
+        _, rebuilt = yield from load_producers(local.home, local.path, segments, snapshots, start)
+        self.aborts.replace(start, segment.next_offset, rebuilt)  # the replay has followed the appends
         self._write_index()
+
+    def _write_index(self) -> None:
+        """Entries that find no room stay in memory, and go with the next ones."""
+        try:
+            if self.aborts.runs:
+                self.aborts.write()
+        except DiskFullError:
+            pass
+        except DiskError as error:
+            self._local.home.on_error(error)
 
     @property
     def is_due(self) -> bool:
@@ -158,6 +174,7 @@ class StoredProducers:
                 local.home, local.path, local.segments.all(), kept, local.offsets.log_start
             )
             self.state, self.aborts = finish(replay)
+            self.aborts.forget_segments_before(local.cleaned.first_dirty)
             if had_aborts:
                 self.aborts.trim(local.active.base_offset)
             self._write_index()

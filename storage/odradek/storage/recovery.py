@@ -49,6 +49,7 @@ from odradek.storage.leader_epoch_cache import CorruptCheckpoint, LeaderEpochCac
 from odradek.storage.log_dir import STRAY_SUFFIX, LogDir
 from odradek.storage.producer_replay import load_producers
 from odradek.storage.producer_state import ProducerState
+from odradek.storage.purge_point import PURGE_POINT, PurgePoint, read_purge_point
 from odradek.storage.segment import CorruptSegmentError, Segment, segment_name
 from odradek.storage.segments import Segments
 from odradek.storage.txn_index import TxnIndex
@@ -80,6 +81,10 @@ class LoadedLog(NamedTuple):
     """Where the first loss begins, -1 for none that was found; see `damage`."""
     was_clean: bool = False
     cleaned: Cleaned = NOTHING_CLEANED
+    purge_point: PurgePoint | None = None
+    """None without an intact file."""
+    was_compacted: bool = False
+    """Whether the directory has a file of the cleaner."""
 
 
 class _Listing(NamedTuple):
@@ -90,6 +95,7 @@ class _Listing(NamedTuple):
     """Offsets by which files are named that have no data file beside them."""
     txn_indexes: Collection[int]
     cleaned: Cleaned
+    was_compacted: bool
 
 
 def load_log(
@@ -173,8 +179,9 @@ def _list(home: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
             strays.add(number)
             home.disk.remove(f"{path}/{segment_name(number)}{suffix}")
     cleaned = read_cleaned(home.disk, path) if CLEANER_CHECKPOINT in files else NOTHING_CLEANED
+    has_epochs, was_compacted = LEADER_EPOCHS in files, CLEANER_CHECKPOINT in files or PURGE_POINT in files
     return _Listing(
-        sorted(bases), sorted(snapshots), LEADER_EPOCHS in files, strays, numbers[".txnindex"], cleaned
+        sorted(bases), sorted(snapshots), has_epochs, strays, numbers[".txnindex"], cleaned, was_compacted
     )
 
 
@@ -266,6 +273,8 @@ class _Loader:
             -1 if self._is_mending else min(self._damages, default=-1),
             self._clean,
             cleaned,
+            read_purge_point(self._disk, self._path) if self._listing.was_compacted else None,
+            self._listing.was_compacted,
         )
 
     def _find_damage(self, log_start_offset: int) -> Steps[None]:

@@ -363,9 +363,9 @@ class Segment:
 
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
         """Position and header of each batch from `position` on, up to the first that is not whole or out of place."""
-        size, wanted = self.size, WALK_BYTES
+        wanted = WALK_BYTES
         lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
-        while size - position >= HEADER_SIZE:
+        while (size := self.size) - position >= HEADER_SIZE:  # it may grow while the caller pauses
             chunk = self.open().pread(position, min(wanted, size - position))
             at = 0
             while len(chunk) - at >= HEADER_SIZE:

@@ -1,8 +1,9 @@
 """The segment that compaction writes, and how it replaces the old ones. A crash leaves the old ones or the new one.
 
-    1. BASE.log.cleaned and its indexes are written and synced. A load removes such files.
+    1. BASE.log.cleaned and its indexes are written and synced. A load removes such files. If tombstones or markers go,
+       the new purge point is synced too.
     2. The empty file BASE.END.swap is made. Once it is there, a load completes the swap (`recovery`).
-    3. In one step, the files from BASE to before END go, and the cleaned ones get their names.
+    3. In one step, the files from BASE to before END go, the cleaned ones get their names, and the checkpoint follows.
     4. The mark is removed.
 
 The directory is synced before each of these. The syncs run in the worker. A `Region` of an old segment can be read
@@ -22,6 +23,7 @@ from odradek.storage.flusher import NameSync
 from odradek.storage.gaps import gap_batch
 from odradek.storage.local_log import LocalLog
 from odradek.storage.log import PartitionLog
+from odradek.storage.purge_point import PURGE_POINT, PurgePoint
 from odradek.storage.recovery import SEGMENT_FILES, SWAP_MARK
 from odradek.storage.segment import Segment, segment_name
 
@@ -43,7 +45,7 @@ class CleanedSegment:
         self.segment.suffix = _CLEANED
         self._batches: list[Buffer] = []
         self._headers: list[BatchHeader] = []
-        self._gap_start = self._end = base_offset
+        self._gap_start = self.end_offset = base_offset
         self._gap_epoch = -1
         self._synced_bytes = self._unwritten_bytes = 0
 
@@ -57,20 +59,20 @@ class CleanedSegment:
         self._batches.append(batch)
         self._headers.append(header)
         self._unwritten_bytes += len(batch)
-        self._gap_start = self._end = header.base_offset + header.last_offset_delta + 1
+        self._gap_start = self.end_offset = header.base_offset + header.last_offset_delta + 1
 
     def skip(self, header: BatchHeader) -> None:
         if header.partition_leader_epoch != self._gap_epoch:
             self._close_gap()
             self._gap_epoch = header.partition_leader_epoch
-        self._end = header.base_offset + header.last_offset_delta + 1
+        self.end_offset = header.base_offset + header.last_offset_delta + 1
 
     def _close_gap(self) -> None:
-        if self._gap_start < self._end:
-            batch = gap_batch(self._gap_start, self._end, self._gap_epoch)
+        if self._gap_start < self.end_offset:
+            batch = gap_batch(self._gap_start, self.end_offset, self._gap_epoch)
             self._batches.append(batch)
             self._headers.append(parse_header(batch))
-            self._gap_start = self._end
+            self._gap_start = self.end_offset
 
     @property
     def is_due(self) -> bool:
@@ -88,16 +90,20 @@ class CleanedSegment:
             segment.write_indexes()
             yield from self._sync(segment.log_path)
 
-    def swap(self, now_ms: int) -> Chores:
-        """Take the place of the old segments."""
+    def swap(self, now_ms: int, cleaned: Cleaned, purge_point: PurgePoint | None) -> Chores:
+        """Take the place of the old segments. The log has that checkpoint then, and that purge point if it is new."""
         local, segment = self._local, self.segment
         self._close_gap()
         yield from self.write()
         segment.finish_indexes()
         segment.write_indexes()
         segment.unload()
-        yield from self._sync(segment.log_path, *segment.index_paths, names=True)
-        local.swap_mark = f"{segment.path}.{self._end}{SWAP_MARK}"
+        paths = [segment.log_path, *segment.index_paths]
+        if purge_point:
+            local.write_purge_point(purge_point)
+            paths.append(f"{local.path}/{PURGE_POINT}")
+        yield from self._sync(*paths, names=True)
+        local.swap_mark = f"{segment.path}.{self.end_offset}{SWAP_MARK}"
         self._disk.open(local.swap_mark, create=True).close()
         yield from self._sync(names=True)
         try:
@@ -105,15 +111,12 @@ class CleanedSegment:
         except DiskError as error:
             local.home.fail(error)  # only a load can complete it
             raise
-        yield from self._sync(names=True)
+        local.cleaned, local.purge_point = cleaned, purge_point or local.purge_point
+        # Without the checkpoint, a load would take the removed transaction indexes for lost.
+        local.write_file(CLEANER_CHECKPOINT, cleaned.encode(), durable=False)
+        yield from self._sync(f"{local.path}/{CLEANER_CHECKPOINT}", names=True)
         self._disk.remove(local.swap_mark)
         local.swap_mark = None
-
-    def save_checkpoint(self, cleaned: Cleaned) -> Chores:
-        """After the swap. It is synced, or a crash would bring back the runs of removed transaction indexes."""
-        self._local.cleaned = cleaned
-        self._local.write_file(CLEANER_CHECKPOINT, cleaned.encode(), durable=False)
-        yield from self._sync(f"{self._local.path}/{CLEANER_CHECKPOINT}", names=True)
 
     def _replace_files(self, remove_ms: int) -> None:
         local, disk, new = self._local, self._disk, self.segment

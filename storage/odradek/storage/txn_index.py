@@ -58,7 +58,7 @@ class _Run:
 
 
 class TxnIndex:
-    """`summary` comes from a producer snapshot. Methods that use files raise DiskError and StaleIndexError."""
+    """`summary` comes from a producer snapshot. Methods that use files raise DiskError, reads also StaleIndexError."""
 
     __slots__ = ("_cached", "_directory", "_disk", "_unwritten", "runs")
 
@@ -102,11 +102,11 @@ class TxnIndex:
         """Bring the files up to the entries, without a sync."""
         for run, written in list(self._unwritten.items()):
             with closing(self._disk.open(self._path(run.base_offset), create=True)) as file:
-                if file.size < run.position + written:
-                    raise StaleIndexError(run.last_marker)
-                if file.size > run.position + written:
-                    file.truncate(run.position + written)
-                file.append((run.data[written:],))
+                end = min(file.size, run.position + written)
+                if file.size > end:
+                    file.truncate(end)
+                # Zeros keep the place of earlier runs that the file has lost, until a read has them rebuilt.
+                file.append((bytes(max(0, run.position - end)), run.data[max(0, end - run.position) :]))
             del self._unwritten[run]
             self._cache(run)
 

@@ -70,11 +70,18 @@ def headers(log):
     return [header for _, found in fetches(log, log.log_end_offset) for header, _ in found]
 
 
+def aborts(log, start, end):
+    """`aborted_transactions`, after any rebuild that it needs."""
+    while (found := log.aborted_transactions(start, end)) is None:
+        finish(log.producers.rebuild_index())
+    return found
+
+
 def read_committed(log):
     """The records below the last stable offset, filtered as Kafka's clients do it."""
     records = []
     for offset, found in fetches(log, log.offsets.last_stable):
-        listed, aborting = log.aborted_transactions(offset, found[-1][0].last_offset + 1), set()
+        listed, aborting = aborts(log, offset, found[-1][0].last_offset + 1), set()
         for header, batch in found:
             aborting |= {producer for producer, first in listed if first <= header.last_offset}
             listed = [txn for txn in listed if txn[1] > header.last_offset]

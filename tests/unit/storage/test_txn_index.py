@@ -1,13 +1,16 @@
 """Markers, the last stable offset and aborted transactions of a log, through truncation, crashes and lost files."""
 
+from itertools import islice
 from random import Random
 
 import pytest
+from tests.unit.storage.compacting import COMPACT, aborts, begin, compact, read_committed, seal
 from tests.unit.storage.kit import NOW_MS, Storage, append, end_txn, keyed, produce
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker
 from odradek.storage import txn_index
+from odradek.storage.chores import do_now
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producer_state import ProducerState
 
@@ -33,7 +36,7 @@ def _check(log, aborted):
             wanted = [
                 (producer, first) for producer, first, marker in aborted if first < end and marker >= start
             ]
-            assert log.aborted_transactions(start, end) == wanted, (start, end)
+            assert aborts(log, start, end) == wanted, (start, end)
 
 
 def _index_files(storage):
@@ -90,13 +93,73 @@ def test_an_index_that_is_deleted_under_a_running_log_comes_back_with_the_next_a
     assert [len(data) for data in _index_files(storage).values()] == [68]
 
 
+def _lose_index(storage, config):
+    storage.restart()
+    for path in _index_files(storage):
+        storage.disk.remove(path)
+    return storage.open(config)
+
+
+@pytest.mark.parametrize("config", [LogConfig(), LogConfig(segment_bytes=12_000)], ids=["active", "rolled"])
+def test_a_rebuild_pauses_and_keeps_the_aborts_that_come_meanwhile(storage, config):
+    aborted = _interleave(storage.open(config))
+    log = _lose_index(storage, config)
+    assert log.aborted_transactions(0, 1000) is None
+    pauses = 0
+    for pauses, _ in enumerate(log.producers.rebuild_index(), 1):
+        if pauses % 5 == 0:
+            first = produce(log, [(b"k", b"v")], 9, in_txn=True)
+            aborted.append((9, first, end_txn(log, 9, commit=False)))
+    assert pauses > 240 and log.aborted_transactions(0, 1000) == [txn[:2] for txn in aborted]
+    assert sum(map(len, _index_files(storage).values())) == 34 * len(aborted)
+
+
+def test_a_rebuild_is_given_up_when_the_log_is_cut(storage):
+    aborted = _interleave(storage.open(LogConfig()))
+    log = _lose_index(storage, LogConfig())
+    assert log.aborted_transactions(0, 1000) is None
+    work = log.producers.rebuild_index()
+    assert len(list(islice(work, 200))) == 200
+    log.truncate_to(40)
+    assert not list(work)
+    _check(log, [txn for txn in aborted if txn[2] < 40])
+
+
+def test_compaction_has_a_lost_index_rebuilt(storage):
+    log = storage.open(COMPACT)
+    produce(log, [(b"k", b"kept")])
+    produce(log, [(b"k", b"aborted")], 1, in_txn=True)
+    end_txn(log, 1, commit=False)
+    log = _lose_index(storage, COMPACT)
+    log.load()
+    seal(storage, log)
+    assert compact(log) and [one.value for one in read_committed(log)] == [b"kept"]
+
+
+@pytest.mark.parametrize("event", ["cut", "kill during the swap"])
+def test_an_index_that_compaction_has_removed_is_not_missed(storage, event):
+    log = storage.open(COMPACT)
+    produce(log, [(b"k", b"aborted")], 1, in_txn=True)
+    end_txn(log, 1, commit=False)
+    seal(storage, log)
+    for chore in begin(log).chores():
+        do_now(iter([chore]))
+        if event != "cut" and not _index_files(storage):
+            break
+    if event == "cut":
+        log.truncate_to(produce(log, [(b"k", b"cut off")], 2))
+    else:
+        storage.kill()
+    assert storage.open(COMPACT).aborted_transactions(0, 2) == []
+
+
 def test_an_index_that_cannot_be_rebuilt_is_an_error(storage, log):
     _interleave(log)
     storage.restart()
     path = next(iter(_index_files(storage)))
     storage.disk.remove(path)
     storage.memory.flip_bit(path.replace(".txnindex", ".log"), 200)
-    assert storage.open().aborted_transactions(0, 1000) == ErrorCode.CORRUPT_MESSAGE
+    assert aborts(storage.open(), 0, 1000) == ErrorCode.CORRUPT_MESSAGE
 
 
 def test_an_abort_counts_although_its_entry_finds_no_room(storage, log):

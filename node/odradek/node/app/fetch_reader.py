@@ -16,10 +16,12 @@ from odradek.node.app.internal_topics import InternalTopics
 from odradek.node.partition.fetch_session import FetchPartition
 from odradek.node.partition.replicas import Partition
 from odradek.node.partition.replication import Replication
+from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.slices import Steps
+from odradek.storage.purge_point import PurgePoint
 from odradek.storage.region import Region
 
 if TYPE_CHECKING:
@@ -53,6 +55,8 @@ class PartitionRead:
     preferred_read_replica: int = -1
     aborted: Sequence[tuple[int, int]] = ()
     """For read_committed: producer id and first offset of the aborted transactions that reach into the records."""
+    purge_point: PurgePoint | None = None
+    """For a follower, if tombstones or markers may be missing from its fetch offset on."""
 
 
 class FetchReader:
@@ -191,10 +195,17 @@ class FetchReader:
             )
             if isinstance(aborted, ErrorCode):
                 return PartitionRead(asked, aborted)
+            if aborted is None:
+                rebuilding = slices.later(partition.log.producers.rebuild_index())
+                if on_ready is None or fetch.skips_cold:
+                    return read
+                rebuilding.add_done_callback(lambda _: on_ready())
+                return None
             read.aborted = aborted
         read.records = records
         if is_follower:
             throttle.on_sent(partition, fetch.replica_id, len(records))
+            read.purge_point = partition.purge_point_for(fetch.replica_id, asked.fetch_offset)
         return read
 
     def discard(self, fetch: Fetch, read: PartitionRead) -> None:

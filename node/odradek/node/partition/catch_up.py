@@ -1,8 +1,9 @@
 """What a leader's answer does to the log of a follower: append, truncate, start over. A shell around log and replica.
 
 Records come with the leader's offsets and are appended as they are. Where the histories part, the log is cut back
-(`truncation`); where the leader's log begins after this one ends, it starts over there. A cut below the high watermark
-loses what was acknowledged: that happens only after an unclean election, and is said loudly.
+(`truncation`). It starts over where the leader's log begins after this one ends, and where the leader has purged
+tombstones or markers that it may need (`storage/purge_point`). A cut below the high watermark loses what was
+acknowledged: that happens only after an unclean election, and is said loudly.
 
 The caller (`follower`) decides when to ask again. It ends the work at a pause if the partition has another leader.
 """
@@ -24,7 +25,9 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.proto.slices import Steps
 from odradek.storage import large_batches
 from odradek.storage.batch_validator import LARGE_BYTES
+from odradek.storage.follower_append import set_purge_point
 from odradek.storage.leader_epoch_cache import EpochEndOffset
+from odradek.storage.purge_point import PurgePoint
 from odradek.storage.repeats import Repeats
 from odradek.storage.truncation import shed
 
@@ -60,8 +63,14 @@ class CatchUp:
         high_watermark: int,
         log_start_offset: int,
         bulk: Hashable = None,
+        purge_point: PurgePoint | None = None,
     ) -> Steps[Step]:
-        """An answer without error, from the leader whose epoch the replica knows. `bulk`: see `Backlog.add`."""
+        """An answer without error, from the leader whose epoch the replica knows. `bulk`: see `Backlog.add`.
+
+        `purge_point`: the leader's, if the records begin below it.
+        """
+        if records and (step := (yield from self._follow_purges(partition, purge_point, log_start_offset))):
+            return step
         moved = False
         for piece in _pieces(records) if records else ():
             if moved:
@@ -89,6 +98,33 @@ class CatchUp:
         if partition.replica.on_replicated(high_watermark):
             self._replicas.advance(partition)
         return Step.MOVED if moved else Step.STAYED
+
+    def _follow_purges(
+        self, partition: Partition, point: PurgePoint | None, log_start_offset: int
+    ) -> Steps[Step | None]:
+        """Brings the log's purge point into line with the leader's. None if the records can be appended then."""
+        store = partition.log
+        own, end, step = store.purge_point, store.log_end_offset, None
+        if point == own or (point is None and own.offset <= end):
+            return None
+        if point is None:  # the rest of the copy comes from a log that has purged less
+            point = PurgePoint(end, own.time_ms)
+        elif end:
+            if end > store.log_start_offset:
+                text = (
+                    "%s: is copied again: it ends at offset %d, and the leader has purged tombstones up to %d"
+                )
+                log.warning(text, partition, end, point.offset)
+            yield from _shed(partition, log_start_offset, fully=False)
+            if store.truncate_fully_to(log_start_offset) is not ErrorCode.NONE:
+                return self._failure(partition)
+            partition.replica.on_truncated(log_start_offset)
+            partition.replica.on_log_start_moved()
+            self._replicas.note_change(partition, STARTED)
+            step = Step.MOVED
+        if set_purge_point(store, point) is not ErrorCode.NONE:
+            return self._failure(partition, has_moved=step is not None)
+        return step
 
     def mend(self, partition: Partition) -> None:
         """Cut the log at its first loss; the leader has what follows. See `damaged`."""

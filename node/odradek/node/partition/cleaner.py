@@ -3,8 +3,8 @@
 The work runs on the event loop, in far shorter slices than other long work (`proto.slices`), because it may go on for
 minutes and every Produce would wait for a slice. The busier the loop is, the longer they are, so it is never starved.
 
-Each replica compacts its own log. It removes tombstones and markers only while all replicas are in the ISR. One that
-returns after they are gone would keep deleted keys, and would never learn how a transaction ended.
+Each replica compacts its own log. It removes tombstones and markers only while all replicas are in the ISR, because
+one that is behind would have to copy the whole log again (`storage/purge_point`).
 """
 
 from __future__ import annotations

@@ -51,6 +51,7 @@ from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import Steps
 from odradek.storage.leader_epoch_cache import EpochEndOffset
+from odradek.storage.purge_point import PurgePoint
 from odradek.storage.repeats import Repeats
 
 log = logging.getLogger(__name__)
@@ -329,7 +330,11 @@ class SourceFetcher:
         records, high_watermark, bulk = answer.records, answer.high_watermark, self if is_bulk else None
         if records:
             self._ports.throttle.on_received(partition, len(records))
-        work = self._ports.catch_up.take(partition, records, high_watermark, answer.log_start_offset, bulk)
+        start, purged = (
+            answer.log_start_offset,
+            PurgePoint(*answer.purge_point) if answer.purge_point else None,
+        )
+        work = self._ports.catch_up.take(partition, records, high_watermark, start, bulk, purged)
         step = yield from self._while_told(followed, work)
         if step is Step.MOVED or step is Step.STAYED:
             end = partition.log.log_end_offset

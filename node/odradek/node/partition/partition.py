@@ -16,6 +16,7 @@ from odradek.node.runtime.metrics import TopicTraffic
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import Steps
 from odradek.storage.log import PartitionLog
+from odradek.storage.purge_point import PurgePoint
 
 
 class OffsetWaiter(Protocol):
@@ -89,6 +90,21 @@ class Partition:
     @property
     def last_stable_offset(self) -> int:
         return self.log.offsets.last_stable
+
+    def purge_point_for(self, follower_id: int, fetch_offset: int) -> PurgePoint | None:
+        """The leader's purge point, if tombstones or markers may be missing from a follower's fetch offset on.
+
+        It may have the follower start over, so one that can be elected or join the ISR gets none: only committed
+        records are purged, and it has those. A new leader's high watermark may still be too low to tell.
+        """
+        point, replica, place = self.log.purge_point, self.replica, self.place
+        if fetch_offset >= point.offset:
+            return None
+        if fetch_offset >= replica.high_watermark:
+            is_electable = place is not None and follower_id in (*place.isr, *place.eligible_leader_replicas)
+            if is_electable or fetch_offset >= replica.epoch_start_offset:
+                return None
+        return point.sent_by(replica.node_id)
 
     def end_of_epoch(self, epoch: int) -> tuple[int, int]:
         """(epoch, end offset) of the largest leader epoch that is not above `epoch`; (-1, -1) when unknown.

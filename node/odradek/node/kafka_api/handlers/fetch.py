@@ -111,6 +111,8 @@ def _fill(
             records=cast(Buffer, read.records),  # the encoder passes a Region on by its length
         )
         topics[-1].partitions.append(answer)
+        if read.purge_point is not None:
+            answer.purge_point = list(read.purge_point)
         if read.diverging is not None:
             epoch, end_offset = read.diverging
             answer.diverging_epoch = FetchResponse.EpochEndOffset(epoch=epoch, end_offset=end_offset)
@@ -202,7 +204,9 @@ class _FetchReply(Fetch, Reply):
             records: Any = read.records  # no Region, because `copy_room` is left
             asked, size = read.asked, len(records)
             is_same_topic = asked.topic_id == first.topic_id and asked.topic == first.topic
-            if read.end_offset < 0 or size > _COPIED_BYTES_MAX or not is_same_topic or read.aborted:
+            if read.end_offset < 0 or size > _COPIED_BYTES_MAX or not is_same_topic:
+                return None
+            if read.aborted or read.purge_point:
                 return None
             high, stable, start = read.high_watermark, read.last_stable_offset, read.log_start_offset
             if is_flexible:

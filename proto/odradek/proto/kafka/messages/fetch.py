@@ -92,6 +92,7 @@ class FetchResponse(Message, key=1, versions="4-18", flexible="12+"):
         )
         preferred_read_replica: int = int32("11+", default=-1)
         records: Buffer | None = record_batches("0+", nullable="0+")
+        purge_point: list[int] = array(int64, "12+", tag=10000)
 
     class EpochEndOffset(Struct):
         epoch: int = int32("12+", default=-1)

@@ -4,6 +4,7 @@ from unittest.mock import DEFAULT, Mock
 
 import pytest
 from tests.unit.node.app.data_path import Place, Topic, World, at, batch
+from tests.unit.storage.kit import end_txn, produce
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
@@ -220,6 +221,19 @@ def test_a_fetch_waits_for_records_that_are_not_in_the_page_cache(world, meanwhi
         assert not cold.done
     else:
         assert cold.batches == ({0: [], 1: []} if meanwhile == "deletion" else {0: [4], 1: [0, 2]})
+
+
+async def test_a_fetch_of_committed_records_waits_while_a_lost_transaction_index_is_rebuilt(world):
+    log = world.partition().log
+    produce(log, [(b"k", b"v")], 1, in_txn=True)
+    end_txn(log, 1, commit=False)
+    world.flush()
+    log.producers.aborts.runs[0].data = b""
+    world.disk.remove(f"{log.path}/{0:020}.txnindex")
+    waiting = [world.fetch(at(6), isolation_level=1, max_wait_ms=0) for _ in range(2)]
+    assert not waiting[0].done and world.fetch(at(6)).batches == {0: [6, 7]}
+    await until(lambda: all(one.done for one in waiting))
+    assert [one.partitions[0].aborted_transactions[0].first_offset for one in waiting] == [6, 6]
 
 
 def test_a_disk_that_hangs_does_not_keep_the_records_of_other_partitions(world):
