@@ -28,10 +28,10 @@ from odradek.node.app.api import (
     answer_of,
     settled,
 )
-from odradek.node.app.context import RequestContext
+from odradek.node.app.context import RequestContext, Stamp
 from odradek.node.app.envelope import unwrap_response, wrap
 from odradek.node.app.fronts import BATCHES, LISTINGS, Fronts
-from odradek.node.app.request_order import RequestOrder, subjects_of
+from odradek.node.app.request_order import MAY_BE_LATE, RequestOrder, subjects_of
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.features import DATA_VERSION
@@ -57,8 +57,6 @@ CATCH_UP_S: Final = 1.0
 """How long a response waits at most until this node has applied the change."""
 WATCH_S: Final = 0.2
 """How often a request under way checks whether another node has replaced its owner."""
-MAY_BE_LATE: Final = ErrorCode.OPERATION_NOT_ATTEMPTED
-"""The error of an Envelope whose stamp is older than the last change of its subject."""
 _ALL_TAKE_ENVELOPES_LEVEL: Final = 4
 """Of the data format. Below it there may be nodes that take an Envelope only as the active controller."""
 
@@ -352,18 +350,15 @@ class Calls:
                 return self._brokers.request(target, message, version, timeout_ms, context.client_id or "")
             return self._controllers.request(target, message, version, timeout_ms)
 
-        if not is_wrapped:
-            return await ask(request, version)
-        is_last = False
-        while True:
-            stamp = self.order.stamp(context, target)
+        async def ask_in_envelope(stamp: Stamp) -> Any:
             envelope = await run(wrap(context, request, version, self._node_id, int(after(0) * 1000), stamp))
             envelope.accepts_deflated = not is_direct
-            response = await ask(envelope, 0)
-            self.order.on_response(target, response.clock_us)
-            if response.error_code != MAY_BE_LATE or is_last or after(0) >= deadline:
-                return response
-            is_last = not context.is_waiting()  # then the stamp stays, but the owner's clock is known better
+            return await ask(envelope, 0)
+
+        if not is_wrapped:
+            return await ask(request, version)
+        subjects = subjects_of(self.apis[request.INFO.key], context, request, version)
+        return await self.order.pass_on(context, subjects, target, deadline, ask_in_envelope)
 
     async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
         """A frozen owner breaks no connection, so the request is given up when a successor is known."""

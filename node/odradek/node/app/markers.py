@@ -57,7 +57,7 @@ class Markers:
         self._catch_up = catch_up
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._queues: defaultdict[int, deque[_Queued]] = defaultdict(deque)
-        self._senders: defaultdict[int, set[asyncio.Task[None]]] = defaultdict(set)
+        self._senders: defaultdict[int, list[asyncio.Task[None]]] = defaultdict(list)
         self._delays = Repeats(log)
 
     def send(self, transactional_id: str, transaction: Transaction) -> None:
@@ -128,7 +128,7 @@ class Markers:
         queued = _Queued(marker, len(keys), asyncio.get_running_loop().create_future())
         self._queues[leader].append(queued)
         if len(self._senders[leader]) < _REQUESTS_PER_NODE_MAX:
-            self._senders[leader].add(asyncio.create_task(self._empty_queue(leader)))
+            self._senders[leader].append(asyncio.create_task(self._empty_queue(leader)))
         stored = await queued.stored
         return [key for key in keys if key not in stored]
 
@@ -141,7 +141,7 @@ class Markers:
             for queued, stored in zip(taken, await self._ask(taken), strict=True):
                 if not queued.stored.cancelled():
                     queued.stored.set_result(stored)
-        self._senders[leader].discard(asyncio.current_task())
+        self._senders[leader] = [one for one in self._senders[leader] if one is not asyncio.current_task()]
 
     async def _ask(self, taken: list[_Queued]) -> list[set[Key]]:
         request = WriteTxnMarkersRequest(markers=[one.marker for one in taken], are_numbered=True)

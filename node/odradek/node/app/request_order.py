@@ -12,17 +12,24 @@ The clocks of nodes are never compared. The response to an Envelope has the owne
 
 from __future__ import annotations
 
+import asyncio
 from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Awaitable, Callable, Hashable
 from typing import Any, Final
 
 from odradek.node.app.api import Api, Owner
 from odradek.node.app.context import RequestContext, Stamp
 from odradek.node.net.presence import loop_us
 from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.controller import EnvelopeResponse
 
+MAY_BE_LATE: Final = ErrorCode.OPERATION_NOT_ATTEMPTED
+"""The error of an Envelope whose stamp is older than the last change of its subject."""
 SUBJECTS_MAX: Final = 20_000
 """A subject that was forgotten counts as changed when the last one was forgotten. They take about 5 MB."""
+_REFUSALS_BEFORE_PRECEDENCE: Final = 2
+_PRECEDENCE_S_MAX: Final = 1.0
 _FIRST_TXN_OFFSET_COMMIT_OF_V2: Final = 5
 _NOBODY: Final = -1
 _OF_GROUPS: Final = frozenset(
@@ -39,7 +46,8 @@ def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -
     if key in _OF_GROUPS:
         group_id = next(iter(request.groups_names), "") if key == ApiKey.DELETE_GROUPS else request.group_id
         member = next(iter(getattr(request, "members", ())), request)
-        return ((group_id, getattr(member, "group_instance_id", None) or getattr(member, "member_id", "")),)
+        name = getattr(member, "group_instance_id", None) or getattr(member, "member_id", "")
+        return ((group_id, name),) if name or key != ApiKey.JOIN_GROUP else ()
     if key == ApiKey.TXN_OFFSET_COMMIT and version < _FIRST_TXN_OFFSET_COMMIT_OF_V2:
         return request.transactional_id, request.producer_id  # see `RequestOrder.on_marker`
     if key in _OF_TRANSACTIONS or key == ApiKey.ADD_PARTITIONS_TO_TXN:
@@ -62,6 +70,7 @@ class RequestOrder:
         self._forgotten = Stamp(_NOBODY, 0, self.now_us())
         self._clocks: dict[int, tuple[int, int]] = {}
         """By node: its clock in its last response, and this node's when that arrived."""
+        self._precedence: dict[tuple[Hashable, ...], set[asyncio.Future[None]]] = {}
 
     def now_us(self) -> int:
         """Never the same twice. The event loop's clock stands still for a turn."""
@@ -69,6 +78,41 @@ class RequestOrder:
         return self._now_us
 
     # -- the node that passes requests on
+
+    async def pass_on(
+        self,
+        context: RequestContext,
+        subjects: tuple[Hashable, ...],
+        owner_id: int,
+        deadline: float,
+        ask: Callable[[Stamp], Awaitable[EnvelopeResponse]],
+    ) -> EnvelopeResponse:
+        """Ask until the owner admits the request, or its client has left.
+
+        Small requests of other clients with the same subject could overtake a large one for ever. So they wait for one
+        that is refused again and again.
+        """
+        loop, refusals, is_last = asyncio.get_running_loop(), 0, False
+        if subjects in self._precedence:
+            await asyncio.wait(self._precedence[subjects], timeout=_PRECEDENCE_S_MAX)
+        ended = loop.create_future()
+        try:
+            while True:
+                response = await ask(self.stamp(context, owner_id))
+                self.on_response(owner_id, response.clock_us)
+                if response.error_code != MAY_BE_LATE or is_last or loop.time() >= deadline:
+                    return response
+                is_last = (
+                    not context.is_waiting()
+                )  # then the time stays, but the owner's clock is known better
+                if (refusals := refusals + 1) == _REFUSALS_BEFORE_PRECEDENCE:
+                    self._precedence.setdefault(subjects, set()).add(ended)
+        finally:
+            if refusals >= _REFUSALS_BEFORE_PRECEDENCE:
+                ended.set_result(None)
+                self._precedence[subjects].remove(ended)
+                if not self._precedence[subjects]:
+                    del self._precedence[subjects]
 
     def stamp(self, context: RequestContext, owner_id: int) -> Stamp:
         seen_us = self._own_stamp(context).owner_us

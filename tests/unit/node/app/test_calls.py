@@ -14,6 +14,7 @@ from odradek.node.app.api import CloseConnection, Owner, settled
 from odradek.node.app.calls import Calls, after
 from odradek.node.app.context import RequestContext, Stamp
 from odradek.node.app.envelope import unwrap, unwrap_response, wrap
+from odradek.node.app.request_order import MAY_BE_LATE
 from odradek.node.config import NodeConfig
 from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.controller.operations import ControllerError
@@ -176,7 +177,7 @@ async def test_the_caller_of_a_grpc_commit_learns_of_each_unknown_outcome():
 
 
 async def test_a_request_that_may_be_late_is_sent_again_within_its_attempt():
-    cluster = Cluster(calls.MAY_BE_LATE, 2)
+    cluster = Cluster(MAY_BE_LATE, 2)
     cluster.asked, cluster.features = DeleteGroupsRequest(groups_names=["g"]), {"odradek.data.version": 4}
     response = await cluster.calls.attempt(CLIENT, cluster.asked, after(5))
     assert (set(errors_in(response)), cluster.events) == ({E.NONE}, [2, 2])
@@ -239,7 +240,7 @@ async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
             assert (await sent(DeleteTopicsRequest(topic_names=["t"]), version)).responses[
                 0
             ].error_code == error
-        assert await sent(stamp=Stamp(2, 1, 0)) == calls.MAY_BE_LATE
+        assert await sent(stamp=Stamp(2, 1, 0)) == MAY_BE_LATE
         assert await sent(context=CLIENT) == E.CLUSTER_AUTHORIZATION_FAILED
         assert await sent(BrokerHeartbeatRequest()) == E.INVALID_REQUEST
         assert await sent(request_data=b"\0") == await sent(client_host_address=bytes(5)) == E.INVALID_REQUEST

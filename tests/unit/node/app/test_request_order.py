@@ -6,17 +6,20 @@ from dataclasses import replace
 import pytest
 from tests.property.kafka_messages import build
 from tests.unit.node.app.stream_node import Client, on_node, settle
+from tests.unit.node.kafka_api.kafka_errors import errors_in
 
 from odradek.node.app import request_order
+from odradek.node.app.api import settled
 from odradek.node.app.calls import after
-from odradek.node.app.context import RequestContext
-from odradek.node.app.request_order import RequestOrder, subjects_of
+from odradek.node.app.context import RequestContext, Stamp
+from odradek.node.app.request_order import MAY_BE_LATE, RequestOrder, subjects_of
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.presence import Presence
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
-from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetFetchRequest
+from odradek.proto.kafka.messages.controller import EnvelopeResponse
+from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
 from odradek.testing import Broker
 
 CLIENT = RequestContext("me", "User:alice", "PLAINTEXT", "h", 1, "c1", "10.0.0.7")
@@ -74,6 +77,25 @@ async def test_what_the_owner_cannot_know_counts_as_changed(monkeypatch):
     assert not nodes.admits(earlier) and len(nodes.owner._changes) == 2
     nodes.fronts[1].on_response(9, 10**18)
     assert not nodes.admits(replace(CLIENT, stamp=nodes.fronts[1].stamp(CLIENT, 9)))
+
+
+async def test_a_slow_request_is_not_overtaken_for_ever():
+    nodes, asked = Nodes(), []
+
+    def send(turns):
+        async def ask(stamp):
+            asked.append(turns)
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            error = 0 if nodes.admits(replace(CLIENT, stamp=stamp)) else MAY_BE_LATE
+            return EnvelopeResponse(error_code=error, clock_us=nodes.owner.now_us())
+
+        return nodes.fronts[1].pass_on(CLIENT, ("g",), 9, after(60), ask)
+
+    slow = asyncio.create_task(send(20))
+    while not slow.done():
+        assert not (await send(1)).error_code and asked.count(20) < 5
+    assert not slow.result().error_code and not nodes.fronts[1]._precedence
 
 
 def subjects(api, version=3, **fields):
@@ -142,6 +164,21 @@ async def test_a_commit_that_waits_in_a_closed_connection_is_carried_out_unless_
             await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
         writer.close()
         assert await committed(node.calls) == expected
+
+
+@pytest.mark.parametrize("deletes", [False, True])
+@on_node
+async def test_a_large_request_that_is_overtaken_between_its_steps_changes_nothing(node, deletes):
+    calls, large = node.services.calls, commit_of(10)
+    if deletes:
+        large = build(OffsetDeleteRequest, {"group_id": "g", "topics": [{"name": "t", "partitions": [{}]}]})
+    large.topics[0].partitions *= 20_000
+    await calls.call(CLIENT, commit_of(1), after(5))
+    given_up = replace(CLIENT, stamp=Stamp(2, 1, calls.order.now_us()))
+    sending = asyncio.ensure_future(settled(calls.here(given_up, large)))
+    await calls.call(CLIENT, commit_of(20), after(5))
+    assert ErrorCode.COORDINATOR_LOAD_IN_PROGRESS in errors_in(await sending)
+    assert await committed(calls) == 20
 
 
 @on_node

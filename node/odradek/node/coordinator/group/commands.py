@@ -8,6 +8,7 @@ and protocol metadata are the clients' own bytes and are never looked into, with
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from odradek.proto.kafka.errors import ErrorCode
@@ -164,6 +165,8 @@ class CommitOffsets(NamedTuple):
     retention_ms: int
     offsets: tuple[OffsetToCommit, ...]
     transaction: tuple[int, int] | None = None
+    admit: Callable[[], bool] | None = None
+    """Asked in the last step. False: a later request of the client may have overtaken this one."""
 
 
 class CommitResult(NamedTuple):
@@ -188,6 +191,8 @@ class CommittedOffset(NamedTuple):
 class DeleteOffsets(NamedTuple):
     group_id: str
     partitions: tuple[tuple[str, int], ...]
+    admit: Callable[[], bool] | None = None
+    """As in `CommitOffsets`."""
 
 
 class DeleteOffsetsResult(NamedTuple):

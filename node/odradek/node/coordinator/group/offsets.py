@@ -146,6 +146,8 @@ class GroupOffsets:
                 continue
             if not group.is_in(EMPTY) and not group.uses_consumer_protocol:
                 return DeleteOffsetsResult(ErrorCode.NON_EMPTY_GROUP)
+            if command.admit is not None and not command.admit():
+                return DeleteOffsetsResult(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
             if tombstone.topics:
                 if group.commits_in_flight or pending.partitions(group.group_id):
                     out.records.append(withdrawn)

@@ -221,8 +221,9 @@ class GroupShard(Machine):
     def commit(self, command: CommitOffsets, token: Token, now: Instant) -> Steps[Result[CommitResult]]:
         out: Result[CommitResult] = Result()
         prepared = yield from prepare_commit(command, self._config, now.wall_ms)
-        if command.transaction and self.stored.pending.has_ended(*command.transaction):
-            # The marker has overtaken the offsets, or a replaced coordinator has verified them. The producer retries.
+        is_overtaken = command.admit is not None and not command.admit()
+        if is_overtaken or (command.transaction and self.stored.pending.has_ended(*command.transaction)):
+            # A request or the marker has overtaken the offsets, or a replaced coordinator has verified them.
             out.reply(token, CommitResult((ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,) * len(command.offsets)))
         else:
             self._offsets.commit(command, prepared, token, now, out)

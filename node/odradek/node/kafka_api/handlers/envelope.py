@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 from time import perf_counter_ns
+from typing import Final
 
 from odradek.node.app.api import Owner, settled
-from odradek.node.app.calls import MAY_BE_LATE
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import IdentityError, unwrap, wrap_response
+from odradek.node.app.request_order import MAY_BE_LATE
 from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.services import Services
@@ -25,6 +26,9 @@ from odradek.proto.kafka.headers import RequestHeader, decode_request_header, re
 from odradek.proto.kafka.messages.controller import EnvelopeRequest, EnvelopeResponse
 from odradek.proto.kafka.schema import Message
 from odradek.proto.slices import Steps
+
+_ADMITTED_AGAIN: Final = (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.OFFSET_DELETE)
+"""In the step that changes the group, because they may take long before it."""
 
 
 async def envelope(
@@ -56,6 +60,10 @@ async def _carry_out(node: Services, context: RequestContext, request: EnvelopeR
     response = await settled(node.calls.here(client, inner, header.api_version))
     if not isinstance(response, Message):  # a Produce with acks=0
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
+    if header.api_key in _ADMITTED_AGAIN:
+        was_refused = await slices.run(with_errors(response, (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,)))
+        if was_refused and not node.calls.admit(client, inner, header.api_version):
+            return EnvelopeResponse(error_code=MAY_BE_LATE)
     # The other broker looks for the next controller.
     if api.owner is Owner.CONTROLLER and bool(
         await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,)))

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
@@ -63,7 +64,7 @@ def offset_commit(
     node: Services, context: RequestContext, request: OffsetCommitRequest, version: int
 ) -> Steps[Deferred[Any] | Awaitable[Any]]:
     """Answered when the offsets are committed in the shard's log."""
-    commit = _Commit(node, request, OffsetCommitResponse())
+    commit = _Commit(node, context, request, version, OffsetCommitResponse())
     yield from commit.resolve(by_id=version >= _FIRST_WITH_TOPIC_IDS)
     if not commit.offsets:
         return Deferred.resolved(commit.response)
@@ -74,10 +75,8 @@ async def txn_offset_commit(
     node: Services, context: RequestContext, request: TxnOffsetCommitRequest, version: int
 ) -> Any:
     """The offsets are pending until the marker."""
-    commit, shard = (
-        _Commit(node, request, TxnOffsetCommitResponse()),
-        node.coordinators.shard(request.group_id),
-    )
+    commit = _Commit(node, context, request, version, TxnOffsetCommitResponse())
+    shard = node.coordinators.shard(request.group_id)
     await run(commit.resolve(by_id=version >= _FIRST_TXN_WITH_TOPIC_IDS))
     error = shard.error if request.group_id else ErrorCode.INVALID_GROUP_ID
     if commit.offsets and not error:
@@ -90,8 +89,6 @@ async def txn_offset_commit(
             adds=version >= _FIRST_OF_V2,
         )
         error, commit.transaction = verified.error, (request.producer_id, verified.number)
-        if not error and not node.calls.admit(context, request, version):
-            error = RETRY  # the number may be that of a later transaction
     if not error:
         return await commit.write() if commit.offsets else commit.response
     # NOT_AVAILABLE would send the client to look for the coordinator of the group again.
@@ -102,9 +99,15 @@ class _Commit:
     """The offsets of one request, each with its slot in the response."""
 
     def __init__(
-        self, node: Services, request: Any, response: OffsetCommitResponse | TxnOffsetCommitResponse
+        self,
+        node: Services,
+        context: RequestContext,
+        request: Any,
+        version: int,
+        response: OffsetCommitResponse | TxnOffsetCommitResponse,
     ) -> None:
         self._node, self._request = node, request
+        self._admit = partial(node.calls.admit, context, request, version)
         self.response: Any = response
         self.transaction: tuple[int, int] | None = None
         self.offsets: list[OffsetToCommit] = []
@@ -145,7 +148,7 @@ class _Commit:
         member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
         retention_ms = -1 if self.transaction else request.retention_time_ms
         command = CommitOffsets(
-            request.group_id, *member, retention_ms, tuple(self.offsets), self.transaction
+            request.group_id, *member, retention_ms, tuple(self.offsets), self.transaction, self._admit
         )
         return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
 
@@ -281,7 +284,9 @@ async def offset_delete(
 
     await run(resolve())
     # Also without a known partition, because the group may be unknown too.
-    command = DeleteOffsets(request.group_id, tuple(known))
+    command = DeleteOffsets(
+        request.group_id, tuple(known), partial(node.calls.admit, context, request, version)
+    )
     answer = await node.coordinators.write(
         GroupShard, request.group_id, GroupShard.delete_offsets, command
     ).wait()

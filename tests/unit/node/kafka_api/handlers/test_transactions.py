@@ -240,7 +240,8 @@ async def test_markers_are_sent_until_the_partition_has_a_leader_that_takes_them
     assert await read_committed(kafka.ask) == ([b"v"], False)
 
 
-async def test_a_marker_and_its_repetition_are_confirmed_when_the_isr_has_it(kafka):
+async def test_a_marker_and_its_repetition_are_confirmed_when_the_isr_has_it(kafka, monkeypatch):
+    monkeypatch.setattr(markers, "_NUMBERED_TIMEOUT_S", 60)
     await kafka.register(2)
     await kafka.create("u", [1, 2])
     marker = {"producer_id": 7, "coordinator_epoch": 1, "topics": [{"name": "u", "partition_indexes": [0]}]}
