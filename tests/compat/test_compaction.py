@@ -113,10 +113,33 @@ def test_java(compacted):
 
 @pytest.mark.clients
 @pytest.mark.timeout(900)
-def test_franz_go_and_sarama(compacted):
+def test_franz_go_sarama_and_kafka_go(compacted):
     program = toolchains.go_program("table", "./table")
     shown = toolchains.run([str(program), compacted.bootstrap, TOPIC, str(len(WANTED))])
-    assert shown.splitlines() == [f"[{' '.join(str(offset) for offset, _, _ in WANTED)}]"] * 2
+    assert shown.splitlines() == [f"[{' '.join(str(offset) for offset, _, _ in WANTED)}]"] * 3
+
+
+@pytest.mark.clients
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("value_bytes", [10, 60_000], ids=["copied", "from the file"])
+def test_go_clients_pass_the_emptied_batches_of_many_producers(compacted, value_bytes):
+    topic = f"producers-{value_bytes}"
+    with compacted.connect() as connection:
+        make_topic(connection, topic, 1, 1)
+    put(compacted, topic, [(b"hot", b"old")] * 500)
+    for number in range(12):
+        pairs = [(b"%d" % number, b"v" * value_bytes)] + [(b"hot", b"old")] * 60
+        put(compacted, topic, pairs, enable_idempotence=True)
+    put(compacted, topic, [(b"hot", None)])
+    configure(
+        compacted,
+        topic,
+        {"cleanup.policy": "compact", "max.compaction.lag.ms": "50", "delete.retention.ms": "50"},
+    )
+    wanted = list(range(500, 500 + 12 * 61, 61))
+    until(lambda: [offset for offset, _, _ in read_table(compacted, topic)] == wanted, 30, compacted.log_tail)
+    shown = toolchains.run([str(toolchains.go_program("table", "./table")), compacted.bootstrap, topic, "12"])
+    assert shown.splitlines() == [f"[{' '.join(map(str, wanted))}]"] * 3
 
 
 KAFKAJS = """

@@ -119,6 +119,7 @@ MUTANTS = [
     Mutant(transactions.compaction_passes_the_last_stable_offset, 100, conditions=("transactions",)),
     Mutant(transactions.compaction_keeps_the_first_record_of_a_key, 40, conditions=("transactions",)),
     Mutant(transactions.compaction_forgets_the_values_before_a_tombstone, 40, conditions=("transactions",)),
+    Mutant(transactions.consumers_get_empty_batches, 10, conditions=("transactions",)),
     Mutant(transactions.markers_go_before_their_records, 40, conditions=("transactions",)),
     Mutant(transactions.follower_copies_past_a_purge, 20, conditions=("moves_while_down",)),
     Mutant(

@@ -3,7 +3,7 @@
 from tests.sim.cluster import everywhere
 
 from odradek.client.consumer_exactly_once import ExactlyOnceState
-from odradek.node.app import calls, verification
+from odradek.node.app import calls, fetch_reader, verification
 from odradek.node.app.context import RequestContext
 from odradek.node.app.markers import Markers
 from odradek.node.app.request_order import RequestOrder
@@ -170,6 +170,10 @@ def compaction_passes_the_last_stable_offset(patch):
             offsets.first_unstable = unstable
 
     patch.setattr(compaction_plan, "_plan", plan)
+
+
+def consumers_get_empty_batches(patch):
+    patch.setattr(fetch_reader, "read_for_consumer", PartitionLog.read)
 
 
 def compaction_keeps_the_first_record_of_a_key(patch):

@@ -257,11 +257,19 @@ def fetch_fields(tp, offset, size, max_wait_ms):
     }
 
 
-def visible(found, offset):
+def visible(verdict, found, offset):
     """What a read_committed consumer takes from one partition of a Fetch: entries, markers, and its next offset."""
     entries, markers, aborting = [], [], set()
     aborted = sorted((one.first_offset, one.producer_id) for one in found.aborted_transactions or ())
     data = bytes(found.records or b"")
+    headers = [header for _, header in iter_headers(data)]
+    verdict.check(
+        all(header.record_count for header in headers)
+        or (len(headers) == 1 and headers[0].last_offset + 1 == found.last_stable_offset),
+        "X4 a consumer gets an empty batch only alone, and at the end of what it may read",
+        offset,
+        [header.record_count for header in headers],
+    )
     for at, header in iter_headers(data):
         while aborted and aborted[0][0] <= header.last_offset:
             aborting.add(aborted.pop(0)[1])
@@ -283,7 +291,7 @@ async def follow(client, ledger, tp):
     while True:
         size = client.random.choice([100, 1_000, 1 << 20])
         response = await requests.call(tp, "FETCH", 12, **fetch_fields(tp, offset, size, 300))
-        entries, _, end = visible(response.responses[0].partitions[0], offset)
+        entries, _, end = visible(ledger.verdict, response.responses[0].partitions[0], offset)
         ledger.on_read(tp, offset, end, entries)
         offset = 0 if tp[0] == STATE and client.random.random() < 0.02 else end
         await client.pause(0, 100)
@@ -305,7 +313,9 @@ async def check_end(ledger, names, client):
             entries, markers, offset = [], [], 0
             while offset < end:
                 response = await requests.call(node, "FETCH", 12, **fetch_fields(tp, offset, 1 << 20, 300))
-                more_entries, more_markers, offset = visible(response.responses[0].partitions[0], offset)
+                more_entries, more_markers, offset = visible(
+                    ledger.verdict, response.responses[0].partitions[0], offset
+                )
                 entries += more_entries
                 markers += more_markers
             ledger.verdict.check(

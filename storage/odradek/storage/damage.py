@@ -11,7 +11,9 @@ missing or not whole was acknowledged once. The log keeps everything that is lef
     the directory                       the checkpoints name the log                is empty
     bytes below the recovery point      batches are checked after a crash,          keeps them
                                         the youngest 64 MiB of a directory
-    other bytes, a whole segment        a read finds no batch                       keeps the rest
+    other bytes, a whole segment        a read finds no batch, or batches that do   keeps the rest
+                                        not follow each other (`batch_order`);
+                                        a follower does not take what it was sent
     indexes, epochs, snapshots, ids     missing, or not what the batches say        makes them anew
 
 A read of what is missing gives CORRUPT_MESSAGE. No start reads more for this than it would otherwise.
@@ -25,7 +27,6 @@ The replica decides what comes of the damage (`odradek.node.partition.damaged`):
 from __future__ import annotations
 
 import logging
-import sys
 from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
@@ -41,10 +42,9 @@ from odradek.proto.kafka.record_batch import (
     compute_crc,
     parse_header,
 )
-from odradek.proto.slices import Steps, finish
-from odradek.storage.batch_places import WALK_BYTES, scan_bytes
+from odradek.proto.slices import Steps
+from odradek.storage.batch_places import PLACE_SIZE, WALK_BYTES, measure, scan_bytes
 from odradek.storage.segment import Segment
-from odradek.storage.segments import Segments
 
 if TYPE_CHECKING:
     from odradek.storage.log_dir import LogDir
@@ -53,6 +53,9 @@ log = logging.getLogger(__name__)
 
 _SCAN_BYTES: Final = 1 << 20
 _MIN_BATCH_LENGTH: Final = HEADER_SIZE - LOG_OVERHEAD
+EXAMINED_BATCHES_MAX: Final = 128
+EXAMINED_BYTES_MAX: Final = 256 * 1024
+"""A follower appends no more at a time, so what it refuses lies within these limits."""
 
 
 def find_gaps(segments: Sequence[Segment], strays: Collection[int]) -> Steps[list[int]]:
@@ -106,22 +109,48 @@ def find_rot(home: LogDir, segments: Sequence[Segment], recovery_point: int) -> 
     return found
 
 
-def find_loss(segments: Segments, offset: int) -> int:
-    """Where the loss begins that a read at `offset` came upon; -1 if the index led it astray. Raises DiskError."""
-    segment = segments[segments.number_of(offset)]
-    position = segment.offsets.lookup(offset)
-    end = finish(end_of_whole_batches(segment, position, offset))
-    if end > offset or (position and end == segment.base_offset):
+def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]], int]:
+    """Check some batches in full, from the one that holds `offset` on. Raises DiskError.
+
+    Returns position and header of those before the first damage, and the offset where that begins, or -1.
+    """
+    # From an entry earlier, because a wrong leader epoch shows only between two others.
+    entry = segment.offsets.lookup(offset)
+    position = segment.offsets.position_before(entry - 1)
+    if not _is_indexed(segment, position):
+        position = entry
+    if not _is_indexed(segment, position):
         segment.rebuild()
-        end = finish(end_of_whole_batches(segment, segment.offsets.lookup(offset), offset))
-    if end > offset:
-        return -1
-    log.error("%s: the records from offset %d on are damaged", segment.log_path, end)
-    return end
+        position = segment.offsets.lookup(offset)
+    end = measure(segment.open().pread(position, PLACE_SIZE))[0] if position else segment.base_offset
+    intact: list[tuple[int, BatchHeader]] = []
+    epochs: list[int] = []
+    last = end
+    for at, header in filter(None, scan_checked(segment, position)):
+        if header.base_offset != end:
+            break
+        epochs.append(header.partition_leader_epoch)
+        # Epochs that fall and stay low are no damage: a cluster that lost metadata may have counted anew.
+        if len(epochs) > 2 and epochs[-3] <= epochs[-1] and not epochs[-3] <= epochs[-2] <= epochs[-1]:
+            return intact[:-1], last
+        if len(intact) > 1 and (
+            len(intact) > EXAMINED_BATCHES_MAX or intact[-1][0] - intact[0][0] >= EXAMINED_BYTES_MAX
+        ):
+            return intact[:-1], -1
+        last, end = end, header.last_offset + 1
+        if segment.base_offset <= offset < end:
+            intact.append((at, header))
+    return intact, end if end < segment.next_offset else -1
 
 
-def end_of_whole_batches(segment: Segment, position: int, last_offset: int = sys.maxsize) -> Steps[int]:
-    """The offset after the last batch from the position on that is whole and intact, or after that of `last_offset`.
+def _is_indexed(segment: Segment, position: int) -> bool:
+    """Whether the batch at the position of an index entry is the one that the entry names."""
+    data = segment.open().pread(position, PLACE_SIZE)
+    return not position or (len(data) == PLACE_SIZE and segment.offsets.has_entry(measure(data)[1], position))
+
+
+def end_of_whole_batches(segment: Segment, position: int) -> Steps[int]:
+    """The offset after the last batch from the position on that is whole and intact.
 
     The checksum does not cover a batch's offset, but each begins where the one before ends, as in `_scan`.
     """
@@ -134,8 +163,6 @@ def end_of_whole_batches(segment: Segment, position: int, last_offset: int = sys
         if header.base_offset != end and (at != position or not position):
             break
         end = header.last_offset + 1
-        if end > last_offset:
-            break
     return end
 
 
@@ -162,13 +189,13 @@ def scan_checked(
                 return
             if header.size > len(chunk) - at:
                 break
-            if header.base_offset >= synced_offset and compute_crc(chunk, at, header.size) != header.crc:
+            if header.last_offset >= synced_offset and compute_crc(chunk, at, header.size) != header.crc:
                 return
             yield position + at, header
             at += header.size
         if not at:  # a batch larger than a chunk
             header = parse_header(chunk)
-            if header.base_offset >= synced_offset:
+            if header.last_offset >= synced_offset:
                 crc, end = 0, position + header.size
                 for piece_at in range(position + OFFSET_OF_ATTRIBUTES, end, _SCAN_BYTES):
                     crc = google_crc32c.extend(crc, file.pread(piece_at, min(_SCAN_BYTES, end - piece_at)))

@@ -3,6 +3,8 @@
 Kafka leaves holes between offsets. Here one empty batch spans each hole, so every batch still begins where the one
 before ends. Recovery and `damage` rely on that, because the CRC does not cover a base offset. A gap never spans two
 leader epochs, so a replica that copies a compacted log learns where each epoch began.
+
+Only followers get them all. Consumers get holes, as from Kafka: kafka-go panics at empty batches in a row.
 """
 
 from __future__ import annotations
@@ -42,13 +44,9 @@ def from_offset(batches: Buffer, offset: int) -> Buffer:
     return batches
 
 
-def offset_behind_empty(batches: Buffer) -> int:
-    """The offset after the batches if none of them has a record, otherwise -1."""
-    offset = -1
-    if not len(batches) % HEADER_SIZE:
-        for at in range(0, len(batches), HEADER_SIZE):
-            header = parse_header(batches, at)
-            if header.size != HEADER_SIZE:
-                return -1
-            offset = header.last_offset + 1
-    return offset
+def without_empty(batches: Buffer, empty: list[int]) -> Buffer:
+    """Leave out the empty batches, which begin at these positions. If there are no others, the last one stays."""
+    view = memoryview(batches)
+    starts = [0, *[at + HEADER_SIZE for at in empty]]
+    kept = b"".join([view[start:stop] for start, stop in zip(starts, [*empty, len(view)]) if start < stop])
+    return kept or bytes(view[-HEADER_SIZE:])

@@ -1,8 +1,8 @@
 """The files of one loaded log, and how far they are flushed.
 
 Decides: which files exist, in which order they are made durable, and what has been handed to the flusher.
-Does not decide what is appended or dropped, or when (`log`). Every method but `read` may raise
-DiskError.
+Does not decide what is appended or dropped, or when (`log`). Every method but `read` and `check` may
+raise DiskError.
 
 Invariants: durable end <= submitted offset <= log end. What an offset needs (a rolled segment, the
 directory entry of a new file, a checkpoint) is submitted before the offset is, so the durable end never
@@ -12,6 +12,7 @@ one are ignored. Source: Kafka's LocalLog.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final, TypeVar
 
@@ -21,10 +22,10 @@ from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader
 from odradek.proto.slices import Steps
 from odradek.storage.checkpoints import PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.cleaner_checkpoint import after_cut
-from odradek.storage.damage import find_loss
+from odradek.storage.damage import examine
 from odradek.storage.disk import Buffer, DiskError, NotCachedError, Syncable, replace_file, write_file
 from odradek.storage.flusher import NameSync
-from odradek.storage.gaps import offset_behind_empty
+from odradek.storage.gaps import without_empty
 from odradek.storage.log_config import LogConfig
 from odradek.storage.log_dir import LogDir
 from odradek.storage.partition_offsets import PartitionOffsets
@@ -32,13 +33,15 @@ from odradek.storage.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
 from odradek.storage.recovery import SEGMENT_FILES, LoadedLog
 from odradek.storage.region import Region
 from odradek.storage.retention import NEVER, SegmentSummary
-from odradek.storage.segment import MAX_RELATIVE_OFFSET, CorruptSegmentError, Segment, segment_name
+from odradek.storage.segment import CorruptSegmentError, Segment, segment_name
+
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
 _PIECE_BYTES: Final = 256 * 1024
 _REMOVED_AT_ONCE_BYTES: Final = 4 << 20
-_READS_PAST_GAPS: Final = 8
+_COPIED_BYTES_MIN: Final = 4096
 
 
 class LocalLog:
@@ -317,44 +320,89 @@ class LocalLog:
         min_one_batch: bool,
         on_ready: Callable[[], None] | None,
         copied_max: int | None,
-        reads_left: int = _READS_PAST_GAPS,
+        skips_empty: bool = False,
+        is_compacted: bool = False,
     ) -> Buffer | Region | ErrorCode | None:
-        """See `PartitionLog.read`."""
+        """See `PartitionLog.read` and `fetch_reads.read_for_consumer`."""
         end = self.offsets.log_end
         if not self.offsets.log_start <= offset <= end:
             return ErrorCode.OFFSET_OUT_OF_RANGE
+        end, may_block = min(end_offset, end), on_ready is None
+        if offset <= self.damaged_offset:
+            end = min(end, self.damaged_offset)
         try:
             found = self.segments.read(
-                offset, max_bytes, min(end_offset, end), min_one_batch, on_ready is None, copied_max
+                offset, max_bytes, end, min_one_batch, may_block, copied_max, skips_empty
             )
+            if not found and ((min_one_batch and offset < end) or offset == self.damaged_offset < end_offset):
+                raise CorruptSegmentError(self.path, f"no intact batch at offset {offset}")
+            if not isinstance(found, range):
+                return found
+            assert copied_max is not None
+            has_gaps = is_compacted or self.cleaned.first_dirty > 0
+            region = Region(self, offset, found, skips_empty)
+            if not region.shorten(may_block, has_gaps=has_gaps) or len(region) > max(copied_max, 0):
+                return region
+            max_bytes = min(max_bytes, max(copied_max, _COPIED_BYTES_MIN))
+            return self.read(offset, max_bytes, end_offset, min_one_batch, on_ready, None, skips_empty)
         except NotCachedError as miss:
             assert on_ready is not None
             self.home.warm(miss, on_ready)
             return None
+        except CorruptSegmentError as error:
+            return self._read_intact(offset, max_bytes, end_offset, min_one_batch, skips_empty, error)
         except DiskError as error:
-            return self.on_unreadable(offset, error)
-        if isinstance(found, range):
-            return Region(self, offset, found)
-        if len(found) % HEADER_SIZE or not reads_left or not 0 <= (after := offset_behind_empty(found)) < end:
-            return found
-        # Some clients pass a response without records one offset at a time. So the batches after it are added.
-        if self.segments[self.segments.number_of(after)].next_offset - offset > MAX_RELATIVE_OFFSET:
-            return found  # a follower could not append them to one segment
-        room = max(0, min(max_bytes, copied_max or max_bytes) - len(found))
-        more = self.read(after, room, end_offset, min_one_batch, on_ready, None, reads_left - 1)
-        if isinstance(more, bytes | bytearray | memoryview):
-            return b"".join((found, more))
-        return more and found
+            return self.home.on_error(error)
+
+    def _read_intact(
+        self, offset: int, max_bytes: int, end: int, min_one_batch: bool, skips_empty: bool, error: DiskError
+    ) -> Buffer | ErrorCode:
+        """A read may have met damage. It gets the batches before that, or the error if there are none."""
+        try:
+            segment, intact = self._examine(offset)
+            if not intact:
+                return self.home.on_error(error)
+            start = stop = intact[0][0]
+            for at, header in intact:
+                is_over = at + header.size - start > max_bytes and (at > start or not min_one_batch)
+                if is_over or header.last_offset >= end:
+                    break
+                stop = at + header.size
+            data = segment.open().pread(start, stop - start)
+        except DiskError as failure:
+            return self.home.on_error(failure)
+        empty = [at - start for at, header in intact if at < stop and header.size == HEADER_SIZE]
+        return without_empty(data, empty) if empty and skips_empty else data
+
+    def _examine(self, offset: int) -> tuple[Segment, list[tuple[int, BatchHeader]]]:
+        """`damage.examine`, which also notes a loss that was not known."""
+        segment = self.segments[self.segments.number_of(offset)]
+        self.segments.use(segment)
+        intact, lost = examine(segment, offset)
+        if lost >= 0:
+            self.note_loss(lost)
+        return segment, intact
+
+    def note_loss(self, offset: int) -> None:
+        """The batch at `offset` is damaged or missing."""
+        offset = max(offset, self.offsets.log_start)
+        if not 0 <= self.damaged_offset <= offset:
+            log.error("%s: the records from offset %d on are damaged", self.path, offset)
+            self.damaged_offset = offset
+            self.home.on_damage(self.path.rpartition("/")[2])
+
+    def check(self, offset: int) -> list[BatchHeader]:
+        """Look for damage from `offset` on. Returns the headers of the intact batches that were looked at."""
+        try:
+            return [header for _, header in self._examine(offset)[1]]
+        except DiskError as error:
+            self.home.on_error(error)
+            return []
 
     def on_unreadable(self, offset: int, error: DiskError) -> ErrorCode:
         """A read at `offset` has failed: what it means for the caller, and perhaps a loss that was not known."""
-        if isinstance(error, CorruptSegmentError) and self.damaged_offset < 0:
-            try:
-                self.damaged_offset = find_loss(self.segments, offset)
-            except DiskError as failure:
-                return self.home.on_error(failure)
-            if self.damaged_offset >= 0:
-                self.home.on_damage(self.path.rpartition("/")[2])
+        if isinstance(error, CorruptSegmentError):
+            self.check(offset)
         return self.home.on_error(error)
 
     # both ends

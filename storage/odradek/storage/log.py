@@ -244,11 +244,11 @@ class PartitionLog:
             return False
         if local.damaged_offset < local.segments[0].base_offset:
             return truncate(self, local, local.damaged_offset, fully=True) is _NONE
-        self.home.before_mending(self.name, local.damaged_offset)
+        self.home.before_mending(self.name, end := local.damaged_offset)
         self.home.is_synced &= not local.needs_flush
         self.unload()
         self._loading = self._load(0, is_mending=True)
-        return self.load() is not None
+        return self.truncate_to(end) is _NONE  # the load does not see a wrong leader epoch
 
     def give_up_lost_start(self) -> None:
         """Start the log at its first file, because no replica has the records before that."""

@@ -44,6 +44,17 @@ class OffsetIndex:
         found = bisect_right(self._offsets, offset - self.base_offset) - 1
         return self._positions[found] if found >= 0 else 0
 
+    def offset_before(self, offset: int) -> int:
+        """An offset of the batch to which `lookup` leads."""
+        found = bisect_right(self._offsets, offset - self.base_offset) - 1
+        return self.base_offset + (self._offsets[found] if found >= 0 else 0)
+
+    def has_entry(self, last_offset: int, position: int) -> bool:
+        found = bisect_left(self._positions, position)
+        if found == len(self) or self._positions[found] != position:
+            return False
+        return self._offsets[found] == last_offset - self.base_offset
+
     def batch_beyond(self, offset: int) -> int | None:
         """Position of the first indexed batch that ends at `offset` or later; None if no entry says so."""
         found = bisect_left(self._offsets, max(0, offset - self.base_offset))

@@ -298,6 +298,7 @@ class _Loader:
         if self._clean:
             active.load()
             active.open_end()
+            self._check_end(active)
             if active.next_offset < self._recovery_point:
                 self._go_on_behind(active)
             return
@@ -322,6 +323,14 @@ class _Loader:
             segment.finish_indexes()
             segment.write_indexes()
             segment.unload()
+
+    def _check_end(self, active: Segment) -> None:
+        """A last batch that reaches across the recovery point may have a wrong last offset, which its CRC shows."""
+        if active.base_offset < self._recovery_point < active.next_offset:
+            position = active.locate(active.next_offset - 1)
+            base_offset = parse_header(active.open().pread(position, HEADER_SIZE)).base_offset
+            if base_offset < self._recovery_point and not any(scan_checked(active, position)):
+                active.next_offset = base_offset
 
     def _go_on_behind(self, damaged: Segment) -> None:
         """The last segment ends before what was synced there: its bytes stay, and new ones get another segment.
@@ -376,6 +385,8 @@ class _Loader:
             at, header = found
             if header.base_offset != segment.next_offset and (at != start or not start):
                 break  # each batch begins where the one before ends, also in a compacted log (`gaps`)
+            if at == start and start and not segment.offsets.has_entry(header.last_offset, at):
+                break
             segment.note(at, header, self._interval)
             if is_first and self._epochs.epoch_for(header.base_offset) != header.partition_leader_epoch:
                 # The file is replaced without a sync; a power cut may have brought back an older one, which

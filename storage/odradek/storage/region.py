@@ -1,6 +1,10 @@
 """Batches that a read has found but not copied. They stay in their file until a socket has room for them.
 
 A region has no descriptor, and does not keep its segment from being truncated or deleted. Then the rest is gone.
+
+The order of its batches is checked while they are taken, which needs no read of its own. If that fails, the rest is
+gone too, and the reader has to ask again. In such a segment, and for consumers in a compacted log, a region looks at
+its headers first, and ends before a batch that it could not serve.
 """
 
 from __future__ import annotations
@@ -9,13 +13,15 @@ from collections.abc import Callable
 from contextlib import closing, nullcontext
 from typing import TYPE_CHECKING, Final
 
+from odradek.storage.batch_order import BatchOrder
 from odradek.storage.batch_places import PLACE_SIZE, measure
-from odradek.storage.disk import DiskError, MissingFileError, NotCachedError
+from odradek.storage.disk import Buffer, DiskError, MissingFileError, NotCachedError
 
 if TYPE_CHECKING:
     from odradek.storage.local_log import LocalLog
 
 _WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
+_LOOKED_AT_BATCHES_MAX: Final = 256
 
 
 class RegionGoneError(Exception):
@@ -25,17 +31,55 @@ class RegionGoneError(Exception):
 class Region:
     """Its length is that of the bytes which have not been taken."""
 
-    __slots__ = ("_generation", "_has_waited", "_log", "_position", "_segment", "_stop")
+    __slots__ = (
+        "_end",
+        "_generation",
+        "_has_waited",
+        "_log",
+        "_order",
+        "_position",
+        "_segment",
+        "_skips_empty",
+        "_stop",
+    )
 
-    def __init__(self, log: LocalLog, offset: int, positions: range) -> None:
+    def __init__(self, log: LocalLog, offset: int, positions: range, skips_empty: bool) -> None:
         self._log = log
         self._generation = log.generation
-        self._segment = log.segments[log.segments.number_of(offset)]
+        self._segment = segment = log.segments[log.segments.number_of(offset)]
         self._position, self._stop = positions.start, positions.stop
+        self._end = segment.size  # of the bytes to which `_order` applies: the segment may grow
+        self._order = BatchOrder(len(positions), segment.next_offset)
+        self._skips_empty = skips_empty
         self._has_waited = False
 
     def __len__(self) -> int:
         return self._stop - self._position
+
+    def shorten(self, may_block: bool, *, has_gaps: bool) -> bool:
+        """Before the first `take`: end where that would fail. Whether it is shorter now. Errors: `Segment.read`."""
+        segment, at = self._segment, self._position
+        if not segment.is_irregular and not (self._skips_empty and has_gaps):
+            return False
+        pread = segment.open().pread if may_block else segment.open().pread_cached
+        whole, passed = self._stop, at
+        order = BatchOrder(len(self), segment.next_offset)
+        try:
+            for _ in range(_LOOKED_AT_BATCHES_MAX):
+                header = pread(at, min(PLACE_SIZE, self._end - at))
+                if not order.take_header(header):
+                    break
+                passed = at  # the batch before is confirmed
+                if at == whole or (order.empty and self._skips_empty):
+                    break
+                at += measure(header)[2]
+        except NotCachedError:
+            raise NotCachedError(
+                segment.log_path, at, min(whole - at, _WARMED_BYTES_MAX) + PLACE_SIZE
+            ) from None
+        self._stop = passed
+        self._order.left = len(self)
+        return passed < whole
 
     def next_offset(self) -> int:
         """The offset after the last batch, or -1 if it cannot be read."""
@@ -46,22 +90,27 @@ class Region:
         except RegionGoneError:
             return -1
 
-    def take(self, bytes_max: int, on_ready: Callable[[], None] | None = None) -> bytes:
+    def take(self, bytes_max: int, on_ready: Callable[[], None] | None = None) -> Buffer:
         """The next bytes. Raises RegionGoneError.
 
         With `on_ready`, a read that would wait for the disk returns no bytes, and calls that later.
         """
+        size = min(bytes_max, len(self))
+        with_header = min(size + PLACE_SIZE, self._end - self._position)
         try:
-            data = self._read(self._position, min(bytes_max, len(self)), self._has_waited or on_ready is None)
+            data = self._read(self._position, with_header, self._has_waited or on_ready is None)
         except NotCachedError as miss:
             assert on_ready is not None
             self._has_waited = True
-            miss.length = min(len(self), _WARMED_BYTES_MAX)
+            miss.length = min(len(self), _WARMED_BYTES_MAX) + PLACE_SIZE
             self._log.home.warm(miss, on_ready)
             return b""
+        if not self._order.take(data, size) or (self._order.empty and self._skips_empty):
+            self._segment.is_irregular = True
+            raise RegionGoneError(f"{self._segment.log_path} has batches that cannot be sent as they are")
         self._has_waited = False
-        self._position += len(data)
-        return data
+        self._position += size
+        return memoryview(data)[:size]
 
     def _read(self, position: int, size: int, may_block: bool) -> bytes:
         log, segment = self._log, self._segment

@@ -16,17 +16,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from odradek.proto.kafka.record_batch import HEADER_SIZE, MIN_BATCH_LENGTH, BatchHeader, parse_header
-from odradek.storage.batch_places import (
-    PLACE_SIZE,
-    WALK_BYTES,
-    Read,
-    follow,
-    measure,
-    read_ahead,
-    scan_bytes,
-    walk,
-)
+from odradek.storage import batch_places as places
+from odradek.storage.batch_order import BatchOrder
+from odradek.storage.batch_places import PLACE_SIZE, WALK_BYTES, Read, measure
 from odradek.storage.disk import Buffer, Disk, DiskError, File, MissingFileError, NotCachedError, write_from
+from odradek.storage.gaps import without_empty
 from odradek.storage.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.offset_index import OffsetIndex
 from odradek.storage.tail import Tail
@@ -68,6 +62,7 @@ class Segment:
         "created_ms",
         "file",
         "first_timestamp",
+        "is_irregular",
         "is_just_indexed",
         "max_timestamp_offset",
         "next_offset",
@@ -91,6 +86,8 @@ class Segment:
         self._since_entry = 0
         self.is_just_indexed = True
         """False if the last append is known to have added no index entry."""
+        self.is_irregular = False
+        """A `Region` has met empty batches or a broken order here, so further ones look before they begin."""
         self._offsets: OffsetIndex | None = None
         self._times: TimeIndex | None = None
         self._tail = Tail()
@@ -379,7 +376,7 @@ class Segment:
                 at += header.size
             if not at:
                 return
-            position, wanted = position + at, scan_bytes(header.size)
+            position, wanted = position + at, places.scan_bytes(header.size)
 
     def locate(self, offset: int, pread: Read | None = None) -> int:
         """Position of the batch that holds `offset`, or of the next one; `size` at the end. DiskError."""
@@ -389,7 +386,8 @@ class Segment:
         hint = self._hints.get(offset)
         if hint is not None:
             return hint
-        position, is_found = walk(pread or self.open().pread, self.offsets.lookup(offset), self.size, offset)
+        pread = pread or self.open().pread
+        position, is_found = places.walk(pread, self.offsets.lookup(offset), self.size, offset)
         if not is_found:
             raise self._no_batch(position, offset)
         return position
@@ -405,11 +403,12 @@ class Segment:
         min_one_batch: bool,
         may_block: bool = True,
         copied_max: int | None = None,
+        skips_empty: bool = False,
     ) -> Buffer | range:
         """Whole batches from the one that holds `offset` on, all below `end_offset`, in at most `max_bytes`.
 
         With `min_one_batch` the first batch comes whole even if it is larger. Raises DiskError, and unless it
-        `may_block` NotCachedError. Of more than `copied_max` bytes it returns only the positions.
+        `may_block` NotCachedError. Of more than `copied_max` bytes it returns only the positions, unchecked.
         """
         file = self.open()
         pread: Read = file.pread if may_block else file.pread_cached
@@ -431,7 +430,7 @@ class Segment:
         try:
             if not tail.covers(offset):
                 if copied_max is None or stop - position <= copied_max:
-                    pread = read_ahead(pread, position, stop)
+                    pread = places.read_ahead(pread, position, min(stop + PLACE_SIZE, size))
                 stop = self._cut(pread, offset, position, stop, end_offset)
             else:
                 pread = file.pread if size - position <= _FRESH_BYTES else pread
@@ -443,9 +442,15 @@ class Segment:
             is_large = copied_max is not None and stop - position > copied_max
             if is_large and pread(position, 1) and pread(stop - 1, 1):  # probes of the page cache
                 return range(position, stop)
-            return pread(position, stop - position)
+            data = pread(position, min(stop + PLACE_SIZE, size) - position)
         except NotCachedError:
-            raise NotCachedError(self.log_path, position, max(stop - position, PLACE_SIZE)) from None
+            raise NotCachedError(self.log_path, position, max(stop - position, 0) + PLACE_SIZE) from None
+        order = BatchOrder(stop - position, self.next_offset)
+        if not order.take(data, stop - position):
+            self._hints.clear()
+            raise self._no_batch(position, offset)
+        data = data if stop == size else memoryview(data)[: stop - position]
+        return without_empty(data, order.empty) if order.empty and skips_empty else data
 
     def _cut(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
         """Where the last whole batch between the positions ends, or damage begins."""
@@ -454,9 +459,9 @@ class Segment:
         self._measure_first(pread, offset, position)
         index, offsets = self.offsets, range(self.base_offset, self.next_offset)
         entry = max(position, min(index.lookup(end_offset - 1), index.position_before(stop)))
-        at, last = follow(pread, entry, stop, offsets, end_offset)
+        at, last = places.follow(pread, entry, stop, offsets, end_offset)
         if at < 0:  # bytes were inserted or lost on the way to the entry
-            at, last = follow(pread, position, stop, offsets, end_offset)
+            at, last = places.follow(pread, position, stop, offsets, end_offset)
         if last >= 0:
             self._remember(last + 1, at)
         return at

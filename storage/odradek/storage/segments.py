@@ -105,13 +105,14 @@ class Segments:
         min_one_batch: bool,
         may_block: bool = True,
         copied_max: int | None = None,
+        skips_empty: bool = False,
     ) -> Buffer | range:
         """See `Segment.read`."""
         segment = self.active
         if offset < segment.base_offset:
             segment = self._list[self.number_of(offset)]
             self.use(segment)
-        return segment.read(offset, max_bytes, end_offset, min_one_batch, may_block, copied_max)
+        return segment.read(offset, max_bytes, end_offset, min_one_batch, may_block, copied_max, skips_empty)
 
     def use(self, segment: Segment) -> None:
         """Count a closed segment as loaded, and let go of the one that was loaded longest ago."""

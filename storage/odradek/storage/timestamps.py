@@ -2,7 +2,7 @@
 
 Decides: which record answers "the first at or after this time" and "the newest". Batches are found by
 segment and time index, then by the largest timestamp in their headers; only the one batch that answers is
-looked into.
+looked into. A search that meets damage gets CORRUPT_MESSAGE, not a later record.
 
 The first match is the first in offset order, whatever the order of timestamps. Source: KIP-33, KIP-734;
 Kafka's LogSegment.findOffsetByTimestamp and UnifiedLog.fetchOffsetByTimestamp.
@@ -17,9 +17,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, Record, record_runs
 from odradek.proto.slices import Steps
 from odradek.storage.disk import DiskError
+from odradek.storage.local_log import LocalLog
 from odradek.storage.log import PartitionLog
 from odradek.storage.segment import CorruptSegmentError, Segment
-from odradek.storage.segments import Segments
 
 _READ_BYTES: Final = 1 << 20
 
@@ -37,23 +37,21 @@ Found = TimestampOffset | ErrorCode | None
 
 def search_timestamp(log: PartitionLog, timestamp: int) -> Steps[Found]:
     """The first record whose timestamp is `timestamp` (ms) or later; None if there is none."""
-    return _search(log, lambda segments, start: _find_timestamp(segments, timestamp, start))
+    return _search(log, lambda local, start: _find_timestamp(local, timestamp, start))
 
 
 def search_newest(log: PartitionLog, end_offset: int) -> Steps[Found]:
     """The first record with the largest timestamp before `end_offset`; None if there is no record."""
-    return _search(log, lambda segments, start: _find_newest(segments, start, end_offset))
+    return _search(log, lambda local, start: _find_newest(local, start, end_offset))
 
 
-def _search(log: PartitionLog, find: Callable[[Segments, int], Steps[Found]]) -> Steps[Found]:
+def _search(log: PartitionLog, find: Callable[[LocalLog, int], Steps[Found]]) -> Steps[Found]:
     if log.is_blank and not log.is_offline:
         return None
     while (local := log.load()) is not None:
         start = log.offsets.log_start
         try:
-            found = yield from local.unless_changed(
-                find(local.segments, start), ErrorCode.OFFSET_NOT_AVAILABLE
-            )
+            found = yield from local.unless_changed(find(local, start), ErrorCode.OFFSET_NOT_AVAILABLE)
         except DiskError as error:
             return log.home.on_error(error)
         if found is not ErrorCode.OFFSET_NOT_AVAILABLE and start == log.offsets.log_start:
@@ -61,21 +59,55 @@ def _search(log: PartitionLog, find: Callable[[Segments, int], Steps[Found]]) ->
     return ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def _find_timestamp(segments: Segments, timestamp: int, start_offset: int) -> Steps[TimestampOffset | None]:
+def _find_timestamp(local: LocalLog, timestamp: int, start_offset: int) -> Steps[TimestampOffset | None]:
     """The first record at or after `start_offset` with `timestamp` or a later one. Raises DiskError."""
-    for segment in segments:
-        if segment.size and segment.max_timestamp >= timestamp and segment.next_offset > start_offset:
-            segments.use(segment)
-            found = yield from _find_in(segment, timestamp, start_offset)
+    for segment in local.segments:
+        if segment.size and segment.next_offset > start_offset and _may_reach(local, segment, timestamp):
+            local.segments.use(segment)
+            found = yield from _find_in(local, segment, timestamp, start_offset)
             if found is not None:
                 return found
         yield
     return None
 
 
-def _find_in(segment: Segment, timestamp: int, start_offset: int) -> Steps[TimestampOffset | None]:
-    first = max(start_offset, segment.times.lookup(timestamp))
-    for position, header in segment.scan(segment.locate(first)):
+def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
+    """The times behind damage may be unknown. They are taken to be no later than the first of the next segment."""
+    if segment.max_timestamp >= timestamp:
+        return True
+    if not segment.base_offset <= local.damaged_offset < segment.next_offset:
+        return False
+    after = local.segments[local.segments.number_of(segment.next_offset)]
+    local.segments.use(after)
+    return after is segment or not 0 <= after.look_up_first_timestamp() < timestamp
+
+
+def _scan(local: LocalLog, segment: Segment, offset: int) -> Iterator[tuple[int, BatchHeader]]:
+    """Position and header of each batch from that of `offset` on, once the next is known to follow it. DiskError."""
+    end, held = segment.next_offset, None
+    if offset >= end:
+        return
+    try:
+        for found in segment.scan(segment.locate(offset)):
+            if held is not None:
+                yield held
+                offset = found[1].base_offset
+            elif found[1].base_offset > offset:
+                break
+            held = found
+        if held is None or held[1].last_offset + 1 != end:
+            raise CorruptSegmentError(segment.log_path, f"no batches in order from offset {offset} on")
+    except CorruptSegmentError:
+        local.check(offset)
+        raise
+    yield held
+
+
+def _find_in(
+    local: LocalLog, segment: Segment, timestamp: int, start_offset: int
+) -> Steps[TimestampOffset | None]:
+    first = max(start_offset, segment.base_offset, segment.times.lookup(timestamp))
+    for position, header in _scan(local, segment, first):
         if header.max_timestamp >= timestamp and header.last_offset >= start_offset:
             found = yield from _find_record(segment, position, header, timestamp, start_offset)
             if found is not None:
@@ -84,33 +116,33 @@ def _find_in(segment: Segment, timestamp: int, start_offset: int) -> Steps[Times
     return None
 
 
-def _find_newest(segments: Segments, start_offset: int, end_offset: int) -> Steps[TimestampOffset | None]:
+def _find_newest(local: LocalLog, start_offset: int, end_offset: int) -> Steps[TimestampOffset | None]:
     """The first record with the largest timestamp of those from `start_offset` to before `end_offset`. DiskError."""
     newest: Segment | None = None
     timestamp = -2
-    for segment in segments:
+    for segment in local.segments:
         if segment.base_offset >= end_offset:
             break
         if segment.size and segment.next_offset > start_offset and segment.max_timestamp > timestamp:
-            segments.use(segment)
-            found = yield from _newest_in(segment, start_offset, end_offset)
+            local.segments.use(segment)
+            found = yield from _newest_in(local, segment, start_offset, end_offset)
             if found > timestamp:
                 newest, timestamp = segment, found
         yield
-    return None if newest is None else (yield from _find_in(newest, timestamp, start_offset))
+    return None if newest is None else (yield from _find_in(local, newest, timestamp, start_offset))
 
 
-def _newest_in(segment: Segment, start_offset: int, end_offset: int) -> Steps[int]:
+def _newest_in(local: LocalLog, segment: Segment, start_offset: int, end_offset: int) -> Steps[int]:
     """The largest timestamp between the offsets, which may both lie inside the segment."""
     if segment.base_offset >= start_offset:
         if segment.next_offset <= end_offset:
             return segment.max_timestamp
         # The time index knows all batches before the last entry of the offset index.
         newest = segment.times.largest_before(end_offset)
-        position = segment.offsets.lookup(end_offset - 1)
+        first = segment.offsets.offset_before(end_offset - 1)
     else:
-        newest, position = -2, segment.locate(start_offset)
-    for at, header in segment.scan(position):
+        newest, first = -2, start_offset
+    for at, header in _scan(local, segment, first):
         if header.base_offset >= end_offset:
             break
         if header.base_offset >= start_offset and header.last_offset < end_offset and header.record_count:

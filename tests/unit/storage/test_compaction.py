@@ -20,7 +20,6 @@ from odradek.proto.kafka.record_batch import (
     Record,
     assemble,
     build_batch,
-    iter_headers,
     parse_header,
 )
 from odradek.proto.slices import finish
@@ -177,14 +176,6 @@ def test_records_of_the_time_before_the_policy_go_without_a_key_and_stay_if_malf
     assert log.read(2, 1, 3) == malformed
 
 
-def test_a_read_does_not_end_with_a_gap_alone(storage, log):
-    _overwrite(log, 9, keys=1)
-    seal(storage, log)
-    compact(log)
-    assert [header.record_count for _, header in iter_headers(log.read(3, 1, 9))] == [0, 1]
-    assert len(log.read(3, 1, 8)) == len(log.read(3, 70, 9, min_one_batch=False)) == 61
-
-
 def test_a_search_by_time_finds_only_records_that_are_left(storage, log):
     produce(log, [(b"a", b"1")], 5, timestamp=NOW_MS + 50)
     produce(log, [(b"b", b"1"), (b"a", b"2")], timestamp=NOW_MS + 20)
@@ -271,7 +262,7 @@ def test_a_region_of_a_replaced_segment_is_read_to_its_end(storage, log):
     _overwrite(log)
     seal(storage, log)
     wanted, region = bytes(log.read(0, 500, 30)), log.read(0, 500, 30, copied_max=10)
-    start = region.take(100)
+    start = bytes(region.take(100))
     compact(log)
     assert start + region.take(1000) == wanted
 

@@ -195,7 +195,7 @@ def test_an_index_that_leads_astray_is_made_anew():
     segment.load()
     for number in range(len(segment.offsets)):
         segment.offsets._positions[number] += 3
-    assert log.read(30, 100, END) is ErrorCode.CORRUPT_MESSAGE
+    assert len(log.read(30, 100, END)) == _size()
     assert log.damaged_offset == NONE
     assert read_all(log) == [(base, base + 1) for base in range(0, END, 2)]
 

@@ -29,7 +29,7 @@ def test_a_region_has_what_a_read_would_copy(world):
                 copied = world.log.read(offset, max_bytes, end)
                 region = world.log.read(offset, max_bytes, end, copied_max=100)
                 assert region.next_offset() == list(iter_headers(copied))[-1][1].last_offset + 1
-                assert region.take(100) + region.take(1 << 20) == copied and not region
+                assert bytes(region.take(100)) + region.take(1 << 20) == copied and not region
 
 
 def test_a_region_waits_once_for_evicted_pages_and_leaves_its_segment_unloaded(world):

@@ -25,6 +25,7 @@ from odradek.node.app.access_check import Refusal
 from odradek.node.app.api import Operation, Resource
 from odradek.node.app.context import RequestContext
 from odradek.node.app.fetch_reader import (
+    FIRST_WITH_RACK,
     FIRST_WITH_REPLICA_STATE,
     FIRST_WITH_TOPIC_IDS,
     FetchReader,
@@ -41,6 +42,7 @@ from odradek.node.runtime.deadlines import Deadlines
 from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
+from odradek.proto.kafka.record_batch import HEADER_SIZE
 from odradek.proto.slices import Steps, begin
 
 log = logging.getLogger(__name__)
@@ -50,6 +52,9 @@ DISK_WAITS_MAX: Final = 4
 """After so many waits a request reads on the loop, because the page cache may drop what was read for it."""
 DISK_GRACE_MS: Final = 2_000
 """Then a request is answered without its cold records, so that a disk that hangs does not stop other partitions."""
+LATE_MS: Final = 5
+"""kafka-go, which asks with versions before 11, goes back to offset 1 after an answer that has only an empty batch,
+unless its own wait is over. So at these versions that batch counts as no bytes, and a wait is so much longer."""
 STEPS_AT_ONCE = 24
 """So many steps are done without `slices`, whose future would make a small request dearer."""
 _UNKNOWN: Final = frozenset(
@@ -130,6 +135,7 @@ class Fetch:
         self.replica_id = (
             request.replica_state.replica_id if version >= FIRST_WITH_REPLICA_STATE else request.replica_id
         )
+        self._is_old_consumer = version < FIRST_WITH_RACK and self.replica_id < 0
         if access.is_enabled or (self.replica_id >= 0 and not access.is_node(context)):
             self._authorize(access, context)
         self.reads: list[PartitionRead] = []
@@ -254,6 +260,9 @@ class Fetch:
                 yield from loading
             asked.has_changed = False
             read = reader.read(self, asked, room, not size)
+            while read is not None and read.behind_gap >= 0:
+                yield
+                read = reader.read(self, asked, room, not size, read.behind_gap)
             if read is None:
                 is_cold = True
                 self._pending_reads += 1
@@ -267,7 +276,7 @@ class Fetch:
                 # A follower that is new to a partition gets the high watermark of its leader at once.
                 elif read.end_offset < 0 or (self.replica_id >= 0 and asked.sent_high_watermark < 0):
                     must_answer = True
-                if found := len(read.records):
+                if (found := len(read.records)) and (found > HEADER_SIZE or not self._is_old_consumer):
                     size, room, self.copy_room = size + found, room - found, self.copy_room - found
                     must_answer = must_answer or size >= min_bytes or _is_cut_short(read)
                 elif size >= min_bytes and size and room < asked.max_bytes and not read.is_at_end:
@@ -325,7 +334,7 @@ class Fetch:
         if self._is_parked or not self._is_open:
             return
         self._is_parked = True
-        fetches, wait_ms = self._fetches, self.request.max_wait_ms
+        fetches, wait_ms = self._fetches, self.request.max_wait_ms + LATE_MS * self._is_old_consumer
         if self.replica_id >= 0:
             wait_ms = fetches.parked_followers.wait_ms(self.replica_id, wait_ms, self._started_ms)
             fetches.parked_followers.add(self.replica_id, self.expire)

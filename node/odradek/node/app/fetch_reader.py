@@ -3,6 +3,9 @@
 A consumer reads below the high watermark or the last stable offset: from the leader or, from version 11 on, from a
 follower. A follower reads up to the log end of its leader, and its fetch offset tells the leader what it has.
 
+A consumer gets an empty batch (`storage/gaps`) only if no record follows that it may read: it takes it to the end.
+A follower that asks again for what it was sent may have refused it, so the leader checks those batches.
+
 Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs).
 """
 
@@ -18,9 +21,11 @@ from odradek.node.partition.replicas import Partition
 from odradek.node.partition.replication import Replication
 from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import iter_headers
+from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.slices import Steps
+from odradek.storage.fetch_reads import check_refused, read_for_consumer
+from odradek.storage.log import PartitionLog
 from odradek.storage.purge_point import PurgePoint
 from odradek.storage.region import Region
 
@@ -57,6 +62,8 @@ class PartitionRead:
     """For read_committed: producer id and first offset of the aborted transactions that reach into the records."""
     purge_point: PurgePoint | None = None
     """For a follower, if tombstones or markers may be missing from its fetch offset on."""
+    behind_gap: int = -1
+    """The read has found only empty batches, and has to go on at this offset."""
 
 
 class FetchReader:
@@ -83,10 +90,13 @@ class FetchReader:
             asked.partition = partition
         return None
 
-    def read(self, fetch: Fetch, asked: FetchPartition, room: int, is_first: bool) -> PartitionRead | None:
+    def read(
+        self, fetch: Fetch, asked: FetchPartition, room: int, is_first: bool, behind_gap: int = -1
+    ) -> PartitionRead | None:
         """`room`: the bytes left in the response, which the first partition with records may exceed.
 
         None if the log's read is pending. The log then calls `fetch.on_read_ready`.
+        `behind_gap`: that of the read before, which this one continues.
         """
         if fetch.refusal is not None and (refusal := fetch.refusal(asked.topic, asked.topic_id)):
             return PartitionRead(asked, refusal.error)
@@ -132,7 +142,7 @@ class FetchReader:
                 offset,
                 asked.log_start_offset,
             )
-        return self._records(fetch, asked, partition, room, is_first)
+        return self._records(fetch, asked, partition, room, is_first, max(offset, behind_gap))
 
     def _find(self, fetch: Fetch, asked: FetchPartition) -> Partition | ErrorCode:
         """The partition, if this client may read it here."""
@@ -158,7 +168,13 @@ class FetchReader:
         return ErrorCode.KAFKA_STORAGE_ERROR if partition.log.is_offline else partition
 
     def _records(
-        self, fetch: Fetch, asked: FetchPartition, partition: Partition, room: int, is_first: bool
+        self,
+        fetch: Fetch,
+        asked: FetchPartition,
+        partition: Partition,
+        room: int,
+        is_first: bool,
+        offset: int,
     ) -> PartitionRead | None:
         read = self._offsets(asked, partition)
         is_follower = fetch.replica_id >= 0
@@ -171,7 +187,7 @@ class FetchReader:
             asked.seen_bytes = partition.visible_bytes
             if read.end_offset < read.high_watermark:  # a small marker may make many bytes readable
                 asked.seen_bytes -= fetch.request.min_bytes
-        if asked.fetch_offset >= read.end_offset:
+        if offset >= read.end_offset:
             read.is_at_end = True
             return read
         limit = asked.max_bytes if 0 <= asked.max_bytes <= room else max(0, min(asked.max_bytes, room))
@@ -180,19 +196,23 @@ class FetchReader:
         if not (limit or is_first) or (is_follower and not throttle.may_send(partition, fetch.replica_id)):
             return read
         on_ready = fetch.on_read_ready if fetch.disk_waits_left else None
-        records = partition.log.read(
-            asked.fetch_offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room
-        )
+        read_log = PartitionLog.read if is_follower else read_for_consumer
+        records = read_log(partition.log, offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room)
         if records is None:
             return read if fetch.skips_cold else None
         if isinstance(records, ErrorCode):
             return PartitionRead(asked, records)
+        if (
+            len(records) == HEADER_SIZE
+            and not is_follower
+            and (end := next_offset(records)) < read.end_offset
+        ):
+            read.behind_gap = end
+            return read
         # librdkafka reads committed by default. Without aborts it need not pay for `next_offset`.
         if is_committed and records and partition.log.producers.aborts.runs:
             end = next_offset(records)
-            aborted = partition.log.aborted_transactions(
-                asked.fetch_offset, read.end_offset if end < 0 else end
-            )
+            aborted = partition.log.aborted_transactions(offset, read.end_offset if end < 0 else end)
             if isinstance(aborted, ErrorCode):
                 return PartitionRead(asked, aborted)
             if aborted is None:
@@ -206,6 +226,8 @@ class FetchReader:
         if is_follower:
             throttle.on_sent(partition, fetch.replica_id, len(records))
             read.purge_point = partition.purge_point_for(fetch.replica_id, asked.fetch_offset)
+            if records:
+                _note_sent(partition, fetch.replica_id, offset)
         return read
 
     def discard(self, fetch: Fetch, read: PartitionRead) -> None:
@@ -217,6 +239,16 @@ class FetchReader:
     def _offsets(asked: FetchPartition, partition: Partition) -> PartitionRead:
         offsets = partition.replica.offsets
         return PartitionRead(asked, _NONE, offsets.high_watermark, offsets.last_stable, offsets.log_start)
+
+
+def _note_sent(partition: Partition, replica_id: int, offset: int) -> None:
+    before, times = partition.sent.get(replica_id, (-1, 0))
+    times = times + 1 if before == offset else 1
+    partition.sent[replica_id] = offset, times
+    if (
+        times > 1 and times.bit_count() == 1
+    ):  # ever more rarely, because a follower with a full disk repeats too
+        check_refused(partition.log, offset)
 
 
 def next_offset(records: Buffer | Region) -> int:

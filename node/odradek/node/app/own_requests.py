@@ -14,6 +14,7 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from odradek.proto.kafka.schema import Buffer
 from odradek.proto.slices import Steps, finish, release, run
 from odradek.storage.region import Region, RegionGoneError
 
@@ -128,7 +129,8 @@ async def _read_regions(response: FetchResponse) -> None:
 
     def read_until_cold() -> Steps[None]:
         while unread:
-            (one, region, records), data = unread[-1], b""
+            one, region, records = unread[-1]
+            data: Buffer = b""
             with suppress(RegionGoneError):
                 while region:
                     if not (data := region.take(READ_BYTES_MAX, is_cached.set)):

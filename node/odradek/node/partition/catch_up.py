@@ -25,6 +25,7 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.proto.slices import Steps
 from odradek.storage import large_batches
 from odradek.storage.batch_validator import LARGE_BYTES
+from odradek.storage.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
 from odradek.storage.follower_append import set_purge_point
 from odradek.storage.leader_epoch_cache import EpochEndOffset
 from odradek.storage.purge_point import PurgePoint
@@ -33,8 +34,8 @@ from odradek.storage.truncation import shed
 
 log = logging.getLogger(__name__)
 
-PIECE_BATCHES_MAX: Final = 128
-PIECE_BYTES_MAX: Final = 256 * 1024
+PIECE_BATCHES_MAX: Final = EXAMINED_BATCHES_MAX
+PIECE_BYTES_MAX: Final = EXAMINED_BYTES_MAX
 
 
 class Step(Enum):

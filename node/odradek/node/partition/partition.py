@@ -40,6 +40,7 @@ class Partition:
         "place",
         "produce_waiters",
         "replica",
+        "sent",
         "start_waiters",
         "topic",
         "topic_id",
@@ -79,6 +80,8 @@ class Partition:
         """Wait for this node's disk (acks=0 and 1)."""
         self.start_waiters: OffsetWaiters[OffsetWaiter] = OffsetWaiters()
         """Wait until no live replica has anything below an offset."""
+        self.sent: dict[int, tuple[int, int]] = {}
+        """For each follower: from which offset it was last sent records, and how often in a row."""
         self.is_lag_watched = False
         """Whether somebody looks after followers that fall behind."""
         self.on_durable: Callable[[Partition], None] | None = None

@@ -1,4 +1,5 @@
-// Prints the offsets of the first COUNT records of partition 0 from offset 500 on: a line by franz-go, then one by sarama.
+// Prints the offsets of the first COUNT records of partition 0 from offset 500 on: a line each by franz-go, sarama and kafka-go.
+// kafka-go then reads on for two seconds, in which it must get nothing more.
 //
 //	table HOST:PORT TOPIC COUNT
 package main
@@ -8,8 +9,10 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/IBM/sarama"
+	"github.com/segmentio/kafka-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -37,6 +40,19 @@ func main() {
 	messages := must(consumer.ConsumePartition(topic, 0, 500)).Messages()
 	for offsets = nil; len(offsets) < count; {
 		offsets = append(offsets, (<-messages).Offset)
+	}
+	fmt.Println(offsets)
+
+	config := kafka.ReaderConfig{Brokers: []string{seed}, Topic: topic, MaxWait: 800 * time.Millisecond}
+	reader := kafka.NewReader(config)
+	must(0, reader.SetOffset(500))
+	for offsets = nil; len(offsets) < count; {
+		offsets = append(offsets, must(reader.ReadMessage(context.Background())).Offset)
+	}
+	wait, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	if again, err := reader.ReadMessage(wait); err == nil {
+		offsets = append(offsets, again.Offset)
 	}
 	fmt.Println(offsets)
 }

@@ -104,3 +104,19 @@ async def test_the_only_replica_serves_what_is_left(cluster):
     assert not isinstance(partition, ErrorCode)
     assert (partition.log.log_start_offset, partition.log.damaged_offset) == (6, -1)
     assert not cluster.told
+
+
+@pytest.mark.parametrize("position", [7, 15, 65], ids=["base offset", "leader epoch", "record"])
+async def test_a_leader_whose_batch_a_follower_cannot_take_steps_aside(cluster, position):
+    whole = cluster.nodes[2].content()
+    cluster.directory_ids[1] = {"d": OTHER}
+    file = cluster.disks[1].open(FIRST)
+    position += 2 * len(batch(2))
+    file.pwrite(position, bytes([file.pread(position, 1)[0] ^ 64]))
+    cluster.change(isr=(1, 2))
+    cluster.disks[3].remove_tree("d/t-0")
+    cluster.restart(3)
+    await cluster.until(lambda: (1, LOST) in {(told[0], told[3]) for told in cluster.told}, ms_per_turn=5)
+    cluster.elect(2, (2,))
+    await cluster.until(lambda: len(cluster.place().isr) == 3, ms_per_turn=5)
+    assert [node.content() for node in cluster.nodes.values()] == [whole] * 3
