@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from tests.compat.clusters import until
 from tests.compat.compose import Compose, why_not
 from tests.compat.places import ROOT
 from tests.pki import PASSWORD, Authority
@@ -43,6 +44,13 @@ def assert_round_trip(cluster: Compose, settings: dict[str, str]) -> None:
 
 
 def doctor(cluster: Compose, *options: str) -> list[tuple[str, str]]:
+    """The findings, once any node may stop."""
+
+    def is_safe() -> bool:
+        health = cluster.on_host("odradek", "cluster", "health", "-o", "json", *options)
+        return health.returncode == 0 and json.loads(health.stdout)["any_node_may_stop"]
+
+    until(is_safe, 60, "a cluster that may lose a node")
     done = cluster.on_host("odradek", "doctor", "--watch", "0", "-o", "json", *options)
     assert done.stdout, done.stderr
     found = json.loads(done.stdout)["findings"]
