@@ -319,7 +319,9 @@ def _laid_out(period: _Period, roles: Roles, random: Random) -> list[Step]:
     alone_from = times[len(others)] - _SLACK_S * squeezed if emptying else healed
     kinds = [*_longest_first(times, others, alone_from), *emptying]
     nodes = [node for group in roles.groups for node in group]
-    victims = _targets("minority", roles.groups, random)  # whose disks may suffer
+    # Whose disks may suffer.
+    victims = [node for group in roles.groups for node in random.sample(group, _minority(group))]
+    victims = victims or random.sample(nodes, 1)
     drawn = []
     for at, kind in zip(times, kinds):
         groups = roles.groups
