@@ -18,6 +18,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 from odradek.node.app.calls import CATCH_UP_S, Calls, NoAnswerError, after
+from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.controller.topics import CONSUMER_OFFSETS
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.coordinator.transaction.shard import TransactionShard
@@ -156,7 +157,8 @@ class Markers:
 
     async def _not_deleted(self, keys: list[Key]) -> list[Key]:
         """A partition that the image lacks may also be newer than the image."""
-        if all(map(self._exists, keys)):
+        # The shard may lead, and the metadata log be applied, before a node that starts has its first image.
+        if self._coordinators.now().image is EMPTY_IMAGE or all(map(self._exists, keys)):
             return keys
         try:
             async with asyncio.timeout(CATCH_UP_S):

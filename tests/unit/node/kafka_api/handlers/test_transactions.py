@@ -13,6 +13,7 @@ from tests.unit.node.kafka_api.handlers.responses import error, pick
 from odradek.node.app import request_order
 from odradek.node.app.context import Stamp
 from odradek.node.app.markers import Markers
+from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.controller.metadata_records import FeatureLevelRecord, Result
 from odradek.node.coordinator.transaction import shard
 from odradek.node.kafka_api.handlers import markers, offsets, produce
@@ -238,6 +239,18 @@ async def test_markers_are_sent_until_the_partition_has_a_leader_that_takes_them
     replica.has_enough_replicas = True
     await producer.reach("CompleteCommit")
     assert await read_committed(kafka.ask) == ([b"v"], False)
+
+
+async def test_a_coordinator_that_has_no_image_yet_takes_no_partition_for_deleted(kafka, monkeypatch):
+    producer, attempts = await started(kafka, V2), []
+    await producer.send(b"kept")
+    with monkeypatch.context() as starting:
+        starting.setattr(kafka.node.coordinators, "_image", EMPTY_IMAGE)
+        starting.setattr(kafka.node.calls, "marker_owner", lambda *key: attempts.append(key))
+        await producer.commit()
+        await kafka.until(lambda: len(attempts) > 1 or (attempts and not kafka.node._markers._tasks))
+    await producer.reach("CompleteCommit")
+    assert await read_committed(kafka.ask) == ([b"kept"], False)
 
 
 async def test_a_marker_and_its_repetition_are_confirmed_when_the_isr_has_it(kafka, monkeypatch):
