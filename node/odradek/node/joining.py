@@ -98,7 +98,14 @@ async def register_broker(
         request = registration_request(identity.cluster_id, broker, shortened)
         applied_index = node.replication.assignments.applied_index
         node.lifecycle = Lifecycle(
-            config, node.calls, node.lease, request, node.obstacles, applied_index, node.elapsed_ms
+            config,
+            node.calls,
+            node.lease,
+            request,
+            node.obstacles,
+            applied_index,
+            node.elapsed_ms,
+            lambda: node.node_id in node.image.brokers,
         )
         return node.lifecycle
 

@@ -62,7 +62,9 @@ class Lifecycle:
         obstacles: Callable[[], Obstacles],
         metadata_offset: Callable[[], int],
         elapsed_ms: Callable[[], int],
+        is_in_image: Callable[[], bool],
     ) -> None:
+        """`is_in_image`: whether this node's own metadata has this broker."""
         self._config = config
         self._interval_ms = heartbeat_interval_ms(config)
         if self._interval_ms < config.broker_heartbeat_interval_ms:
@@ -79,6 +81,7 @@ class Lifecycle:
         self._obstacles = obstacles
         self._metadata_offset = metadata_offset
         self._elapsed_ms = elapsed_ms
+        self._is_in_image = is_in_image
         self._serving = asyncio.Event()
         self._let_go = asyncio.Event()
         self._wants_to_leave = self._has_given_up = False
@@ -240,9 +243,13 @@ class Lifecycle:
             )
 
     async def _register_again(self, error_code: ErrorCode) -> int:
-        log.warning("this node registers again: %s", _sentence(error_code))
         self._serving.clear()
         self._lease.drop()
+        if error_code is ErrorCode.BROKER_ID_NOT_REGISTERED and self._is_in_image():
+            # The controllers may have lost their disks. A registration would get the next start past `joining`'s guard.
+            self._on_silence(_sentence(error_code))
+            return _RETRY_MS
+        log.warning("this node registers again: %s", _sentence(error_code))
         try:
             await self.register()
         except RegistrationRefusedError as error:

@@ -36,6 +36,7 @@ class Controller:
         self.shortened = []
         self.epoch = 10
         self.shards = 0
+        self.is_in_image = False
         self.on_heartbeat = lambda: None
 
     async def attempt(self, context, message, deadline):
@@ -70,7 +71,16 @@ def made(controller, settings=None, shortened_topics=()):
     registration = BrokerRegistrationRequest(
         broker_id=1, cluster_id="c", shortened_topics=list(shortened_topics)
     )
-    return Lifecycle(config, controller, lease, registration, lambda: OBSTACLES, lambda: 5, now), lease
+    return Lifecycle(
+        config,
+        controller,
+        lease,
+        registration,
+        lambda: OBSTACLES,
+        lambda: 5,
+        now,
+        lambda: controller.is_in_image,
+    ), lease
 
 
 async def test_registration_is_repeated_until_there_is_a_controller():
@@ -173,6 +183,18 @@ async def test_a_forgotten_registration_is_made_again():
     await lifecycle.serving()
     assert [beat.broker_epoch for beat in controller.heard][:2] == [11, 12]
     lifecycle.stop()
+
+
+async def test_a_broker_that_the_controller_does_not_know_registers_once_its_metadata_shows_the_removal():
+    controller = Controller()
+    controller.is_in_image = True
+    controller.heartbeats = [BrokerHeartbeatResponse(error_code=ErrorCode.BROKER_ID_NOT_REGISTERED)]
+    lifecycle, _ = made(controller)
+    await lifecycle._beat_once()
+    assert not controller.shortened
+    controller.is_in_image = False
+    await lifecycle._beat_once()
+    assert len(controller.shortened) == 1
 
 
 async def test_lost_records_are_told_until_the_controller_knows_and_not_again():
