@@ -183,3 +183,14 @@ async def test_a_topic_that_is_no_longer_compacted_still_tells_its_purges(table)
     await table.clean(1)
     table.configure("t", replace(COMPACT, cleanup_policy=frozenset({"delete"})))
     await table.check_copy()
+
+
+async def test_a_replica_keeps_the_records_that_its_leader_has_lost(table):
+    await deleted_key(table)
+    await table.copy_until(12)
+    await table.clean(1)
+    table.crash(2)
+    table.change(isr=(1,))
+    table.log(1).load().damaged_offset = 0
+    table.heal()
+    await table.until(lambda: table.log(3).log_end_offset > len(FILLERS), 100)
