@@ -222,7 +222,7 @@ def validate_follower(records: Buffer, crc: int | None = None) -> ValidatedRepli
     """Check headers and CRCs of batches fetched from the leader. Changes nothing and looks at no record.
 
     A batch that is cut off at the end is left out (a fetch is cut at its size limit); any other damage is
-    CORRUPT_MESSAGE. Offsets may not go back.
+    CORRUPT_MESSAGE. Each batch begins where the one before ends (`gaps`).
     `crc` is that of the first batch, if the caller has computed it.
     """
     headers: list[tuple[int, BatchHeader]] = []
@@ -230,7 +230,8 @@ def validate_follower(records: Buffer, crc: int | None = None) -> ValidatedRepli
     last_offset = -1
     try:
         for pos, header in iter_headers(records):
-            if header.base_offset <= last_offset or header.last_offset_delta < 0 or header.record_count < 0:
+            is_next = header.base_offset == last_offset + 1 if pos else header.base_offset >= 0
+            if not is_next or header.last_offset_delta < 0 or header.record_count < 0:
                 return Rejected(
                     ErrorCode.CORRUPT_MESSAGE,
                     f"Offsets {header.base_offset} to {header.last_offset} ({header.record_count} records) "

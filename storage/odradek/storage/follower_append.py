@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 def append_fetched(
     log: PartitionLog, local: LocalLog, records: Buffer, now_ms: int, bulk: Hashable, crc: int | None
 ) -> AppendResult:
-    """Batches that are here already are refused with INVALID_RECORD.
+    """Batches that are here already, or that would leave a hole, are refused with INVALID_RECORD.
 
     An empty log begins where the first batch does, even if earlier: the leader's log may start inside the batch.
     """
@@ -33,8 +33,8 @@ def append_fetched(
         return AppendResult(ErrorCode.NONE, log_start_offset=log.offsets.log_start)
     headers = [header for _, header in found.headers]
     first, last = headers[0], headers[-1]
-    if first.base_offset < local.end_offset:
-        if not log.offsets.log_start == local.end_offset <= first.last_offset:
+    if first.base_offset != local.end_offset:
+        if not first.base_offset < log.offsets.log_start == local.end_offset <= first.last_offset:
             message = f"offset {first.base_offset} comes after {local.end_offset - 1}"
             return AppendResult(ErrorCode.INVALID_RECORD, error_message=message)
         if error := log.truncate_fully_to(first.base_offset):

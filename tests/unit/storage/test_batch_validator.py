@@ -433,11 +433,11 @@ def test_bombs():
 
 
 def test_follower_takes_whole_batches_as_they_are():
-    one, two = build_batch(records(3)), build_batch([Record(9, TIME, b"k", b"v")], leader_epoch=3)
+    one, two = build_batch(records(3)), build_batch([Record(3, TIME, b"k", b"v")], leader_epoch=3)
     data = bytes(one + two)
     result = validate_follower(data)
     assert not isinstance(result, Rejected)
-    assert [(pos, header.base_offset) for pos, header in result.headers] == [(0, 0), (len(one), 9)]
+    assert [(pos, header.base_offset) for pos, header in result.headers] == [(0, 0), (len(one), 3)]
     assert result.size == len(data)
     cut = validate_follower(data[:-1])
     assert not isinstance(cut, Rejected)
@@ -449,17 +449,24 @@ def test_follower_accepts_what_only_a_leader_may_write():
     marker = rb.build_end_txn_marker(
         is_commit=True, producer_id=1, producer_epoch=0, coordinator_epoch=0, timestamp=TIME, base_offset=50
     )
-    emptied = rb.assemble(parse_header(GOOD)._replace(base_offset=60, record_count=0), b"")
+    emptied = rb.assemble(parse_header(GOOD)._replace(base_offset=51, record_count=0), b"")
     result = validate_follower(bytes(marker + emptied))
     assert not isinstance(result, Rejected)
     assert len(result.headers) == 2
 
 
 def test_follower_refuses_damage():
-    one, two = build_batch(records(3)), build_batch([Record(9, TIME, b"k", b"v")])
+    one, two = build_batch(records(3)), build_batch([Record(3, TIME, b"k", b"v")])
+    with_hole = one + build_batch([Record(4, TIME, b"k", b"v")])
     damaged = bytearray(one + two)
     damaged[-1] ^= 1
-    for data in (bytes(damaged), bytes(two + one), bytes(one + one), bytes(one + edited(two, 8, ">i", 20))):
+    for data in (
+        bytes(damaged),
+        bytes(with_hole),
+        bytes(two + one),
+        bytes(one + one),
+        bytes(one + edited(two, 8, ">i", 20)),
+    ):
         result = validate_follower(data)
         assert isinstance(result, Rejected)
         assert result.error == ErrorCode.CORRUPT_MESSAGE

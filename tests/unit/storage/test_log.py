@@ -121,11 +121,14 @@ def test_a_follower_takes_the_leaders_batches(storage):
 
 def test_a_follower_refuses_what_does_not_follow(log):
     assert log.append_as_follower(b"", NOW_MS).base_offset == -1
-    data = _replicated(batch(2, base_offset=10), batch(2, base_offset=15))  # gaps are normal: compaction
+    data = _replicated(batch(5, base_offset=10), batch(2, base_offset=15))
+    assert log.append_as_follower(data, NOW_MS).error == ErrorCode.INVALID_RECORD
+    log.truncate_fully_to(10)
     result = log.append_as_follower(data, NOW_MS)
     assert (result.error, result.base_offset, result.last_offset) == (ErrorCode.NONE, 10, 16)
-    again = log.append_as_follower(batch(1, base_offset=16), NOW_MS)
-    assert (again.error, log.log_end_offset) == (ErrorCode.INVALID_RECORD, 17)
+    for base_offset in (16, 18):
+        misplaced = log.append_as_follower(batch(1, base_offset=base_offset), NOW_MS)
+        assert (misplaced.error, log.log_end_offset) == (ErrorCode.INVALID_RECORD, 17)
     broken = batch(1, base_offset=17)
     broken[-1] ^= 1
     assert log.append_as_follower(broken, NOW_MS).error == ErrorCode.CORRUPT_MESSAGE

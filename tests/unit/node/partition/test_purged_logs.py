@@ -191,6 +191,7 @@ async def test_a_replica_keeps_the_records_that_its_leader_has_lost(table):
     await table.clean(1)
     table.crash(2)
     table.change(isr=(1,))
+    await table.settle()
     table.log(1).load().damaged_offset = 0
     table.heal()
     await table.until(lambda: table.log(3).log_end_offset > len(FILLERS), 100)
