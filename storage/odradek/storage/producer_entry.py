@@ -79,6 +79,7 @@ class ProducerEntry:
         "epoch",
         "last_offset",
         "last_timestamp",
+        "marker_offset",
         "producer_id",
         "seen_ms",
         "txn_first_offset",
@@ -96,6 +97,8 @@ class ProducerEntry:
         """Oldest first, at most BATCHES_RETAINED."""
         self.last_offset = NO_OFFSET
         """Of the newest batch or marker that changed this entry. A snapshot knows only that of the batch."""
+        self.marker_offset = NO_OFFSET
+        """No marker of this producer lies behind it. A snapshot knows only the last marker of all producers."""
 
     @property
     def last_sequence(self) -> int:

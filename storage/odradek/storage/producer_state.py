@@ -232,7 +232,7 @@ class ProducerState:
         self, entry: ProducerEntry, header: BatchHeader, marker: EndTxnMarker
     ) -> CompletedTxn | None:
         entry.coordinator_epoch = marker.coordinator_epoch
-        offset = self._last_marker_offset = header.last_offset
+        offset = entry.marker_offset = self._last_marker_offset = header.last_offset
         first_offset = entry.txn_first_offset
         if first_offset == NO_OFFSET:
             return None
@@ -367,6 +367,7 @@ class ProducerState:
             if excess > 0 and entry.txn_first_offset == NO_OFFSET:
                 excess -= 1
                 continue
+            entry.marker_offset = self._last_marker_offset
             self._entries[entry.producer_id] = entry
             if entry.txn_first_offset == NO_OFFSET and self._oldest_seen_ms is None:
                 self._oldest_seen_ms = entry.seen_ms

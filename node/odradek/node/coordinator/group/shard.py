@@ -231,7 +231,10 @@ class GroupShard(Machine):
 
     def end_transaction(self, marker: OffsetMarkerRecord, token: Token, now: Instant) -> Result[ErrorCode]:
         out: Result[ErrorCode] = Result()
-        self._offsets.end_transaction(marker, self.stored.pending.groups(marker.producer_id), now, out)
+        pending = self.stored.pending
+        # A repetition must not wait for a record of its own: the log may be slower than its request.
+        if not pending.has_ended(marker.producer_id, marker.number):
+            self._offsets.end_transaction(marker, pending.groups(marker.producer_id), now, out)
         out.reply(token, ErrorCode.NONE)
         return out
 

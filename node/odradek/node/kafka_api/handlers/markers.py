@@ -97,18 +97,26 @@ class _Write(Deferred[ErrorCode]):
             self.resolve(error)
         elif found.log.is_offline:
             self.resolve(ErrorCode.KAFKA_STORAGE_ERROR)
-        elif found.replica.high_watermark >= found.replica.log_end_offset:
+        elif found.replica.high_watermark >= (end_offset := _end_offset(found, marker)):
             self.resolve(ErrorCode.NONE)
         elif not found.replica.has_enough_replicas:
             self.resolve(ErrorCode.NOT_ENOUGH_REPLICAS)
         else:  # also for a duplicate, whose original a new leader may lack
-            found.produce_waiters.add(found.replica.log_end_offset, self)
+            found.produce_waiters.add(end_offset, self)
 
     def on_passed(self, partition: Partition) -> None:
         self.resolve(ErrorCode.NONE)
 
     def on_failed(self, partition: Partition, error: ErrorCode) -> None:
         self.resolve(error)
+
+
+def _end_offset(partition: Partition, marker: _Marker) -> int:
+    """Not the end of the log: with slow followers and busy producers, no repetition would see that replicated."""
+    entry = partition.log.producer(marker.producer_id)
+    if entry is None:
+        return partition.replica.log_end_offset
+    return max(entry.marker_offset, entry.last_offset) + 1
 
 
 def _is_superseded(partition: Partition, marker: _Marker) -> bool:

@@ -270,6 +270,34 @@ async def test_a_marker_and_its_repetition_are_confirmed_when_the_isr_has_it(kaf
         assert error(response.markers[0].topics[0].partitions) == ["NONE"]
 
 
+@pytest.mark.parametrize("is_reloaded", [False, True])
+async def test_a_repeated_marker_does_not_wait_for_later_records(kafka, monkeypatch, is_reloaded):
+    """The follower is always further behind than a request waits."""
+    monkeypatch.setattr(markers, "_NUMBERED_TIMEOUT_S", 0.01)
+    await kafka.register(2)
+    await kafka.create("u", [1, 2])
+    marker = {"producer_id": 7, "coordinator_epoch": 1, "topics": [{"name": "u", "partition_indexes": [0]}]}
+    await kafka.produce(1, topic="u", acks=1)
+    for fetched, expected in ((0, "REQUEST_TIMED_OUT"), (1, "REQUEST_TIMED_OUT"), (2, "NONE")):
+        topics = [{"topic": "u", "partitions": [{"fetch_offset": fetched}]}]
+        await kafka.ask("FETCH", 12, replica_id=2, topics=topics)
+        response = await kafka.ask("WRITE_TXN_MARKERS", markers=[marker], are_numbered=True)
+        assert error(response.markers[0].topics[0].partitions) == [expected]
+        await kafka.produce(1, topic="u", acks=1)
+        if is_reloaded:
+            state = kafka.node.replicas.get("u", 0).log.producers.state
+            state.load_snapshot(state.snapshot())
+
+
+async def test_a_shard_that_commits_more_slowly_than_a_request_waits_confirms_a_marker(kafka, monkeypatch):
+    monkeypatch.setattr(markers, "_NUMBERED_TIMEOUT_S", 0)
+    producer = await started(kafka, V2)
+    await producer.send_offsets("g", 7)
+    await producer.commit()
+    await producer.reach("CompleteCommit")
+    assert await offset_of(kafka, stable=True) == 7
+
+
 async def test_a_repeated_marker_does_not_wait_for_a_partition_below_its_minimum_isr(kafka):
     await kafka.register(2)
     await kafka.create("u", [1, 2])
