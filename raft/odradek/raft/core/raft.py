@@ -184,7 +184,7 @@ class Raft:
     def read(self, now_ms: int) -> int:
         """Begin a linearizable read; its id, which comes back in `Ready.reads`. Reads of one turn share an id."""
         self._check_quorum(now_ms)
-        return self._reads.open(now_ms + self.config.election_timeout_ms)
+        return self._reads.open(now_ms + self._election.timeout_ms)
 
     def on_timer(self, now_ms: int) -> None:
         """Do what is due at `now_ms`; nothing when called early."""

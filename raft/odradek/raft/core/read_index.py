@@ -84,7 +84,7 @@ class PendingReads:
     def __init__(self, random: Random) -> None:
         self._next_id = random.randrange(1, READ_ID_MAX)
         self._open: int | None = None
-        # By id, in the order in which they were opened, which is that of the deadlines.
+        # By id, in the order in which they were opened. None fails before those that are older.
         self._deadlines: dict[int, int] = {}
         self._results: list[ReadResult] = []
 

@@ -25,7 +25,7 @@ class Voters:
     def __init__(self, seed, away, message_ms=1, sync_ms=1):
         self.now_ms, self.away, self.message_ms, self.sync_ms = 0, away, message_ms, sync_ms
         self._events, self._order = [], count()
-        self.nodes = {}
+        self.nodes, self.reads = {}, {}
         for one in (1, 2, 3):
             log, random = LogView(0, 0, [Entry(1, NOOP, b"")]), Random(f"{seed}/{one}")
             self.nodes[one] = Raft(one, [1, 2, 3], CONFIG, random, log, HardState(1), None, 0)
@@ -55,6 +55,7 @@ class Voters:
                 raft.on_timer(self.now_ms)
             while ready := raft.ready():
                 self._send(ready.messages_now)
+                self.reads |= {one.read_id: one.index for one in ready.reads}
                 self._later(self.sync_ms, raft, self._synced, ready)
         return self.now_ms - start_ms
 
@@ -82,6 +83,15 @@ def test_slow_voters_elect_a_leader_that_stays(message_ms, sync_ms):
         leader = voters.leader()
         voters.run(2 * HOLD_MS)
         assert leader is not None and voters.leader() == leader, seed
+
+
+def test_a_read_may_take_as_long_as_the_timeout_in_force():
+    voters = Voters(0, {3}, message_ms=600)
+    voters.run(60_000, voters.leader)
+    leader = voters.nodes[voters.leader()[0]]
+    read_id = leader.read(voters.now_ms)
+    voters.run(5_000)
+    assert voters.reads[read_id] is not None
 
 
 def test_the_timeout_returns_when_a_leader_holds():
