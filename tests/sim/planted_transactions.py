@@ -63,17 +63,17 @@ def late_end_txn_of_v2_taken(patch):
 
 
 def abandoned_requests_overtake_later_ones(patch):
-    patch.setattr(RequestOrder, "admit", lambda *_: True)
+    patch.setattr(RequestOrder, "may_be_late", lambda *_: False)
     patch.setattr(RequestContext, "is_waiting", lambda self: True)
 
 
 def abandoned_offsets_join_the_next_transaction(patch):
-    original = RequestOrder.admit
+    original = RequestOrder.may_be_late
 
-    def admit(self, context, subjects):
-        return original(self, context, subjects) or len(subjects) > 1
+    def may_be_late(self, stamp, subjects):
+        return original(self, stamp, subjects) and len(subjects) == 1
 
-    patch.setattr(RequestOrder, "admit", admit)
+    patch.setattr(RequestOrder, "may_be_late", may_be_late)
 
 
 def repeated_markers_written(patch):

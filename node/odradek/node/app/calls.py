@@ -262,19 +262,19 @@ class Calls:
         )
 
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
-        """Check the order and the access, and run the handler on this node. Returns an `Answer`."""
+        """Check the access and the order, and run the handler on this node. Returns an `Answer`."""
         api = self.apis[request.INFO.key]
-        version = _version(api, version)
-        if not self.admit(context, request, version):
-            reason = "the connection was closed, and a later request has been carried out"
-            return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
-        return self.access.guard(api, context, request, version, self._carry_out)
+        return self.access.guard(api, context, request, _version(api, version), self._carry_out)
 
     def admit(self, context: RequestContext, request: Message, version: int) -> bool:
         """False if the request may have been overtaken. A handler that waits before its change asks again."""
         return self.order.admit(context, subjects_of(self.apis[request.INFO.key], context, request, version))
 
     def _carry_out(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
+        # After the access check, or a client without permission could get the requests of others refused.
+        if not self.order.admit(context, subjects_of(api, context, request, version)):
+            reason = "the connection was closed, and a later request has been carried out"
+            return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
         if api.owner is Owner.CONTROLLER:
             return self._as_controller(api, context, request, version)
         is_of_shards = api.owner is Owner.COORDINATOR or api.key in LISTINGS

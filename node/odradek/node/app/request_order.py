@@ -102,9 +102,8 @@ class RequestOrder:
                 self.on_response(owner_id, response.clock_us)
                 if response.error_code != MAY_BE_LATE or is_last or loop.time() >= deadline:
                     return response
-                is_last = (
-                    not context.is_waiting()
-                )  # then the time stays, but the owner's clock is known better
+                # Without its client the time of the stamp stays, but the owner's clock is known better now.
+                is_last = not context.is_waiting()
                 if (refusals := refusals + 1) == _REFUSALS_BEFORE_PRECEDENCE:
                     self._precedence.setdefault(subjects, set()).add(ended)
         finally:
@@ -128,17 +127,23 @@ class RequestOrder:
         """Whether the request may be carried out now. It then counts as the last change of its subjects."""
         if not subjects:
             return True
-        stamp, now_us = self._own_stamp(context), self.now_us()
+        stamp = self._own_stamp(context)
+        if self.may_be_late(stamp, subjects):
+            return False
+        for subject in subjects:
+            self._note(subject, Stamp(stamp.node_id, stamp.node_us, self.now_us()))
+        return True
+
+    def may_be_late(self, stamp: Stamp, subjects: tuple[Hashable, ...]) -> bool:
+        now_us = self.now_us()
         for subject in subjects:
             last = self._changes.get(hash(subject), self._forgotten)
             # Many requests of one node are under way at once. That node knows their order.
             is_next = stamp.node_id == last.node_id and stamp.node_us >= last.node_us
             # A stamp from the future is by the clock before a restart of the machine.
             if not is_next and not last.owner_us < stamp.owner_us < now_us:
-                return False
-        for subject in subjects:
-            self._note(subject, stamp._replace(owner_us=now_us))
-        return True
+                return True
+        return False
 
     def on_marker(self, producer_id: int) -> None:
         """In protocol V1, offsets that were sent before the end of a transaction would join the next one."""

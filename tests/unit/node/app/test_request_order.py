@@ -6,12 +6,14 @@ from dataclasses import replace
 import pytest
 from tests.property.kafka_messages import build
 from tests.unit.node.app.stream_node import Client, on_node, settle
+from tests.unit.node.kafka_api.handlers.permissions import AUTHORIZER, grant
 from tests.unit.node.kafka_api.kafka_errors import errors_in
 
 from odradek.node.app import request_order
 from odradek.node.app.api import settled
 from odradek.node.app.calls import after
 from odradek.node.app.context import RequestContext, Stamp
+from odradek.node.app.envelope import wrap
 from odradek.node.app.request_order import MAY_BE_LATE, RequestOrder, subjects_of
 from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.presence import Presence
@@ -20,6 +22,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.controller import EnvelopeResponse
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
+from odradek.proto.slices import finish
 from odradek.testing import Broker
 
 CLIENT = RequestContext("me", "User:alice", "PLAINTEXT", "h", 1, "c1", "10.0.0.7")
@@ -179,6 +182,72 @@ async def test_a_large_request_that_is_overtaken_between_its_steps_changes_nothi
     await calls.call(CLIENT, commit_of(20), after(5))
     assert ErrorCode.COORDINATOR_LOAD_IN_PROGRESS in errors_in(await sending)
     assert await committed(calls) == 20
+
+
+@pytest.mark.parametrize("deletes", [False, True])
+async def test_a_large_request_that_is_cancelled_does_not_follow_a_later_one(monkeypatch, deletes):
+    monkeypatch.setattr("odradek.node.coordinator.group.offsets.STEP_ITEMS", 1)
+    large = commit_of(10)
+    if deletes:
+        large = build(OffsetDeleteRequest, {"group_id": "g", "topics": [{"name": "t", "partitions": [{}]}]})
+    large.topics[0].partitions *= 5_000
+    async with Broker(grpc=False) as broker:
+        await broker.create_topic("t")
+        calls, shard = broker._node._services.calls, broker._node._services.coordinators.shard("g")
+        await calls.call(CLIENT, commit_of(1), after(5))
+        sending = asyncio.create_task(calls.call(CLIENT, large, after(60)))
+        while not shard._due:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        sending.cancel()
+        await asyncio.wait([sending])
+        await calls.call(CLIENT, commit_of(20), after(60))
+        while shard._due:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        assert await committed(calls) == 20
+
+
+@on_node
+async def test_a_request_that_is_overtaken_between_its_steps_is_asked_for_with_a_new_stamp(node):
+    calls, large = node.services.calls, commit_of(10)
+    large.topics[0].partitions *= 300
+    envelope = finish(wrap(CLIENT, large, 8, 2, 0, Stamp(2, 1, calls.order.now_us())))
+    async with node.holding("OffsetCommit"):
+        sending = asyncio.ensure_future(settled(calls.here(calls.own, envelope)))
+        await settle()
+        assert calls.admit(CLIENT, commit_of(20), 8)
+    assert len(node.sent["OffsetCommit"]) == 1 and (await sending).error_code == MAY_BE_LATE
+
+
+async def test_a_request_without_permission_overtakes_none():
+    async with Broker(grpc=False, settings=AUTHORIZER) as broker:
+        await broker.create_topic("t")
+        node = broker._node._services
+        alice = replace(CLIENT, **await grant(node, "alice", "READ GROUP g", "READ TOPIC t"))
+        stamp = Stamp(2, 1, node.calls.order.now_us())
+
+        async def passed_on(client, offset, stamp):
+            envelope = finish(wrap(client, commit_of(offset), 8, 2, 0, stamp))
+            return (await settled(node.calls.here(node.calls.own, envelope))).error_code
+
+        bob = replace(CLIENT, principal="User:bob")
+        refused = await node.calls.call(bob, commit_of(20), after(5))
+        assert ErrorCode.GROUP_AUTHORIZATION_FAILED in errors_in(refused)
+        assert not await passed_on(bob, 20, Stamp(3, 1, node.calls.order.now_us()))
+        assert not await passed_on(alice, 10, stamp) and await committed(node.calls) == 10
+
+
+@on_node
+async def test_a_stream_that_its_node_ends_commits_although_another_reader_of_the_group_has(node):
+    await node.write(0, b"a", b"b")
+    fields = {"group_id": "g", "partitions": [{"topic": "t"}], "commit_interval_ms": 60_000}
+    reader, other = Client(node), commit_of(5)
+    await reader.send(assign=fields, credit=10)
+    await reader.acknowledge(1)
+    other.topics[0].partitions[0].partition_index = 1
+    await node.services.calls.call(CLIENT, other, after(5))
+    await node.services.consume.stop()
+    assert await reader.ending() == "BROKER_NOT_AVAILABLE"
+    assert await committed(node.services.calls) == 2
 
 
 @on_node

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -26,6 +27,7 @@ from odradek.proto.slices import Steps, run
 from odradek.v1 import record_service_pb2 as pb
 
 RETRY_FOR_S: Final = 5.0
+_BEFORE_END_S: Final = 1.0
 _FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
 _Offset = tuple[str, int, int, str]
 """Topic, partition, offset and metadata."""
@@ -126,6 +128,13 @@ class Commits:
         if (offset := progress.past_gap(offset)) > progress.acknowledged:
             progress.acknowledged = offset
             self._commit_later()
+
+    async def commit_while_reader_waits(self) -> None:
+        """Before the node ends the stream. After `on_reader_gone`, any other commit in the group has precedence."""
+        if self._membership is None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_BEFORE_END_S):
+                    await self.commit_all()
 
     def on_reader_gone(self) -> None:
         """What is left must not undo the commits of the reader's next stream. A member's generation sees to that."""

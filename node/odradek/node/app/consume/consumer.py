@@ -227,6 +227,9 @@ class Consumer:
         while self._outbox:
             await self._write(self._outbox.popleft())
 
+    async def commit_while_reader_waits(self) -> None:
+        await self._commits.commit_while_reader_waits()
+
     def on_reader_gone(self) -> None:
         self._commits.on_reader_gone()
 

@@ -62,9 +62,11 @@ class ConsumeService:
                 raise
             # A fenced member has lost its place to another one, which must keep it.
             is_own = error.error is not ErrorCode.FENCED_INSTANCE_ID
-            self._part(
-                consumer, consumer.farewell("the stream failed", leaves=is_own and not self._is_stopping)
-            )
+            try:
+                await consumer.commit_while_reader_waits()
+            finally:
+                leaves = is_own and not self._is_stopping
+                self._part(consumer, consumer.farewell("the stream failed", leaves=leaves))
             raise
         except BaseException:
             self._part(consumer, self._on_broken(consumer))

@@ -12,7 +12,7 @@ from typing import Final
 from odradek.node.app.api import Owner, settled
 from odradek.node.app.context import RequestContext
 from odradek.node.app.envelope import IdentityError, unwrap, wrap_response
-from odradek.node.app.request_order import MAY_BE_LATE
+from odradek.node.app.request_order import MAY_BE_LATE, subjects_of
 from odradek.node.controller.operations import ControllerError
 from odradek.node.kafka_api.error_codes import for_client
 from odradek.node.services import Services
@@ -27,8 +27,12 @@ from odradek.proto.kafka.messages.controller import EnvelopeRequest, EnvelopeRes
 from odradek.proto.kafka.schema import Message
 from odradek.proto.slices import Steps
 
-_ADMITTED_AGAIN: Final = (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT, ApiKey.OFFSET_DELETE)
-"""In the step that changes the group, because they may take long before it."""
+_NOT_CARRIED_OUT: Final = (
+    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+    ErrorCode.COORDINATOR_NOT_AVAILABLE,
+    ErrorCode.NOT_CONTROLLER,
+)
+"""Also the errors of a request that was overtaken while it was checked or prepared."""
 
 
 async def envelope(
@@ -55,15 +59,22 @@ async def _carry_out(node: Services, context: RequestContext, request: EnvelopeR
     if api.owner is not Owner.CONTROLLER and not node.controller.is_open:
         return EnvelopeResponse(error_code=ErrorCode.BROKER_NOT_AVAILABLE)
     client = replace(client, client_id=header.client_id)
-    if not node.calls.admit(client, inner, header.api_version):
+    order, stamp, subjects = (
+        node.calls.order,
+        client.stamp,
+        subjects_of(api, client, inner, header.api_version),
+    )
+    if stamp and order.may_be_late(stamp, subjects):
         return EnvelopeResponse(error_code=MAY_BE_LATE)
     response = await settled(node.calls.here(client, inner, header.api_version))
     if not isinstance(response, Message):  # a Produce with acks=0
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
-    if header.api_key in _ADMITTED_AGAIN:
-        was_refused = await slices.run(with_errors(response, (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,)))
-        if was_refused and not node.calls.admit(client, inner, header.api_version):
-            return EnvelopeResponse(error_code=MAY_BE_LATE)
+    if (
+        stamp
+        and order.may_be_late(stamp, subjects)
+        and bool(await slices.run(with_errors(response, _NOT_CARRIED_OUT)))
+    ):
+        return EnvelopeResponse(error_code=MAY_BE_LATE)
     # The other broker looks for the next controller.
     if api.owner is Owner.CONTROLLER and bool(
         await slices.run(with_errors(response, (ErrorCode.NOT_CONTROLLER,)))

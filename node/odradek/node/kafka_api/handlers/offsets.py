@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Iterable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from odradek.node.app.context import RequestContext
 from odradek.node.app.verification import RETRY, verify
@@ -56,6 +56,7 @@ _RESULTS: Final[dict[type, tuple[Any, Any]]] = {
         TxnOffsetCommitResponse.TxnOffsetCommitResponsePartition,
     ),
 }
+_T = TypeVar("_T")
 _Group = OffsetFetchResponse.OffsetFetchResponseGroup
 _Topic = OffsetFetchResponse.OffsetFetchResponseTopics
 
@@ -95,6 +96,23 @@ async def txn_offset_commit(
     return await run(commit.respond(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if error is RETRY else error))
 
 
+class _Admission:
+    """The `admit` of a command. The shard goes on with a large one also when its caller was cancelled."""
+
+    def __init__(self, node: Services, context: RequestContext, request: Any, version: int) -> None:
+        self._admit = partial(node.calls.admit, context, request, version)
+        self._is_given_up = False
+
+    def __call__(self) -> bool:
+        return not self._is_given_up and self._admit()
+
+    async def wait(self, answer: Deferred[_T]) -> _T:
+        try:
+            return await answer.wait()
+        finally:
+            self._is_given_up = True
+
+
 class _Commit:
     """The offsets of one request, each with its slot in the response."""
 
@@ -107,7 +125,7 @@ class _Commit:
         response: OffsetCommitResponse | TxnOffsetCommitResponse,
     ) -> None:
         self._node, self._request = node, request
-        self._admit = partial(node.calls.admit, context, request, version)
+        self._admission = _Admission(node, context, request, version)
         self.response: Any = response
         self.transaction: tuple[int, int] | None = None
         self.offsets: list[OffsetToCommit] = []
@@ -141,14 +159,14 @@ class _Commit:
         return self._ask().map(lambda answer: finish(self.respond(answer)))
 
     async def write(self) -> Any:
-        return await run(self.respond(await self._ask().wait()))
+        return await run(self.respond(await self._admission.wait(self._ask())))
 
     def _ask(self) -> Deferred[CommitResult | ErrorCode]:
         request = self._request
         member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
         retention_ms = -1 if self.transaction else request.retention_time_ms
         command = CommitOffsets(
-            request.group_id, *member, retention_ms, tuple(self.offsets), self.transaction, self._admit
+            request.group_id, *member, retention_ms, tuple(self.offsets), self.transaction, self._admission
         )
         return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
 
@@ -284,12 +302,11 @@ async def offset_delete(
 
     await run(resolve())
     # Also without a known partition, because the group may be unknown too.
-    command = DeleteOffsets(
-        request.group_id, tuple(known), partial(node.calls.admit, context, request, version)
+    admission = _Admission(node, context, request, version)
+    command = DeleteOffsets(request.group_id, tuple(known), admission)
+    answer = await admission.wait(
+        node.coordinators.write(GroupShard, request.group_id, GroupShard.delete_offsets, command)
     )
-    answer = await node.coordinators.write(
-        GroupShard, request.group_id, GroupShard.delete_offsets, command
-    ).wait()
     if isinstance(answer, ErrorCode) or answer.error:
         return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
     await run(_fill_in(results, answer.errors))
