@@ -144,6 +144,7 @@ class BatchCleaner:
             self._window, self._aborts = range(offset, offset + _ABORTS_WINDOW), {}
             while (aborted := self._log.producers.aborted(offset, self._window.stop)) is None:
                 yield from self._log.producers.rebuild_index()
+                yield None  # on a failed disk it does nothing, and the compaction has to end
             for producer_id, first, marker in aborted:
                 self._aborts.setdefault(producer_id, []).append(range(first, marker))
         return any(offset in txn for txn in self._aborts.get(header.producer_id, ()))

@@ -114,6 +114,8 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
 
     Returns position and header of those before the first damage, and the offset where that begins, or -1.
     """
+    if offset < segment.base_offset:  # the files before the first are lost
+        return [], offset
     # From an entry earlier, because a wrong leader epoch shows only between two others.
     entry = segment.offsets.lookup(offset)
     position = segment.offsets.position_before(entry - 1)
@@ -138,7 +140,7 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
         ):
             return intact[:-1], -1
         last, end = end, header.last_offset + 1
-        if segment.base_offset <= offset < end:
+        if offset < end:
             intact.append((at, header))
     return intact, end if end < segment.next_offset else -1
 
@@ -174,10 +176,10 @@ def scan_checked(
     Below `synced_offset` the checksum does not end it: what was synced is rot, not a torn tail, if it is wrong now.
     None ends a step inside a large batch.
     """
-    file = segment.open()
+    segment.open()  # again for each read, because readers of other segments may close it during a pause
     size, wanted = segment.size, WALK_BYTES
     while size - position >= HEADER_SIZE:
-        chunk = file.pread(position, min(wanted, size - position))
+        chunk = segment.open().pread(position, min(wanted, size - position))
         at = 0
         while len(chunk) - at >= HEADER_SIZE:
             header = parse_header(chunk, at)
@@ -198,7 +200,8 @@ def scan_checked(
             if header.last_offset >= synced_offset:
                 crc, end = 0, position + header.size
                 for piece_at in range(position + OFFSET_OF_ATTRIBUTES, end, _SCAN_BYTES):
-                    crc = google_crc32c.extend(crc, file.pread(piece_at, min(_SCAN_BYTES, end - piece_at)))
+                    piece = segment.open().pread(piece_at, min(_SCAN_BYTES, end - piece_at))
+                    crc = google_crc32c.extend(crc, piece)
                     yield None
                 if crc != header.crc:
                     return

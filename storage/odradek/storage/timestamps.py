@@ -84,9 +84,9 @@ def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
 
 def _scan(local: LocalLog, segment: Segment, offset: int) -> Iterator[tuple[int, BatchHeader]]:
     """Position and header of each batch from that of `offset` on, once the next is known to follow it. DiskError."""
-    end, held = segment.next_offset, None
-    if offset >= end:
+    if offset >= segment.next_offset:
         return
+    held = None
     try:
         for found in segment.scan(segment.locate(offset)):
             if held is not None:
@@ -95,7 +95,7 @@ def _scan(local: LocalLog, segment: Segment, offset: int) -> Iterator[tuple[int,
             elif found[1].base_offset > offset:
                 break
             held = found
-        if held is None or held[1].last_offset + 1 != end:
+        if held is None or held[1].last_offset + 1 != segment.next_offset:
             raise CorruptSegmentError(segment.log_path, f"no batches in order from offset {offset} on")
     except CorruptSegmentError:
         local.check(offset)

@@ -123,3 +123,17 @@ def test_what_only_a_follower_notices_is_found_when_it_refuses(number, change, l
     assert len(_consume(log, 0, 1 << 20, None)) == len(whole) and log.damaged_offset == -1
     check_refused(log, 0)
     assert log.damaged_offset == lost
+
+
+def test_a_read_below_the_first_file_does_not_check_that_whole_file():
+    storage, config = Storage(), LogConfig(segment_bytes=500 * SIZE)
+    log = storage.open(config)
+    for _ in range(1000):
+        log.append_as_leader(batch(3), EPOCH, NOW_MS)
+    storage.restart()
+    storage.disk.remove(f"data/t-0/{0:020}.log")
+    log = storage.open(config)
+    assert log.read(0, 1, 3000) is ErrorCode.CORRUPT_MESSAGE and log.damaged_offset == 0
+    storage.memory.log = []
+    assert log.read(0, 1, 3000) is ErrorCode.CORRUPT_MESSAGE
+    assert sum(call.startswith("pread") for call in storage.memory.log) <= 2

@@ -5,6 +5,7 @@ from tests.unit.storage.kit import NOW_MS, SMALL, Storage, append, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import finish
+from odradek.storage.log_config import LogConfig
 from odradek.storage.timestamps import TimestampOffset, search_newest, search_timestamp
 
 
@@ -69,3 +70,15 @@ def test_an_empty_log_and_damage(storage, log):
     file.pwrite(61, b"\xff\xff\xff")
     assert finish(search_timestamp(log, 0)) == ErrorCode.CORRUPT_MESSAGE
     assert not log.is_offline
+
+
+def test_records_that_are_appended_during_a_search_are_no_damage():
+    log = Storage().open(LogConfig())
+    for time in (900, 10, 20, 30):
+        append(log, 3, timestamp=NOW_MS + time)
+    log.advance_log_start_offset(3)
+    searches = search_newest(log, log.log_end_offset), search_timestamp(log, NOW_MS + 500)
+    for search in searches:
+        next(search)
+    append(log, 3, timestamp=NOW_MS + 40)
+    assert list(map(finish, searches)) == [_at(32, 11), None]

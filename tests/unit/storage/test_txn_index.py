@@ -1,16 +1,17 @@
 """Markers, the last stable offset and aborted transactions of a log, through truncation, crashes and lost files."""
 
-from itertools import islice
+from itertools import count, islice
 from random import Random
 
 import pytest
-from tests.unit.storage.compacting import COMPACT, aborts, begin, compact, read_committed, seal
+from tests.unit.storage.compacting import COMPACT, aborts, begin, commit, compact, read_committed, seal
 from tests.unit.storage.kit import NOW_MS, Storage, append, end_txn, keyed, produce
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker
 from odradek.storage import txn_index
 from odradek.storage.chores import do_now
+from odradek.storage.disk import DiskError
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producer_state import ProducerState
 
@@ -123,6 +124,39 @@ def test_a_rebuild_is_given_up_when_the_log_is_cut(storage):
     log.truncate_to(40)
     assert not list(work)
     _check(log, [txn for txn in aborted if txn[2] < 40])
+
+
+def test_a_rebuild_goes_on_when_readers_of_other_segments_have_closed_its_file(storage):
+    config = LogConfig(segment_bytes=12_000)
+    aborted = _interleave(storage.open(config), steps=1000)
+    log = _lose_index(storage, config)
+    assert log.aborted_transactions(0, 1000) is None
+    for _ in log.producers.rebuild_index():
+        for segment in log.load().segments.all()[1:]:
+            assert log.read(segment.base_offset, 1, 1000)
+    assert aborts(log, 0, 1000) == [txn[:2] for txn in aborted]
+
+
+def test_compaction_ends_when_the_disk_fails_between_two_rebuilds(storage):
+    log = storage.open(COMPACT)
+    for producer in (1, 2):
+        produce(log, [(b"k", b"aborted")], producer, in_txn=True)
+        end_txn(log, producer, commit=False)
+        seal(storage, log)
+    log = _lose_index(storage, COMPACT)
+    log.load()
+    commit(log)
+    open_file, calls = storage.memory.open, count()
+
+    def read_only(path, **options):
+        assert next(calls) < 100, "no pause"
+        if options.get("create"):
+            raise DiskError(path, "read-only file system")
+        return open_file(path, **options)
+
+    storage.memory.open = read_only
+    do_now(begin(log).chores())
+    assert log.is_offline
 
 
 def test_compaction_has_a_lost_index_rebuilt(storage):
