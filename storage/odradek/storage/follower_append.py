@@ -62,9 +62,8 @@ def set_purge_point(log: PartitionLog, point: PurgePoint) -> ErrorCode:
         return ErrorCode.KAFKA_STORAGE_ERROR
     try:
         local.create_directory()
-        log.home.disk.sync_dir(
-            local.path
-        )  # segments that were cut off must not return under this purge point
+        # Segments that were cut off must not return under this purge point.
+        log.home.disk.sync_dir(local.path)
         local.write_purge_point(point, sync=True)
     except DiskError as error:
         return log.home.on_write_error(error)

@@ -245,9 +245,8 @@ def _note_sent(partition: Partition, replica_id: int, offset: int) -> None:
     before, times = partition.sent.get(replica_id, (-1, 0))
     times = times + 1 if before == offset else 1
     partition.sent[replica_id] = offset, times
-    if (
-        times > 1 and times.bit_count() == 1
-    ):  # ever more rarely, because a follower with a full disk repeats too
+    # Ever more rarely, because a follower with a full disk repeats too.
+    if times > 1 and times.bit_count() == 1:
         check_refused(partition.log, offset)
 
 

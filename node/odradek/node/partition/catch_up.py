@@ -70,7 +70,7 @@ class CatchUp:
 
         `purge_point`: the leader's, if the records begin below it.
         """
-        if records and (step := (yield from self._follow_purges(partition, purge_point, log_start_offset))):
+        if records and (step := self._follow_purges(partition, purge_point, log_start_offset)):
             return step
         moved = False
         for piece in _pieces(records) if records else ():
@@ -102,7 +102,7 @@ class CatchUp:
 
     def _follow_purges(
         self, partition: Partition, point: PurgePoint | None, log_start_offset: int
-    ) -> Steps[Step | None]:
+    ) -> Step | None:
         """Brings the log's purge point into line with the leader's. None if the records can be appended then."""
         store = partition.log
         own, end, step = store.purge_point, store.log_end_offset, None
@@ -116,15 +116,15 @@ class CatchUp:
                     "%s: is copied again: it ends at offset %d, and the leader has purged tombstones up to %d"
                 )
                 log.warning(text, partition, end, point.offset)
-            yield from _shed(partition, log_start_offset, fully=False)
+            # Not by `_shed`: compacted segments have no snapshots, so each of its cuts would replay the whole log.
             if store.truncate_fully_to(log_start_offset) is not ErrorCode.NONE:
-                return self._failure(partition)
+                return self._failure(partition, has_moved=store.log_end_offset != end)
             partition.replica.on_truncated(log_start_offset)
             partition.replica.on_log_start_moved()
             self._replicas.note_change(partition, STARTED)
             step = Step.MOVED
         if set_purge_point(store, point) is not ErrorCode.NONE:
-            return self._failure(partition, has_moved=step is not None)
+            return self._failure(partition, has_moved=store.log_end_offset != end)
         return step
 
     def mend(self, partition: Partition) -> None:

@@ -9,7 +9,9 @@ from tests.unit.storage.kit import NOW_MS, end_txn, keyed, produce
 
 from odradek.node.partition.replication_config import ReplicationConfig
 from odradek.node.partition.waiters import APPENDED
+from odradek.storage.disk import DiskFullError
 from odradek.storage.purge_point import PURGE_POINT
+from odradek.storage.segment import Segment
 from odradek.storage.upkeep import roll
 
 FILLERS = [(b"filler %d" % number, b"v" * 100) for number in range(30)]
@@ -195,3 +197,34 @@ async def test_a_replica_keeps_the_records_that_its_leader_has_lost(table):
     table.log(1).load().damaged_offset = 0
     table.heal()
     await table.until(lambda: table.log(3).log_end_offset > len(FILLERS), 100)
+
+
+async def test_a_start_over_that_meets_a_full_disk_leaves_no_hole(table, monkeypatch):
+    await deleted_key(table)
+    await table.copy_until(12)
+    await table.clean(1)
+    create_files = Segment.create_files
+
+    def refuse_once(segment):
+        monkeypatch.setattr(Segment, "create_files", create_files)
+        raise DiskFullError(segment.path, "no room")
+
+    monkeypatch.setattr(Segment, "create_files", refuse_once)
+    await table.check_copy()
+    assert Segment.create_files is create_files
+
+
+async def test_a_start_over_does_not_read_the_log_that_it_drops(table):
+    """Compacted segments have no snapshots, so each cut would replay the producers from the log start."""
+    await table.write(produce, [(b"gone", b"1")])
+    for pair in FILLERS:
+        await table.write(produce, [pair], 7)
+    await table.clean(3, purges=False)
+    table.cut_off()
+    await table.write(produce, [(b"gone", None)])
+    await table.clean(1)
+    table.disks[3].log = []
+    table.heal()
+    await table.agreed(3)
+    assert sum(call.startswith("pread") for call in table.disks[3].log) <= 1  # for the age of the new segment
+    await table.check_copy()
