@@ -187,7 +187,7 @@ async def test_a_topic_that_is_no_longer_compacted_still_tells_its_purges(table)
     await table.check_copy()
 
 
-async def test_a_replica_keeps_the_records_that_its_leader_has_lost(table):
+async def test_a_replica_keeps_the_records_that_its_leader_has_lost(table, caplog):
     await deleted_key(table)
     await table.copy_until(12)
     await table.clean(1)
@@ -197,6 +197,7 @@ async def test_a_replica_keeps_the_records_that_its_leader_has_lost(table):
     table.log(1).load().damaged_offset = 0
     table.heal()
     await table.until(lambda: table.log(3).log_end_offset > len(FILLERS), 100)
+    assert not copies(caplog)
 
 
 async def test_a_start_over_that_meets_a_full_disk_leaves_no_hole(table, monkeypatch):
