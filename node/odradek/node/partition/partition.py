@@ -98,8 +98,8 @@ class Partition:
         """The leader's purge point, if tombstones or markers may be missing from a follower's fetch offset on.
 
         It may have the follower start over, so one that can be elected or join the ISR gets none: only committed
-        records are purged, and it has those. A new leader's high watermark may still be too low to tell. Nor does one that
-        has records which this log has lost.
+        records are purged, and it has those. A new leader's high watermark may still be too low to tell. Nor does
+        one that has records which this log has lost.
         """
         point, replica, place = self.log.purge_point, self.replica, self.place
         if fetch_offset >= point.offset or 0 <= self.log.damaged_offset < fetch_offset:
