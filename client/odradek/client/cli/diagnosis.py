@@ -359,6 +359,12 @@ def _replication(facts: Facts) -> Iterator[Finding]:
             " rejected while one of their nodes is down.",
             "Give them more replicas with `odradek cluster reassign`, or lower min.insync.replicas.",
         )  # fmt: skip
+    if hidden := sorted({one.topic for one in facts.partitions if one.min_in_sync is None}):
+        yield Finding(
+            "note", "unknown", few(hidden),
+            "Could not look at min.insync.replicas: writes with acks=all may be rejected now, or when a node stops.",
+            "Run `odradek doctor` again as a user with DescribeConfigs on the topics.",
+        )  # fmt: skip
 
 
 def _topics(names: Sequence[str]) -> str:

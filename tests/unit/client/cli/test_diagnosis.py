@@ -17,7 +17,7 @@ HEALTHY = Facts(
     controller_id=1,
     nodes=tuple(NodeFact(number, True) for number in (1, 2, 3)),
     listeners=tuple(DialedListener(number, "GRPC", f"10.0.0.{number}", 50051) for number in (1, 2, 3)),
-    partitions=(PartitionFact("orders", 0, 1, (1, 2, 3), (1, 2, 3)),),
+    partitions=(PartitionFact("orders", 0, 1, (1, 2, 3), (1, 2, 3), min_in_sync=2),),
     voters=(VoterFact(1, 0, True), VoterFact(2, 40, True), VoterFact(3, 40, True)),
     groups=tuple(GroupSample("billing", "stable", frozenset({"m1", "m2"}), 7) for _ in range(8)),
     watched_ms=4000,
@@ -203,3 +203,8 @@ def test_a_topic_that_cannot_lose_a_node(replicas, min_in_sync, problem):
     found = _only(_with(partitions=(*HEALTHY.partitions, *partitions)))
     assert (found.severity, found.subject) == ("warning", "thin") and problem in found.problem
     assert not diagnose(_with(partitions=partitions, nodes=HEALTHY.nodes[:1]))
+
+
+def test_a_setting_that_the_user_may_not_see_is_told():
+    found = _only(_with(partitions=(PartitionFact("orders", 0, 1, (1, 2), (1, 2), min_in_sync=None),)))
+    assert (found.severity, found.subject) == ("note", "orders") and "DescribeConfigs" in found.advice
