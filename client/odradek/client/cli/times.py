@@ -65,7 +65,10 @@ def parse_time_ms(text: str, now_ms: int, *, small_is_ms: bool = False) -> int:
 
 def parse_timestamp_ms(text: str, now_ms: int) -> int:
     """The timestamp of a record that is written. `-1` is Kafka's mark of a record without one."""
-    return -1 if text.strip() == "-1" else parse_time_ms(text, now_ms, small_is_ms=True)
+    text = text.strip()
+    if text[1:].isdecimal():
+        text = text.removeprefix("+")
+    return -1 if text == "-1" else parse_time_ms(text, now_ms, small_is_ms=True)
 
 
 def format_time_ms(time_ms: int) -> str:
