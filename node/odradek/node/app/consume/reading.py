@@ -82,7 +82,9 @@ class Reader:
                 yield gathered, position
                 gathered = []
                 if position <= header.last_offset:
-                    if not is_hidden:
+                    if is_hidden:
+                        _check(batches, at, header)  # it may be damage that hides it
+                    else:
                         yield from self._read_batch(partition, batches, at, header, position)
                     position = header.last_offset + 1
         except InvalidBatchError:

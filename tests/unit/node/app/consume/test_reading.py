@@ -1,10 +1,17 @@
 """From batches to records: positions, credit, control batches, gaps; and records into messages."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from odradek.node.app.consume.reading import Reader, printable
-from odradek.proto.kafka.record_batch import Record, build_batch, build_end_txn_marker
+from odradek.proto.kafka.record_batch import (
+    CONTROL,
+    InvalidBatchError,
+    Record,
+    build_batch,
+    build_end_txn_marker,
+)
 
 
 def records(*offsets, size=1):
@@ -42,6 +49,13 @@ def take(batches, position, credit, reader=None, partition=None):
 
 def offsets(found):
     return [one.offset for one in found[0]], found[1]
+
+
+def test_damage_that_makes_a_control_batch_hides_no_records():
+    damaged = bytearray(log([0, 1], [2]))
+    damaged[22] |= CONTROL
+    with pytest.raises(InvalidBatchError):
+        take(damaged, 0, 100)
 
 
 def test_control_batches_and_gaps_are_passed():
