@@ -3,11 +3,12 @@
 import asyncio
 import shutil
 import socket
+import time
 from contextlib import ExitStack
 
 import pytest
 from confluent_kafka import TopicPartition
-from tests.compat import confluent
+from tests.compat import confluent, wire
 from tests.compat.audit import assert_exactly_once_in_order
 from tests.compat.clusters import Cluster, OdradekFromFile, until
 from tests.compat.exactly_once import read
@@ -94,6 +95,28 @@ async def test_requests_that_were_given_up_at_a_frozen_broker_undo_no_later_ones
         assert fetched.topics[0].partitions[0].committed_offset == 20
         resource = {"resource_type": 2, "resource_name": "t", "configuration_keys": ["retention.ms"]}
         assert (await ask("DESCRIBE_CONFIGS", 2, resources=[resource])).results[0].configs[0].value == "20"
+
+
+@pytest.mark.long
+def test_offsets_join_a_transaction_after_an_outage_of_the_controller(tmp_path):
+    """librdkafka asks for the coordinator three times, and then no more."""
+    with Isolated(tmp_path, brokers=1, controllers=1) as cluster:
+        cluster.start()
+        cluster.create_topic("t", 1, 1)
+        cluster.kill(101)
+        time.sleep(2)  # the broker forgets who has led
+        with cluster.nodes[1].connect(60) as connection:
+            assert wire.coordinator(connection, "g") == 1
+        producer = confluent.producer(cluster, transactional_id="shop")
+        consumer = confluent.consumer(cluster, "g")
+        cluster.start([101])
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        offsets = [TopicPartition("t", 0, 7)]
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 30)
+        producer.commit_transaction(30)
+        assert consumer.committed([TopicPartition("t", 0)], 30)[0].offset == 7
+        consumer.close()
 
 
 def test_the_settings_of_a_broker_count_for_its_groups_and_new_topics(tmp_path):

@@ -73,6 +73,9 @@ def _find(
     """The empty group id has a coordinator too: offsets can be committed to it, as in Kafka."""
     found = FindCoordinatorResponse.Coordinator(key=key, node_id=-1, port=-1)
     leader_id = front_of(node.image, node.coordinators.leader_of(key))
+    if leader_id is None and node.remote_quorum is not None:
+        # This broker repeats the requests until one is elected. librdkafka would stop asking after three errors.
+        leader_id = node.node_id
     if kind not in _INTERNAL_TOPICS:
         found.error_code, found.error_message = ErrorCode.INVALID_REQUEST, _reject(node, context, kind)
     elif leader_id is None or (broker := node.cluster.broker(context, leader_id)) is None:
