@@ -193,7 +193,7 @@ CONDITIONS: Final[dict[Condition, float]] = {
     paused_controllers: 0.5,
     transactions: 0.4,
     impatient_clients: 0.25,
-    moves_while_down: 0.12,
+    moves_while_down: 0.15,
 }
 """Each with the share of seeds that have it."""
 

@@ -91,6 +91,7 @@ def test_a_node_finds_the_leader_that_came_while_it_was_away(world):
     world.launch(3, 1, **AUTO_JOIN)
     world.until_members({1, 3}, {2})
     changes = first.broker._quorum.voter_changes
+    world.until(lambda: not changes.is_busy, 10, "the change is complete")
     first.machine.loop.call_soon(changes.begin, frozenset({3}))
     world.until_members({3}, {1, 2})
     away.start()
