@@ -277,18 +277,21 @@ class TransactionShard(Machine):
             self._inherited.pop(transactional_id, None)
             if transaction.is_prepared:
                 self._send_markers(transactional_id, transaction)
-        return self._go_on(transactional_id, now, 0)
-
-    def on_refused(self, result: Result[object], error: ErrorCode, now: Instant) -> Result[None]:
-        stored: Any = result.then[0]
-        return self._go_on(stored[0], now, now.monotonic_ms + _REFUSED_MS)
-
-    def _go_on(self, transactional_id: str, now: Instant, not_before_ms: int) -> Result[None]:
         out: Result[None] = Result()
         self._writing.remove(transactional_id)
-        self._schedule(transactional_id, now, not_before_ms)
+        self._schedule(transactional_id, now)
         self._advance(transactional_id, now, out)
         return out
+
+    def on_refused(self, result: Result[object], error: ErrorCode, now: Instant) -> Result[None]:
+        """Pauses before the next write: a parked request would ask for the same record again at once."""
+        stored: Any = result.then[0]
+        transactional_id, again_ms = stored[0], now.monotonic_ms + _REFUSED_MS
+        self._writing.remove(transactional_id)
+        self._schedule(transactional_id, now, again_ms)
+        if transactional_id in self._parked:
+            self._timers.set((_PARKED, transactional_id), again_ms)
+        return Result()
 
 
 def _emptied(by_id: dict[str, Transaction] | dict[str, _Open]) -> Steps[None]:

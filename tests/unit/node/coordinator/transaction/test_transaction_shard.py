@@ -276,6 +276,20 @@ def test_a_timeout_that_the_log_refuses_is_tried_again(world):
     assert world.transaction.state is State.PREPARE_ABORT
 
 
+def test_a_reservation_that_the_log_refuses_is_tried_again_after_a_pause(world):
+    world.add(0)
+    world.ask(Event.COMMIT_V1)
+    world.holds = True
+    token = world.send(Event.ADD, indexes=[1])
+    world.carry_out(world.shard.on_refused(world.proposed.pop(), E.COORDINATOR_NOT_AVAILABLE, world.now()))
+    assert not world.proposed
+    world.holds = False
+    world.advance(100)
+    assert world.transaction.next_partitions == {"t": {1}}
+    world.write_markers()
+    assert world.answers[token].outcome is E.NONE
+
+
 def test_only_an_idle_id_expires(world):
     world.advance(EXPIRATION_MS - 1)
     world.add(0)
