@@ -37,7 +37,7 @@ _FAILURES: Final = (KafkaException, SystemError)
 
 
 class Transactor:
-    """One Jepsen process: one consumer, and one producer after another. Its group has the name of its id."""
+    """One Jepsen process, which replaces clients that have failed. Its group has the name of its id."""
 
     def __init__(self, spec: WorkerSpec, recorder: Recorder) -> None:
         self._spec = spec
@@ -89,6 +89,9 @@ class Transactor:
         keys = self._spec.keys
         offsets = committed(self._consumer, self._recorder, self._id, keys)
         if len(offsets) < len(keys):
+            # After all brokers were down, a consumer of librdkafka 2.16 with an assignment may time out for ever.
+            self._threads.submit(self._consumer.close)
+            self._consumer = Consumer(kafka_client.consumer(self._spec, self._id))
             raise KafkaException(KafkaError(KafkaError._NO_OFFSET))
         starts = {key: offset or 0 for key, offset in offsets.items()}
         op = self._recorder.invoke("assign", keys, {"seek": starts})
