@@ -50,7 +50,7 @@ class Trial(NamedTuple):
 
     broker_id: int
     until_ms: int
-    over: asyncio.Future[None]
+    over: asyncio.Future[int]
 
 
 class Membership:
@@ -290,18 +290,19 @@ class Membership:
 
     async def _claim(self, broker_id: int, incarnation_id: bytes) -> bool:
         """Whether a process may have a number that another one is registered with; waits for a trial to end."""
+        now_ms = 0
         while True:
             broker = self._state.image.brokers.get(broker_id)
             if broker is None or broker.incarnation_id == incarnation_id:
                 return True
-            now_ms = self._alarm.monotonic_ms()
+            now_ms = max(now_ms, self._alarm.monotonic_ms())
             claim = self._sessions.claim(broker_id, incarnation_id, now_ms)
             if claim.retry_ms is None:
                 return claim.is_granted
-            over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            over: asyncio.Future[int] = asyncio.get_running_loop().create_future()
             self._trials.append(Trial(broker_id, claim.retry_ms, over))
             self._alarm.announce(claim.retry_ms)
-            await over
+            now_ms = await over  # the alarm's time, which may be a little ahead of the clock
 
     def _end_trials(self, broker_id: int | None, now_ms: int | None = None) -> None:
         """Lets the registrations go on that wait for news of this broker, or, None, until now."""
@@ -309,7 +310,7 @@ class Membership:
         for trial in self._trials:
             is_over = trial.broker_id == broker_id or (now_ms is not None and trial.until_ms <= now_ms)
             if is_over and not trial.over.done():
-                trial.over.set_result(None)
+                trial.over.set_result(now_ms or 0)
             elif not trial.over.done():
                 waiting.append(trial)
         self._trials = waiting
