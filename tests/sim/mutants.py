@@ -41,6 +41,7 @@ class Mutant(NamedTuple):
         return self.plant.__name__.replace("_", " ")
 
 
+_SHARD = "tests/unit/node/coordinator/transaction/test_transaction_shard.py"
 _HANDLERS = "tests/unit/node/kafka_api/handlers/test_transactions.py"
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
@@ -95,7 +96,11 @@ MUTANTS = [
     Mutant(transactions.aborted_transactions_not_told, 40, conditions=("transactions",)),
     Mutant(transactions.last_stable_offset_one_too_high, 40, conditions=("transactions",)),
     Mutant(transactions.batches_not_verified, 40, conditions=("transactions",), incident="KAFKA-14402"),
-    Mutant(transactions.late_end_txn_of_v1_taken, 40, conditions=("transactions",), incident="KAFKA-17754"),
+    Mutant(
+        transactions.late_end_txn_of_v1_taken,  # in the simulation, `app/request_order` refuses it first
+        scenario=f"{_SHARD}::test_end_txn_of_v1_on_an_older_connection_is_refused_once",
+        incident="KAFKA-17754",
+    ),
     Mutant(
         transactions.late_end_txn_of_v2_taken,
         scenario=f"{_HANDLERS}::test_a_late_end_txn_leaves_the_next_transaction_open",
