@@ -18,7 +18,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("proto", "storage", "raft", "node", "client", "jepsen-lite")
-MAX_FILE_LINES = 800
+MAX_FILE_LINES = 500
 MAX_FUNCTION_LINES = 70
 
 #: Words that a class name may not end in or contain as a word: each hides what the class is.

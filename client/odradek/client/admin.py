@@ -289,7 +289,7 @@ class Admin(SecurityAdmin):
         return quorum_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest()))
 
     async def probe_quorum(self) -> QuorumProbe:
-        """The same, with what the voters say when they are asked now: which run, and how far the shards are.
+        """Describes the quorum, and asks each voter now whether it runs and how far its shards are.
 
         Without an active controller, `quorum.leader_id` is -1."""
         return probe_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest(ask_voters=True)))

@@ -1,11 +1,11 @@
-"""What a Fetch needs of a log beside `PartitionLog.read`: a read for consumers, and a check for followers."""
+"""What a Fetch needs of a log beside `PartitionLog.read`: reads for consumers, and a check for followers."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.disk import Buffer
+from odradek.storage.disk import Buffer, DiskError
 from odradek.storage.log import PartitionLog
 from odradek.storage.region import Region
 
@@ -19,12 +19,27 @@ def read_for_consumer(
     on_ready: Callable[[], None] | None = None,
     copied_max: int | None = None,
 ) -> Buffer | Region | ErrorCode | None:
-    """As `PartitionLog.read`, without empty batches. Where it finds no others, it returns the last of them."""
+    """Reads like `PartitionLog.read`, without empty batches. If it finds no others, it returns the last one."""
     if (local := log.load()) is None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     return local.read(
         offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max, True, log.config.is_compacted
     )
+
+
+def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[int, int]] | ErrorCode | None:
+    """Producer id and first offset of each aborted transaction that overlaps [start, end).
+
+    Call it in the same step as the read: compaction forgets a transaction when it has removed its records.
+    None until `producers.rebuild_index` has replaced a lost file.
+    """
+    if log.is_blank or log.load() is None:
+        return ErrorCode.KAFKA_STORAGE_ERROR if log.is_offline else []
+    try:
+        found = log.producers.aborted(start, end)
+    except DiskError as error:
+        return log.home.on_error(error)
+    return None if found is None else [txn[:2] for txn in found]
 
 
 def check_refused(log: PartitionLog, offset: int) -> None:

@@ -439,20 +439,6 @@ class PartitionLog:
             return _STORAGE_ERROR
         return local.read(offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max)
 
-    def aborted_transactions(self, start: int, end: int) -> list[tuple[int, int]] | ErrorCode | None:
-        """Producer id and first offset of each aborted transaction that overlaps [start, end).
-
-        Call it in the same step as `read`: compaction forgets a transaction when it has removed its records.
-        None until `producers.rebuild_index` has replaced a lost file.
-        """
-        if self._found() is None:
-            return _STORAGE_ERROR if self.is_offline else []
-        try:
-            found = self.producers.aborted(start, end)
-        except DiskError as error:
-            return self.home.on_error(error)
-        return None if found is None else [txn[:2] for txn in found]
-
     # both ends
 
     def truncate_to(self, offset: int) -> ErrorCode:

@@ -46,7 +46,7 @@ NOTHING_PURGED: Final = PurgePoint()
 
 
 def read_purge_point(disk: Disk, directory: str) -> PurgePoint | None:
-    """None if the file is missing or damaged. Raises DiskError."""
+    """Reads the file. None if it is missing or damaged. Raises DiskError."""
     try:
         data = disk.read(f"{directory}/{PURGE_POINT}")
         offset, time_ms, node_id, _ = map(int, data.split())

@@ -9,6 +9,7 @@ from odradek.proto.slices import finish
 from odradek.storage.chores import do_now
 from odradek.storage.compaction import Compaction
 from odradek.storage.compaction_plan import plan_compaction
+from odradek.storage.fetch_reads import aborted_transactions
 from odradek.storage.log_config import LogConfig
 from odradek.storage.upkeep import roll
 
@@ -72,7 +73,7 @@ def headers(log):
 
 def aborts(log, start, end):
     """`aborted_transactions`, after any rebuild that it needs."""
-    while (found := log.aborted_transactions(start, end)) is None:
+    while (found := aborted_transactions(log, start, end)) is None:
         finish(log.producers.rebuild_index())
     return found
 

@@ -12,6 +12,7 @@ from odradek.proto.kafka.record_batch import EndTxnMarker
 from odradek.storage import txn_index
 from odradek.storage.chores import do_now
 from odradek.storage.disk import DiskError
+from odradek.storage.fetch_reads import aborted_transactions
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producer_state import ProducerState
 
@@ -105,20 +106,20 @@ def _lose_index(storage, config):
 def test_a_rebuild_pauses_and_keeps_the_aborts_that_come_meanwhile(storage, config):
     aborted = _interleave(storage.open(config))
     log = _lose_index(storage, config)
-    assert log.aborted_transactions(0, 1000) is None
+    assert aborted_transactions(log, 0, 1000) is None
     pauses = 0
     for pauses, _ in enumerate(log.producers.rebuild_index(), 1):
         if pauses % 5 == 0:
             first = produce(log, [(b"k", b"v")], 9, in_txn=True)
             aborted.append((9, first, end_txn(log, 9, commit=False)))
-    assert pauses > 240 and log.aborted_transactions(0, 1000) == [txn[:2] for txn in aborted]
+    assert pauses > 240 and aborted_transactions(log, 0, 1000) == [txn[:2] for txn in aborted]
     assert sum(map(len, _index_files(storage).values())) == 34 * len(aborted)
 
 
 def test_a_rebuild_is_given_up_when_the_log_is_cut(storage):
     aborted = _interleave(storage.open(LogConfig()))
     log = _lose_index(storage, LogConfig())
-    assert log.aborted_transactions(0, 1000) is None
+    assert aborted_transactions(log, 0, 1000) is None
     work = log.producers.rebuild_index()
     assert len(list(islice(work, 200))) == 200
     log.truncate_to(40)
@@ -130,7 +131,7 @@ def test_a_rebuild_goes_on_when_readers_of_other_segments_have_closed_its_file(s
     config = LogConfig(segment_bytes=12_000)
     aborted = _interleave(storage.open(config), steps=1000)
     log = _lose_index(storage, config)
-    assert log.aborted_transactions(0, 1000) is None
+    assert aborted_transactions(log, 0, 1000) is None
     for _ in log.producers.rebuild_index():
         for segment in log.load().segments.all()[1:]:
             assert log.read(segment.base_offset, 1, 1000)
@@ -184,7 +185,7 @@ def test_an_index_that_compaction_has_removed_is_not_missed(storage, event):
         log.truncate_to(produce(log, [(b"k", b"cut off")], 2))
     else:
         storage.kill()
-    assert storage.open(COMPACT).aborted_transactions(0, 2) == []
+    assert aborted_transactions(storage.open(COMPACT), 0, 2) == []
 
 
 def test_an_index_that_cannot_be_rebuilt_is_an_error(storage, log):
@@ -200,7 +201,7 @@ def test_an_abort_counts_although_its_entry_finds_no_room(storage, log):
     produce(log, [(b"k", b"v")], 1, in_txn=True)
     storage.memory.capacity = storage.memory.used_bytes + 80
     end_txn(log, 1, commit=False)
-    assert log.aborted_transactions(0, 1) == [(1, 0)] and not storage.failures
+    assert aborted_transactions(log, 0, 1) == [(1, 0)] and not storage.failures
 
 
 def test_a_fetch_reads_only_the_entries_near_its_range(storage):
@@ -214,7 +215,7 @@ def test_a_fetch_reads_only_the_entries_near_its_range(storage):
     log = storage.open(LogConfig())
     log.load()
     storage.memory.log = []
-    assert log.aborted_transactions(1, 2) == [(1, 1), (2, 0)]
+    assert aborted_transactions(log, 1, 2) == [(1, 1), (2, 0)]
     assert sum(call.startswith("pread") for call in storage.memory.log) == 2
 
 
@@ -227,7 +228,7 @@ def test_a_marker_that_is_cut_off_opens_its_transaction_again(storage, log, comm
     log.offsets.high_watermark = 1
     log.truncate_to(1)
     assert (log.producer(1).txn_first_offset, log.offsets.last_stable) == (0, 0)
-    assert log.aborted_transactions(0, 1) == [] and not _index_files(storage)
+    assert aborted_transactions(log, 0, 1) == [] and not _index_files(storage)
 
 
 def test_a_marker_above_the_high_watermark_holds_readers_back_after_a_restart(storage, log):

@@ -95,7 +95,7 @@ def _voters_of(probe: QuorumProbe) -> _Voters:
     """A node of an earlier release asks no voters. Then only their silence shows that they are down."""
     voters = probe.quorum.voters
     silent = {one.node_id for one in voters if not 0 <= one.last_heard_ms <= VOTER_SILENT_MS}
-    if probe.quorum.leader_id < 0:  # then nobody hears of anybody
+    if probe.quorum.leader_id < 0:  # only an active controller knows which nodes lag
         silent.clear()
     metadata = RaftGroupFact(
         METADATA, {one.node_id for one in voters}, {one.node_id for one in voters if one.current}

@@ -24,7 +24,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
 from odradek.proto.kafka.schema import Buffer
 from odradek.proto.slices import Steps
-from odradek.storage.fetch_reads import check_refused, read_for_consumer
+from odradek.storage.fetch_reads import aborted_transactions, check_refused, read_for_consumer
 from odradek.storage.log import PartitionLog
 from odradek.storage.purge_point import PurgePoint
 from odradek.storage.region import Region
@@ -212,7 +212,7 @@ class FetchReader:
         # librdkafka reads committed by default. Without aborts it need not pay for `next_offset`.
         if is_committed and records and partition.log.producers.aborts.runs:
             end = next_offset(records)
-            aborted = partition.log.aborted_transactions(offset, read.end_offset if end < 0 else end)
+            aborted = aborted_transactions(partition.log, offset, read.end_offset if end < 0 else end)
             if isinstance(aborted, ErrorCode):
                 return PartitionRead(asked, aborted)
             if aborted is None:

@@ -18,7 +18,7 @@ _KERNEL_TICK_MS: Final = 10
 
 
 class Presence:
-    """Of one connection or stream. Times are microseconds of the event loop's clock."""
+    """Tracks the client of one connection or stream. Times are microseconds of the event loop's clock."""
 
     __slots__ = ("_began_us", "_is_over", "_seen_us", "_transport")
 
