@@ -27,11 +27,12 @@ def test_every_fault_has_a_name_of_its_own() -> None:
     assert len(planted.plants()) == len(simulated.MUTANTS) + len(planted.OWN)
 
 
-@by_name
-def test_it_is_planted_and_taken_away_again(mutant: Mutant) -> None:
+@pytest.mark.parametrize("name", sorted({*planted.plants(), *(mutant.name for mutant in MUTANTS)}))
+def test_it_is_planted_and_taken_away_again(name: str) -> None:
     patches = Patches()
     try:
-        planted.plants()[mutant.name](patches)
+        planted.plants()[name](patches)
+        assert patches._undo, "it has found nothing to change"
     finally:
         patches.undo()
 

@@ -20,12 +20,13 @@ from odradek.proto.slices import finish
 from odradek.storage import compaction_plan, producer_state
 from odradek.storage.batch_cleaner import BatchCleaner
 from odradek.storage.compaction_loop import DROP, KeyMap
+from odradek.storage.fetch_reads import aborted_transactions
 from odradek.storage.log import PartitionLog
 from odradek.storage.partition_offsets import PartitionOffsets
 
 
 def aborted_transactions_not_told(patch):
-    patch.setattr(PartitionLog, "aborted_transactions", lambda self, first, end: [])
+    everywhere(patch, "aborted_transactions", aborted_transactions, lambda log, start, end: [])
 
 
 def last_stable_offset_one_too_high(patch):
