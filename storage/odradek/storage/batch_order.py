@@ -18,7 +18,7 @@ _FIELDS: Final = struct.Struct(">qiiB6xi")
 
 
 class BatchOrder:
-    """Takes the bytes of whole batches, in pieces of any size. `end_offset` is that of their segment."""
+    """Checks that batches follow each other, in pieces of any size. `end_offset` is that of their segment."""
 
     __slots__ = ("_at", "_end_offset", "_epoch", "_offset", "empty", "left")
 
@@ -32,7 +32,7 @@ class BatchOrder:
         self._offset = self._epoch = -1
 
     def take(self, data: Buffer, size: int) -> bool:
-        """False if the order is broken. `data` has the next `size` bytes, and `PLACE_SIZE` more if the segment has."""
+        """Whether the next `size` bytes keep the order. `data` has them, and `PLACE_SIZE` more if the segment has."""
         unpack, at, offset, epoch = _FIELDS.unpack_from, self._at, self._offset, self._epoch
         self.left -= size
         try:
@@ -56,7 +56,7 @@ class BatchOrder:
         return self._is_next(data, size)
 
     def take_header(self, header: Buffer) -> bool:
-        """As `take`, for a caller that reads only the headers, and at last what lies behind the batches."""
+        """Whether the next header keeps the order. The last call gets what lies behind the batches."""
         self.left -= self._at
         self._at = 0
         return self.take(header, 1) if self.left else self._is_next(header, 0)

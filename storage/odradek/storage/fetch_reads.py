@@ -43,7 +43,7 @@ def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[
 
 
 def check_refused(log: PartitionLog, offset: int) -> None:
-    """A follower did not keep the batches from `offset` on. If they are damaged here, the log notes its loss."""
+    """Checks the batches from `offset` on, which a follower did not keep. If they are damaged, notes the loss."""
     if (local := log.load()) is not None:
         for header in local.check(offset):
             # At an end of a segment, no neighbour shows a raised epoch. The follower cuts it off again and again.

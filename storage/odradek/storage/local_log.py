@@ -323,7 +323,7 @@ class LocalLog:
         skips_empty: bool = False,
         is_compacted: bool = False,
     ) -> Buffer | Region | ErrorCode | None:
-        """See `PartitionLog.read` and `fetch_reads.read_for_consumer`."""
+        """Reads whole batches from `offset` on, for `PartitionLog.read` and `fetch_reads.read_for_consumer`."""
         end = self.offsets.log_end
         if not self.offsets.log_start <= offset <= end:
             return ErrorCode.OFFSET_OUT_OF_RANGE
@@ -357,7 +357,7 @@ class LocalLog:
     def _read_intact(
         self, offset: int, max_bytes: int, end: int, min_one_batch: bool, skips_empty: bool, error: DiskError
     ) -> Buffer | ErrorCode:
-        """A read may have met damage. It gets the batches before that, or the error if there are none."""
+        """The batches before the damage that a read may have met, or the error if there are none."""
         try:
             segment, intact = self._examine(offset)
             if not intact:
@@ -384,7 +384,7 @@ class LocalLog:
         return segment, intact
 
     def note_loss(self, offset: int) -> None:
-        """The batch at `offset` is damaged or missing."""
+        """Notes that the batch at `offset` is damaged or missing."""
         offset = max(offset, self.offsets.log_start)
         if not 0 <= self.damaged_offset <= offset:
             log.error("%s: the records from offset %d on are damaged", self.path, offset)

@@ -77,7 +77,7 @@ class StoredProducers:
         self._write_index()
 
     def aborted(self, start: int, end: int) -> list[tuple[int, int, int]] | None:
-        """`TxnIndex.overlapping`. None if a file is lost: ask again after `rebuild_index`. Raises DiskError."""
+        """The aborted transactions in the range. None if a file is lost, until `rebuild_index`. Raises DiskError."""
         try:
             return list(self.aborts.overlapping(start, end))
         except StaleIndexError as stale:

@@ -22,7 +22,7 @@ OWN: Final = -1
 
 
 class PurgePoint(NamedTuple):
-    """Two logs with the same purge point, of the same node, lack the same tombstones and markers."""
+    """How far a log was purged. Logs with equal points, of the same node, lack the same tombstones and markers."""
 
     offset: int = 0
     """No tombstone or marker at this offset or later was purged."""

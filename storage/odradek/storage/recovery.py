@@ -325,7 +325,7 @@ class _Loader:
             segment.unload()
 
     def _check_end(self, active: Segment) -> None:
-        """A last batch that reaches across the recovery point may have a wrong last offset, which its CRC shows."""
+        """Checks the CRC of a last batch that reaches across the recovery point: its last offset may be wrong."""
         if active.base_offset < self._recovery_point < active.next_offset:
             position = active.locate(active.next_offset - 1)
             base_offset = parse_header(active.open().pread(position, HEADER_SIZE)).base_offset

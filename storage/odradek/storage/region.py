@@ -57,7 +57,7 @@ class Region:
         return self._stop - self._position
 
     def shorten(self, may_block: bool, *, has_gaps: bool) -> bool:
-        """Before the first `take`: end where that would fail. Whether it is shorter now. Errors: `Segment.read`."""
+        """Ends the region where `take` would fail, before the first one. Whether it did. Errors: `Segment.read`."""
         segment, at = self._segment, self._position
         if not segment.is_irregular and not (self._skips_empty and has_gaps):
             return False

@@ -72,7 +72,7 @@ def _find_timestamp(local: LocalLog, timestamp: int, start_offset: int) -> Steps
 
 
 def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
-    """The times behind damage may be unknown. They are taken to be no later than the first of the next segment."""
+    """Whether the segment may reach the time. Times behind damage count as no later than the next segment's first."""
     if segment.max_timestamp >= timestamp:
         return True
     if not segment.base_offset <= local.damaged_offset < segment.next_offset:

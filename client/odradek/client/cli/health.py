@@ -92,7 +92,7 @@ async def _voters(admin: Admin) -> _Voters:
 
 
 def _voters_of(probe: QuorumProbe) -> _Voters:
-    """A node of an earlier release asks no voters. Then only their silence shows that they are down."""
+    """The voters, and which are down. A node of an earlier release asks none, so only their silence shows that."""
     voters = probe.quorum.voters
     silent = {one.node_id for one in voters if not 0 <= one.last_heard_ms <= VOTER_SILENT_MS}
     if probe.quorum.leader_id < 0:  # only an active controller knows which nodes lag
@@ -107,7 +107,7 @@ def _voters_of(probe: QuorumProbe) -> _Voters:
 
 
 async def _partitions(admin: Admin, cluster: Cluster) -> tuple[PartitionFact, ...]:
-    """Raises AccessDeniedError unless all is known of them: a node may stop only if no topic needs it."""
+    """All partitions. Raises AccessDeniedError if some are hidden: a node may stop only if no topic needs it."""
     found = await partition_facts(admin)
     # Topics may have been deleted since the count.
     if len(found) < cluster.partition_count and len(found) < (await admin.get_cluster()).partition_count:

@@ -130,7 +130,7 @@ def _timestamp_ms(line: dict[str, Any]) -> int | None:
 
 @cache
 def _warn_of_seconds() -> None:
-    """Once."""
+    """Warns once in a process."""
     complain(
         "a timestamp_ms looks like seconds, but a line with an offset is copied as it is: the record is from 1970 or"
         " 1971, and retention may delete it at once; remove the offset to have the time read as seconds"

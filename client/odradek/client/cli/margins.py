@@ -11,7 +11,7 @@ METADATA = "metadata"
 
 
 class RaftGroupFact(NamedTuple):
-    """`current` are the voters that follow the leader closely. A group without a leader has none."""
+    """A Raft group. `current` are the voters that follow its leader closely: none, if it has no leader."""
 
     name: str
     voters: Collection[int] = ()
@@ -29,8 +29,8 @@ class Loss(NamedTuple):
 def loss_without(
     node: int, down: Collection[int], groups: Iterable[RaftGroupFact], partitions: Iterable[PartitionFact]
 ) -> Loss:
-    """Partitions without a replica on the node do not count, whatever their state. A replica or a voter that is
-    catching up does not count as a substitute."""
+    """What stops working without the node. Partitions without a replica on it do not count, whatever their state.
+    A replica or a voter that is catching up does not count as a substitute."""
     gone = {node, *down}
     loss = Loss([one.name for one in groups if 2 * len(set(one.current) - gone) <= len(one.voters)], [], [])
     for one in partitions:

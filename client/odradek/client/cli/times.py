@@ -110,7 +110,7 @@ def _number_ms(text: str, now_ms: int, small_is_ms: bool) -> int:
 
 
 def _fraction_ms(whole: str, fraction: str, now_ms: int) -> int:
-    """Only a fraction of a second is large enough to count."""
+    """The milliseconds in the fraction of a timestamp. Only a fraction of a second is large enough to count."""
     if len(whole.lstrip("0")) < len(str(_SMALL)):
         raise ValueError(f"'{whole}.{fraction}' is not a time: write {ALLOWED}")
     time_ms = _number_ms(whole, now_ms, small_is_ms=False)

@@ -198,7 +198,7 @@ class ServerCluster:
         return bool(views) and all(requests.all_in_sync(view, topics, 1) for view in views.values())
 
     def in_sync(self, topics: Mapping[str, int], size: int) -> bool:
-        """As every single broker says; False when one of them does not answer."""
+        """Whether every broker says that all replicas are in sync. False when one of them does not answer."""
         return self._whole_view(topics, size) is not None
 
     def _whole_view(
@@ -229,8 +229,8 @@ class ServerCluster:
         self._until(look, deadline, lambda: str(self.view(list(topics))))
 
     def await_serving(self, nodes: Sequence[int] | None = None, timeout_s: float = 60.0) -> None:
-        """Raises TimeoutError at once when one of them has ended. A node that is only a controller serves when it
-        answers and has the log of the quorum."""
+        """Waits until the nodes serve, and raises TimeoutError at once when one has ended. A node that is only a
+        controller serves when it answers and has the log of the quorum."""
         left = set(self.nodes if nodes is None else nodes)
         wanted = left & set(self.roles.brokers)
 

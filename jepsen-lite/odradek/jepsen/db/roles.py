@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Roles(NamedTuple):
-    """Either every node has both roles, or every node has one."""
+    """The controllers and the brokers of a cluster. Either every node has both roles, or every node has one."""
 
     controllers: tuple[int, ...]
     brokers: tuple[int, ...]

@@ -60,7 +60,7 @@ def subjects_of(api: Api, context: RequestContext, request: Any, version: int) -
 
 
 class RequestOrder:
-    """Both sides: this node as the owner of requests, and as the one that passes them on."""
+    """Stamps the requests that this node passes on, and refuses the late ones among those that it owns."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
@@ -73,7 +73,7 @@ class RequestOrder:
         self._precedence: dict[tuple[Hashable, ...], set[asyncio.Future[None]]] = {}
 
     def now_us(self) -> int:
-        """Never the same twice. The event loop's clock stands still for a turn."""
+        """The event loop's time, but never the same twice: its clock stands still for a turn."""
         self._now_us = max(self._now_us + 1, loop_us())
         return self._now_us
 
@@ -146,11 +146,11 @@ class RequestOrder:
         return False
 
     def on_marker(self, producer_id: int) -> None:
-        """In protocol V1, offsets that were sent before the end of a transaction would join the next one."""
+        """Makes the offsets late that were sent before this marker. In protocol V1 they would join the next one."""
         self._note(producer_id, Stamp(_NOBODY, 0, self.now_us()))
 
     def on_leadership_change(self) -> None:
-        """The previous leader may have changed anything."""
+        """Counts all subjects as changed now, because the previous leader may have changed any."""
         self._changes.clear()
         self._forgotten = Stamp(_NOBODY, 0, self.now_us())
 
@@ -161,7 +161,7 @@ class RequestOrder:
             self._forgotten = Stamp(_NOBODY, 0, self._changes.popitem(last=False)[1].owner_us)
 
     def _own_stamp(self, context: RequestContext) -> Stamp:
-        """By this node's clock. A gRPC call needs no presence, because its task is cancelled when its client leaves."""
+        """The stamp by this node's clock. A gRPC call needs no presence: it is cancelled when its client leaves."""
         if context.stamp is not None:
             return context.stamp
         now_us = self.now_us()

@@ -126,8 +126,10 @@ async def _without_leader(call: Call) -> pb.GetQuorumResponse:
 
 
 async def _ask_voters(call: Call, voters: list[int], answer: pb.GetQuorumResponse) -> None:
-    """Only the leader of a shard knows how far its voters are. The node asks in its own name: the client's
-    permission is checked."""
+    """Asks each voter for the shards that it leads, because only a leader knows how far its voters are.
+
+    The node asks in its own name: the client's permission was checked before.
+    """
     responses = await asyncio.gather(*(_ask_voter(call, voter) for voter in voters))
     told = {voter: one for voter, one in zip(voters, responses) if not one.error_code and one.has_log}
     answer.unreachable_voters.extend(voter for voter in voters if voter not in told)

@@ -169,7 +169,7 @@ class RemoteQuorum:
 
     @property
     def voters(self) -> frozenset[int]:
-        """As the settings name them, and the controllers last did."""
+        """The voters, as the settings name them and as the controllers last did."""
         return frozenset(node_id for node_id in self._addresses if node_id >= 0)
 
     def _note_voters(self, response: PollControllerResponse, dialled: Address) -> None:

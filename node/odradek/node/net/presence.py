@@ -29,7 +29,7 @@ class Presence:
         self._is_over = False
 
     def end(self) -> None:
-        """The client has closed its side."""
+        """Notes that the client has closed its side."""
         self._is_over = True
 
     def is_there(self) -> bool:
@@ -40,7 +40,7 @@ class Presence:
         return not self._is_over
 
     def last_seen_us(self, now_us: int) -> int:
-        """`now_us` while the client is there. After that, a time before it left."""
+        """When the client was last known to be there: `now_us`, or a time before it left."""
         if self.is_there():
             self._seen_us = now_us
         elif self._seen_us is None:

@@ -22,7 +22,7 @@ _UNPAUSED_STEPS: Final = 24
 
 
 class Acknowledgements:
-    """`updates`: the changes of the image that have not reached all partitions yet."""
+    """Decides when a waiting write is answered. `updates`: changes of the image that some partitions still lack."""
 
     def __init__(self, node_id: int, ports: ReplicationPorts, updates: WorkQueue) -> None:
         self._node_id = node_id
@@ -31,11 +31,11 @@ class Acknowledgements:
         self._awaiting_lease: dict[Partition, None] = {}
 
     def on_committed(self, partition: Partition) -> None:
-        """The high watermark has moved."""
+        """Answers the writes that the high watermark has passed."""
         self._confirm(partition, partition.produce_waiters.advance(partition.replica.offsets.high_watermark))
 
     def on_durable(self, partition: Partition) -> None:
-        """More of the log is on this node's disk."""
+        """Answers the writes that waited for this node's disk."""
         if self._ports.is_lease_held():
             end = partition.replica.offsets.acknowledgeable_end
             self._confirm(partition, partition.durable_waiters.advance(end))
@@ -61,7 +61,7 @@ class Acknowledgements:
                 waiter.on_passed(partition)
 
     def _is_deposed(self, partition: Partition) -> bool:
-        """By an image that has not reached the partition yet."""
+        """Whether an image that has not reached the partition yet has ended its leadership."""
         topic = self._ports.image().topic(partition.topic)
         if topic is None or topic.topic_id != partition.topic_id:
             return True

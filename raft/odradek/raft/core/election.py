@@ -81,7 +81,7 @@ class Election:
         self.deadline_ms = now_ms + self._random.randrange(self.timeout_ms, 2 * self.timeout_ms)
 
     def on_new_term(self, now_ms: int, *, is_transfer: bool) -> None:
-        """This node or another has begun an election. A transfer is no sign that the one before has failed."""
+        """Notes an election by any node, and backs off if the last one has failed. A transfer is no sign of that."""
         self._contact_ms = None
         self._steady_ms = now_ms
         if self._trial_ms is None or is_transfer:
@@ -95,11 +95,11 @@ class Election:
 
     @property
     def is_on_trial(self) -> bool:
-        """No leader has held since the last election."""
+        """Whether no leader has held since the last election."""
         return self._trial_ms is not None
 
     def on_heard(self, heard_ms: int) -> None:
-        """When this node last heard its leader or, as the leader, a quorum."""
+        """Notes when this node last heard its leader or, as the leader, a quorum. Ends the back-off once it holds."""
         if heard_ms >= self._heard_ms + self._base_ms:
             self._steady_ms = heard_ms
         self._heard_ms = heard_ms
@@ -142,8 +142,8 @@ class Election:
             self.deadline_ms = min(self.deadline_ms, now_ms + self._random.randrange(delay_ms, 2 * delay_ms))
 
     def give_way(self, now_ms: int) -> None:
-        """A voter with a lower id asks for pre-votes too. After failed elections this node takes back its own, because
-        both would win theirs and then split the votes. Only once in a term: the other may hear no answers."""
+        """Takes back this node's pre-vote after failed elections, for a voter with a lower id that asks too. Both
+        would win theirs and then split the votes. Only once in a term: the other may hear no answers."""
         if self._may_give_way:
             self._may_give_way = False
             self._votes.clear()

@@ -130,14 +130,14 @@ class Commits:
             self._commit_later()
 
     async def commit_while_reader_waits(self) -> None:
-        """Before the node ends the stream. After `on_reader_gone`, any other commit in the group has precedence."""
+        """Commits before the node ends the stream. After `on_reader_gone`, other commits would have precedence."""
         if self._membership is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_BEFORE_END_S):
                     await self.commit_all()
 
     def on_reader_gone(self) -> None:
-        """What is left must not undo the commits of the reader's next stream. A member's generation sees to that."""
+        """Keeps the remaining commits from undoing those of the reader's next stream. A member has its generation."""
         if self._membership is None:
             self._presence.end()
 

@@ -102,7 +102,7 @@ class Cleanup:
             yield 1
 
     def _delete_pending(self, group: ClassicGroup, ids: Mapping[str, set[bytes]]) -> _Job:
-        """A committed offset of such a partition is older than the pending one, so it is not of a successor either."""
+        """Deletes pending offsets of deleted topics, and the committed ones of their partitions, which are older."""
         pending, group_id = self._stored.pending, group.group_id
         keys = list(pending.partitions(group_id))
         for start in range(0, len(keys), STEP_ITEMS):

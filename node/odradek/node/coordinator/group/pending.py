@@ -49,7 +49,7 @@ class PendingOffsets:
         return self._by_group.get(group_id, ())
 
     def topic_ids(self, group_id: str, key: Key) -> set[bytes]:
-        """Those that the pending offsets of a partition were sent for."""
+        """The ids of the topics that the pending offsets of a partition were sent for."""
         return {pending.offset.topic_id for pending in self._by_group.get(group_id, {}).get(key, ())}
 
     def all_groups(self) -> list[str]:
@@ -63,7 +63,7 @@ class PendingOffsets:
         return is_followed or number <= self._ended.get(producer_id, -1)
 
     def add(self, record: PendingOffsetsRecord) -> Steps[None]:
-        """Between two steps only some are pending. No reader is misled: the producer has no answer yet."""
+        """Adds the offsets in steps. A reader between two of them is not misled: the producer has no answer yet."""
         producer_id, number = record.producer_id, record.number
         if self.has_ended(producer_id, number):
             return

@@ -112,7 +112,7 @@ class _Write(Deferred[ErrorCode]):
 
 
 def _end_offset(partition: Partition, marker: _Marker) -> int:
-    """Not the end of the log: with slow followers and busy producers, no repetition would see that replicated."""
+    """The offset behind the marker. With busy producers, no repetition might see the log's end replicated."""
     entry = partition.log.producer(marker.producer_id)
     if entry is None:
         return partition.replica.log_end_offset

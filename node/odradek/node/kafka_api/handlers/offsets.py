@@ -75,7 +75,7 @@ def offset_commit(
 async def txn_offset_commit(
     node: Services, context: RequestContext, request: TxnOffsetCommitRequest, version: int
 ) -> Any:
-    """The offsets are pending until the marker."""
+    """Stores the offsets of a transaction, which are pending until its marker."""
     commit = _Commit(node, context, request, version, TxnOffsetCommitResponse())
     shard = node.coordinators.shard(request.group_id)
     await run(commit.resolve(by_id=version >= _FIRST_TXN_WITH_TOPIC_IDS))
