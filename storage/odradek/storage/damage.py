@@ -19,6 +19,8 @@ missing or not whole was acknowledged once. The log keeps everything that is lef
 A read of what is missing gives CORRUPT_MESSAGE. No start reads more for this than it would otherwise.
 
 Not noticed: the loss of an end that was written after the last recovery point, which is written once a minute.
+Nor a batch at the border of two leader epochs that has got the other one, until a follower's fetch ends with it or the
+start after a crash compares it with the epoch file, which a power cut may take.
 
 The replica decides what comes of the damage (`odradek.node.partition.damaged`): it has the log cut at the first loss
 (`PartitionLog.mend`) once another replica has the records, and it fetches them again.

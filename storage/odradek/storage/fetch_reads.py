@@ -46,7 +46,10 @@ def check_refused(log: PartitionLog, offset: int) -> None:
     """Checks the batches from `offset` on, which a follower did not keep. If they are damaged, notes the loss."""
     if (local := log.load()) is not None:
         for header in local.check(offset):
-            # At an end of a segment, no neighbour shows a raised epoch. The follower cuts it off again and again.
-            if header.partition_leader_epoch > log.epochs.cache.epoch_for(header.last_offset) >= 0:
+            # At an end of a segment or an epoch, no neighbour shows a changed epoch. The follower cuts it off again
+            # and again. Later batches may have lower epochs: a cluster that lost metadata counts anew.
+            epoch, known = header.partition_leader_epoch, log.epochs.cache.epoch_for(header.last_offset)
+            is_first = log.epochs.cache.start_offset_of(known) == header.base_offset
+            if known >= 0 and (epoch > known or (is_first and epoch < known)):
                 local.note_loss(header.base_offset)
                 return

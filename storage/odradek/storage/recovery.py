@@ -233,6 +233,7 @@ class _Loader:
             Segment(self._disk, self._path, base, end) for base, end in zip(bases, ends)
         )
         file = self._read_epochs()
+        stored = LeaderEpochCache(self._epochs.entries)
         if not self._is_mending:
             yield from self._find_damage(log_start_offset)
         yield from self._recover_segments()
@@ -247,7 +248,7 @@ class _Loader:
             or self._epochs.epoch_for(max(start, bases[0])) < 0
             or not (yield from self._epochs_fit(end))
         ):
-            yield from self._rebuild_epochs()
+            yield from self._rebuild_epochs(stored)
         snapshots = self._usable_snapshots(end)
         producers, aborts = yield from load_producers(
             self._home, self._path, self._segments, snapshots, start
@@ -427,10 +428,27 @@ class _Loader:
         if header.partition_leader_epoch > self._epochs.latest_epoch:
             self._epochs.assign(header.partition_leader_epoch, header.base_offset)
 
-    def _rebuild_epochs(self) -> Steps[None]:
+    def _rebuild_epochs(self, stored: LeaderEpochCache) -> Steps[None]:
+        """Takes the epochs from the batches. An old file, `stored`, differs from them up to the end of the log.
+
+        So a single batch that differs is damage, which the CRC does not cover. With its epoch, this log would let a
+        former leader keep other records at these offsets.
+        """
         self._epochs.clear()
+        differing, before = 0, 0
         for segment in self._segments:
             for _, header in segment.scan(0):
+                known = stored.epoch_for(header.base_offset), stored.epoch_for(header.last_offset)
+                if header.partition_leader_epoch not in known:
+                    differing += 1
+                else:
+                    if differing == 1 and (epoch := stored.epoch_for(before)) >= 0:
+                        log.error("%s: the leader epoch at offset %d is damaged", self._path, before)
+                        self._damages.append(before)
+                        self._epochs.truncate_from_end(before)
+                        self._epochs.assign(epoch, before)
+                    differing = 0
+                before = header.base_offset
                 self._assign_epoch(header)
                 yield
 

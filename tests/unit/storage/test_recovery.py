@@ -235,6 +235,7 @@ def test_an_old_epoch_file_is_not_believed(storage):
     storage.kill()
     log = storage.open(SMALL)
     assert [log.epoch_at(offset) for offset in (0, 5, 6, 15, 16, 25)] == [0, 0, 1, 1, 2, 2]
+    assert log.damaged_offset == -1
 
 
 @pytest.mark.parametrize(
@@ -253,6 +254,23 @@ def test_an_epoch_file_that_contradicts_the_batches_is_not_believed(storage, ent
     storage.kill()
     log = storage.open(SMALL)
     assert [log.epoch_at(offset) for offset in (0, 5, 6, 15, 16, 25)] == [0, 0, 1, 1, 2, 2]
+    assert log.damaged_offset == -1
+
+
+@pytest.mark.parametrize(("number", "epoch"), [(3, 0), (7, 2), (8, 1), (3, 65), (0, 64), (8, 0)])
+def test_a_batch_whose_epoch_has_changed_at_the_border_of_two_is_damage(storage, number, epoch):
+    """An epoch that began a batch later would let its former leader keep a record that was never acknowledged."""
+    for count, written in ((3, 0), (5, 1), (5, 2)):
+        log = _fill(storage, count, epoch=written)
+    storage.flush()
+    do_now(storage.dirs.dirs[0].save_recovery_points())
+    segment = next(one for one in reversed(list(log.load().segments)) if one.base_offset <= 2 * number)
+    storage.memory.open(segment.log_path).pwrite(segment.locate(2 * number) + 12, epoch.to_bytes(4))
+    storage.kill()
+    log = storage.open(SMALL)
+    assert log.load() and log.epochs.cache.entries == [(0, 0), (1, 6), (2, 16)]
+    assert log.damaged_offset == 2 * number
+    assert log.mend() and log.log_end_offset == 2 * number
 
 
 def test_the_directory_of_another_topic_id_is_set_aside(storage):
