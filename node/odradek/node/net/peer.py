@@ -347,8 +347,8 @@ class Peers:
         except OSError as error:  # TimeoutError is one
             reason = str(error) or f"no answer in {self._connect_timeout_ms} ms"
             raise PeerNotReachedError(
-                f"this node cannot reach {address[0]}:{address[1]}, which node {node_id} advertises for other"
-                f" brokers (advertised.listeners, inter.broker.listener.name): {reason}"
+                f"this node cannot reach node {node_id} at {address[0]}:{address[1]} (advertised.listeners and"
+                f" inter.broker.listener.name; for a controller, controller.quorum.voters): {reason}"
             ) from None
         connection.address = address
         return connection
