@@ -401,7 +401,7 @@ def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
     if error is ErrorCode.UNSUPPORTED_VERSION:
         reason = f"the active controller runs a release that does not support this version of {api.key.name}"
         return NoAnswerError(error, reason)
-    reason = "the active controller could not read the forwarded request"
+    reason = "the active controller could not read the forwarded request: if it runs an earlier release, upgrade it"
     return NoAnswerError(ErrorCode.UNKNOWN_SERVER_ERROR, reason)
 
 
