@@ -43,11 +43,11 @@ mutants: $(VENV)/.installed-test ## simulate nodes with planted faults: the simu
 fuzz: $(VENV)/.installed-test ## send millions of malformed frames to the codecs and to whole nodes (ARGS="node --runs 5000 --seed 2")
 	$(PY) -m tests.fuzz $(ARGS)
 
-# The shortest run that holds what is promised of it: 30 faults, 8 power cuts, 2 of them on all nodes, 200,000 records.
-JEPSEN := --workload all --nemesis default --seconds 360 --at-least all=30,power=8,power-all=2
-JEPSEN += --acknowledged 200000 --rate 2500
+# Long enough for 30 faults, 8 power cuts (2 on all nodes) and 200,000 records, also with six nodes on two slow cores.
+JEPSEN := --workload all --nemesis default --seconds 480 --at-least all=30,power=8,power-all=2
+JEPSEN += --acknowledged 200000 --rate 1875
 
-jepsen: $(VENV)/.installed-test jepsen-tools ## six minutes of faults on real processes, as root (SEED=7, ARGS="--nodes 5"): jepsen-lite/README.md
+jepsen: $(VENV)/.installed-test jepsen-tools ## eight minutes of faults on real processes, as root (SEED=7, ARGS="--nodes 5"): jepsen-lite/README.md
 	$(if $(SEED)$(ARGS),,$(PY) -m pytest -q -rs -m long tests/jepsen)
 	$(PY) -m odradek.jepsen run $(JEPSEN) $(if $(SEED),--seed $(SEED)) $(ARGS)
 

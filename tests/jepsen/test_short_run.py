@@ -1,7 +1,7 @@
 """Short runs from the command line, as a user starts them: on all that this machine has, and on as little as possible.
 
 They need root and what `capabilities.ESSENTIAL` names; skipped, saying what is missing, where that is not there. What a
-run of six minutes proves is in jepsen-lite/README.md; these show that the harness and the cluster fit together.
+run of eight minutes proves is in jepsen-lite/README.md; these show that the harness and the cluster fit together.
 """
 
 from __future__ import annotations

@@ -32,6 +32,10 @@ _MAX_RECORDS: Final = 500
 _WAIT_S: Final = 0.02
 #: Before the next producer. Workers that share a transactional id would otherwise do nothing but fence each other.
 _PAUSE_S: Final = (0.2, 1.5)
+#: The pause of a fenced worker grows if its transaction took longer than this, because its rival is as slow.
+_USUAL_S: Final = 0.3
+_SLOWNESS_MAX: Final = 8.0
+_FENCED: Final = ("_FENCED", "_FATAL")
 #: confluent-kafka raises SystemError if it calls back with a delivery report after a fatal error, such as fencing.
 _FAILURES: Final = (KafkaException, SystemError)
 
@@ -49,7 +53,8 @@ class Transactor:
         self._threads = ThreadPoolExecutor(max_workers=1_000)  # one is started only while all others hang
         self.producer: Producer | None = None
 
-    def carry_out(self, planned: Transaction) -> None:
+    def carry_out(self, planned: Transaction) -> str | None:
+        """Carries out and records a transaction. Returns its error, or None if it was committed."""
         op = self._recorder.invoke("txn", planned.steps, {"transactional_id": self._id, "group": self._id})
         told = [
             ["send", step[1], [None, step[2]]] if step[0] == "send" else ["poll"] for step in planned.steps
@@ -72,6 +77,7 @@ class Transactor:
             self.producer = None
         elif type_ == "fail":
             self._abort()
+        return error
 
     def _begin(self) -> Producer:
         """Within the operation, so that a coordinator that never recovers shows as transactions that fail."""
@@ -168,7 +174,9 @@ def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
     while not stopping.is_set():
         planned = transaction(random, sends)
         pace.take(len(planned.steps) - 1)
-        transactor.carry_out(planned)
-        pace.due(monotonic_ns())
-        stopping.wait(random.uniform(*_PAUSE_S) if transactor.producer is None else pace.wait_s())
+        began = monotonic_ns()
+        error = transactor.carry_out(planned)
+        pace.due(now := monotonic_ns())
+        slowness = min(max((now - began) / 1e9 / _USUAL_S, 1), _SLOWNESS_MAX) if error in _FENCED else 1
+        stopping.wait(slowness * random.uniform(*_PAUSE_S) if transactor.producer is None else pace.wait_s())
     transactor.carry_out(transaction(random, sends)._replace(ending="abandon"))
