@@ -7,9 +7,11 @@ import pytest
 from tests.compat.servers import HOST, quiet_ports
 from tests.pki import Authority
 
+from odradek.node import dynamic_quorum
 from odradek.node.broker import Broker
 from odradek.node.config import ConfigError, load_config
 from odradek.node.net.peer import PeerConnection, PeerUnavailableError
+from odradek.node.quorum import Quorum
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
@@ -236,3 +238,22 @@ async def test_a_feature_waits_for_a_controller_that_is_no_broker(controllers):
     assert "Controller 2 does not answer" in (await controllers.ask(1, request, 2)).error_message
     await controllers.launch(2, controllers.servers(1))
     assert (await controllers.ask(1, request, 2)).error_code == ErrorCode.NONE
+
+
+async def test_a_controller_that_is_reading_its_log_does_not_pass_for_an_empty_one(
+    controllers, monkeypatch, caplog
+):
+    may_go_on, start = asyncio.Event(), Quorum.start
+
+    async def slow_start(quorum, folder):
+        if quorum is controllers.nodes[1]._quorum:
+            await may_go_on.wait()
+        await start(quorum, folder)
+
+    monkeypatch.setattr(Quorum, "start", slow_start)
+    monkeypatch.setattr(dynamic_quorum, "_QUIET_S", 0)
+    starts = [controllers.launch(number, controllers.servers(1, 2)) for number in (1, 2)]
+    await until(lambda: "it is still reading its metadata" in caplog.text)
+    may_go_on.set()
+    await asyncio.gather(*starts)
+    assert not [record for record in caplog.records if record.levelname == "ERROR"]

@@ -147,7 +147,8 @@ async def _ask_voters(call: Call, voters: list[int], answer: pb.GetQuorumRespons
 async def _ask_voter(call: Call, voter: int) -> FindQuorumResponse:
     calls, deadline = call.node.calls, after(_VOTER_TIMEOUT_S)
     response: FindQuorumResponse = await calls.call(calls.own, FindQuorumRequest(), deadline, to=voter)
-    if response.error_code and voter in call.node.image.brokers and after(0) < deadline:
+    is_answer = response.error_code in (ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    if not is_answer and voter in call.node.image.brokers and after(0) < deadline:
         # A release without separate roles does not know the request, and closes the connection.
         versions = await calls.call(calls.own, ApiVersionsRequest(), deadline, to=voter, version=0)
         if not versions.error_code:

@@ -15,6 +15,7 @@ from contextlib import asynccontextmanager, closing
 from typing import Any, Final, cast
 
 from odradek.node.net.peer import Address, Dialer, PeerConnection
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     FindQuorumRequest,
     FindQuorumResponse,
@@ -144,6 +145,8 @@ class RaftRelay:
         """Raises OSError."""
         answer = await self.request(address, FindQuorumRequest(), 0, _CONNECT_TIMEOUT_MS)
         assert isinstance(answer, FindQuorumResponse), answer
+        if answer.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
+            raise ConnectionError("it is still reading its metadata")
         if answer.error_code:
             raise PermissionError("it does not take this node for one of the cluster (super.users)")
         return answer

@@ -141,6 +141,8 @@ def find_quorum(
     if not node.config.controller_listeners:
         return FindQuorumResponse(error_code=ErrorCode.INVALID_REQUEST)
     quorum = node.quorum
+    if not quorum.directory_id:  # it is reading its log, and would seem to have none
+        return FindQuorumResponse(error_code=ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     has_log = bool(quorum.groups) and not quorum.history.is_blank()
     leader_id = quorum.metadata.leader_id if has_log else None
     return FindQuorumResponse(
