@@ -37,6 +37,7 @@ from odradek.jepsen.workloads.spec import (
     COMPACTED_CONFIGS,
     COMPACTED_TOPICS,
     COMPACTION,
+    TRANSACTIONS,
     WorkerSpec,
     final_workers,
     keys_of,
@@ -48,6 +49,7 @@ from odradek.jepsen.workloads.spec import (
 _WARM_UP_S, _WARM_WITHIN_S, _LOOK_S = 3.0, 60.0, 0.25
 _STARTS_WITHIN_S = 180.0  # of Apache Kafka on a busy machine
 _CALM_S = 2.0  # after healing: what is acknowledged then shows that the cluster serves again
+_CALM_OF_TRANSACTIONS_S = 12.0  # their markers wait for the last partition, and each writes to only a few
 _QUIET_END_S = 12.0  # of load after the last heal: more than the patience of `recovery.unrecovered`
 _CONVERGES_WITHIN_S = 90.0
 _STABLE_WITHIN_S = 40.0  # five times the timeout of the workload's transactions
@@ -156,7 +158,7 @@ class Run:
             yield workers
             journal.phase("healing")
             self._converge(nodes)
-            time.sleep(_CALM_S)
+            time.sleep(_CALM_OF_TRANSACTIONS_S if TRANSACTIONS in self._options.workloads else _CALM_S)
             journal.phase("stopping")
             try:
                 workers.stop()
