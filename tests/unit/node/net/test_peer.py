@@ -100,7 +100,7 @@ async def test_a_node_nobody_knows_and_one_that_does_not_listen():
         with pytest.raises(PeerUnavailableError, match="node 8"):
             await peers.request(8, heartbeat(1), 1, 100)
     closed = Peers(lambda node_id: ("127.0.0.1", 1), PLAIN)
-    with pytest.raises(PeerNotReachedError, match=r"127\.0\.0\.1:1, .* node 1 .*advertised\.listeners"):
+    with pytest.raises(PeerNotReachedError, match=r"node 1 at 127\.0\.0\.1:1 .*advertised\.listeners"):
         await closed.request(1, heartbeat(1), 1, 5_000)
 
 
