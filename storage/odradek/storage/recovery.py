@@ -233,7 +233,6 @@ class _Loader:
             Segment(self._disk, self._path, base, end) for base, end in zip(bases, ends)
         )
         file = self._read_epochs()
-        stored = LeaderEpochCache(self._epochs.entries)
         if not self._is_mending:
             yield from self._find_damage(log_start_offset)
         yield from self._recover_segments()
@@ -248,7 +247,7 @@ class _Loader:
             or self._epochs.epoch_for(max(start, bases[0])) < 0
             or not (yield from self._epochs_fit(end))
         ):
-            yield from self._rebuild_epochs(stored)
+            yield from self._rebuild_epochs(file)
         snapshots = self._usable_snapshots(end)
         producers, aborts = yield from load_producers(
             self._home, self._path, self._segments, snapshots, start
@@ -428,12 +427,14 @@ class _Loader:
         if header.partition_leader_epoch > self._epochs.latest_epoch:
             self._epochs.assign(header.partition_leader_epoch, header.base_offset)
 
-    def _rebuild_epochs(self, stored: LeaderEpochCache) -> Steps[None]:
-        """Takes the epochs from the batches. An old file, `stored`, differs from them up to the end of the log.
+    def _rebuild_epochs(self, file: bytes | None) -> Steps[None]:
+        """Takes the epochs from the batches. An old `file` differs from them up to the end of the log.
 
         So a single batch that differs is damage, which the CRC does not cover. With its epoch, this log would let a
         former leader keep other records at these offsets.
         """
+        stored = LeaderEpochCache() if file is None else decode(file)
+        assert isinstance(stored, LeaderEpochCache), stored
         self._epochs.clear()
         differing, before = 0, 0
         for segment in self._segments:
