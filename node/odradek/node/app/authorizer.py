@@ -8,11 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
+from itertools import chain
 from typing import Any, Final
 
 from odradek.node.app.api import Operation as Op
 from odradek.node.app.api import Resource
 from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.controller.acl_table import ByPrincipal
 from odradek.node.controller.acls import (
     ALL_OPERATIONS,
     DENY,
@@ -22,7 +24,7 @@ from odradek.node.controller.acls import (
     WILDCARD,
 )
 from odradek.node.controller.image import MetadataImage
-from odradek.node.controller.tables import AclPattern, AclsRecord
+from odradek.node.controller.tables import AclPattern
 from odradek.proto.slices import Steps
 
 EVERYTHING: Final = sum(1 << operation for operation in Op)
@@ -46,7 +48,7 @@ class Authorizer:
         """Until the image has all ACLs that were committed before the start, only super users may do anything."""
         self._default = EVERYTHING | BY_DEFAULT if config.value("allow.everyone.if.no.acl.found") else 0
         self._image = image
-        self._acls: Mapping[AclPattern, AclsRecord] = {}
+        self._acls: Mapping[AclPattern, ByPrincipal] = {}
         self._cache: dict[tuple[Any, ...], Any] = {}
         """What follows from `_acls` for a principal and a host: on a resource, by a pattern, or on any topic."""
 
@@ -74,11 +76,11 @@ class Authorizer:
         if key in self._cache:
             return bool(self._cache[key])
         is_found = False
-        for row in acls.values():
-            if row.resource_type == Resource.TOPIC and _scan(principal, host, row)[0] & write:
+        for (resource_type, pattern_type, name), row in zip(acls, acls.values(), strict=True):
+            if resource_type == Resource.TOPIC and _scan(principal, host, row)[0] & write:
                 # A topic whose name only begins with the prefix escapes the denial of a literal name.
-                name = row.name + "\0" if row.pattern_type == PREFIXED else row.name
-                if is_found := bool(self.operations(principal, host, Resource.TOPIC, name) & write):
+                topic = name + "\0" if pattern_type == PREFIXED else name
+                if is_found := bool(self.operations(principal, host, Resource.TOPIC, topic) & write):
                     break
             yield
         if acls is self._acls:
@@ -86,14 +88,14 @@ class Authorizer:
         return is_found
 
     def _decide(self, principal: str, host: str, resource_type: int, name: str) -> int:
-        rows = [row for row in map(self._acls.get, _patterns(resource_type, name)) if row is not None]
+        patterns = [pattern for pattern in _patterns(resource_type, name) if pattern in self._acls]
         allowed = denied = 0
-        for row in rows:
-            key = principal, host, row.key
+        for pattern in patterns:
+            key = principal, host, pattern
             if (found := self._cache.get(key)) is None:
-                self._remember(key, found := _scan(principal, host, row))
+                self._remember(key, found := _scan(principal, host, self._acls[pattern]))
             allowed, denied = allowed | found[0], denied | found[1]
-        return allowed & ~denied if rows else self._default
+        return allowed & ~denied if patterns else self._default
 
     def _remember(self, key: tuple[Any, ...], value: object) -> None:
         if len(self._cache) >= CACHED_MAX:
@@ -109,17 +111,16 @@ def _patterns(resource_type: int, name: str) -> Iterator[AclPattern]:
         yield resource_type, PREFIXED, name[:length]
 
 
-def _scan(principal: str, host: str, row: AclsRecord) -> tuple[int, int]:
+def _scan(principal: str, host: str, row: ByPrincipal) -> tuple[int, int]:
     """The operations that the ACLs of one pattern allow, and those that they deny."""
     allowed = denied = 0
-    principals = principal, _EVERYONE
-    for entry in row.entries:
-        if entry.principal in principals and (entry.host in (WILDCARD, host) or _covers(entry.host, host)):
-            named = EVERYTHING if entry.operation == ALL_OPERATIONS else 1 << entry.operation
-            if entry.permission_type == DENY:
+    for hosts, operation, permission_type in chain(row.get(principal, ()), row.get(_EVERYONE, ())):
+        if hosts in (WILDCARD, host) or _covers(hosts, host):
+            named = EVERYTHING if operation == ALL_OPERATIONS else 1 << operation
+            if permission_type == DENY:
                 denied |= named
             else:
-                allowed |= named | _IMPLIED.get(entry.operation, 0)
+                allowed |= named | _IMPLIED.get(operation, 0)
     return allowed, denied
 
 

@@ -9,10 +9,12 @@ from collections.abc import Iterable, Sequence
 from ipaddress import IPv6Network, ip_network
 from typing import Final, NamedTuple
 
+from odradek.node.controller.acl_table import NO_ACLS, AclEdits, Rule, record_of, whole_record
+from odradek.node.controller.features import ACL_CHANGES_LEVEL, DATA_VERSION
 from odradek.node.controller.image import MetadataImage
 from odradek.node.controller.metadata_records import Result
-from odradek.node.controller.tables import AclPattern, AclsRecord
-from odradek.proto.slices import Steps, collect
+from odradek.node.controller.tables import AclAction, AclPattern, AclsRecord
+from odradek.proto.slices import Steps
 
 ANY: Final = 1
 """In a filter: every resource type, pattern type, operation or permission."""
@@ -43,6 +45,10 @@ class Acl(NamedTuple):
     @property
     def pattern(self) -> AclPattern:
         return self[:3]
+
+    @property
+    def rule(self) -> Rule:
+        return self[4:]
 
     def fault(self) -> str | None:
         """Why it cannot be created."""
@@ -87,45 +93,47 @@ class Filter(NamedTuple):
                 return f"{what} {value} is unknown"
         return None
 
-    def has_pattern(self, row: AclsRecord) -> bool:
+    def has_pattern(self, resource_type: int, pattern_type: int, name: str) -> bool:
         """MATCH finds the patterns that apply to a resource of this name."""
-        if self.resource_type not in (ANY, row.resource_type):
+        if self.resource_type not in (ANY, resource_type):
             return False
         if self.pattern_type != MATCH or self.name is None:
-            return self.pattern_type in (ANY, MATCH, row.pattern_type) and self.name in (None, row.name)
-        if row.pattern_type == PREFIXED:
-            return self.name.startswith(row.name)
-        return row.name in (self.name, WILDCARD)
+            return self.pattern_type in (ANY, MATCH, pattern_type) and self.name in (None, name)
+        if pattern_type == PREFIXED:
+            return self.name.startswith(name)
+        return name in (self.name, WILDCARD)
 
-    def has_entry(self, entry: AclsRecord.Entry) -> bool:
+    def has_rule(self, host: str, operation: int, permission_type: int) -> bool:
         return (
-            self.principal in (None, entry.principal)
-            and self.host in (None, entry.host)
-            and self.operation in (ANY, entry.operation)
-            and self.permission_type in (ANY, entry.permission_type)
+            self.host in (None, host)
+            and self.operation in (ANY, operation)
+            and self.permission_type in (ANY, permission_type)
         )
 
 
 def find(image: MetadataImage, wanted: Filter) -> Steps[list[Acl]]:
     """The ACLs of one pattern are neighbours in the result."""
     found = []
-    rows: Iterable[AclsRecord] = image.acls.values()
+    patterns: Iterable[AclPattern] = image.acls
     if wanted.resource_type != ANY and wanted.pattern_type in (LITERAL, PREFIXED) and wanted.name is not None:
-        only = image.acls.get((wanted.resource_type, wanted.pattern_type, wanted.name))
-        rows = [] if only is None else [only]
-    for row in rows:
-        for count, entry in enumerate(row.entries if wanted.has_pattern(row) else (), 1):
-            if wanted.has_entry(entry):
-                found.append(_acl(row, entry))
-            if count % _ENTRIES_PER_STEP == 0:
-                yield
+        patterns = [(wanted.resource_type, wanted.pattern_type, wanted.name)]
+    for pattern in patterns:
+        if wanted.has_pattern(*pattern):
+            row = image.acls.get(pattern, NO_ACLS)
+            principals = row if wanted.principal is None else [wanted.principal]
+            entries = ((principal, rule) for principal in principals for rule in row.get(principal, ()))
+            for count, (principal, rule) in enumerate(entries, 1):
+                if wanted.has_rule(*rule):
+                    found.append(Acl(*pattern, principal, *rule))
+                if count % _ENTRIES_PER_STEP == 0:
+                    yield
         yield
     return found
 
 
 def create(image: MetadataImage, acls: Sequence[Acl]) -> Steps[Result[None]]:
     """An ACL that exists is no error."""
-    return Result((yield from _changed_rows(image, acls, is_removal=False)), None)
+    return Result((yield from _records(image, acls, AclAction.ADD)), None)
 
 
 def delete(image: MetadataImage, filters: Sequence[Filter]) -> Steps[Result[list[list[Acl]] | None]]:
@@ -137,39 +145,27 @@ def delete(image: MetadataImage, filters: Sequence[Filter]) -> Steps[Result[list
         if len(doomed) > CHANGES_MAX:
             return Result([], None)
         yield
-    return Result((yield from _changed_rows(image, doomed, is_removal=True)), matches)
+    return Result((yield from _records(image, doomed, AclAction.REMOVE)), matches)
 
 
-def _changed_rows(image: MetadataImage, acls: Sequence[Acl], *, is_removal: bool) -> Steps[list[AclsRecord]]:
-    by_pattern: dict[AclPattern, dict[Acl, None]] = {}
+def _records(image: MetadataImage, acls: Sequence[Acl], action: AclAction) -> Steps[list[AclsRecord]]:
+    """One record for each pattern that changes."""
+    by_pattern: dict[AclPattern, dict[tuple[str, Rule], None]] = {}
     for acl in acls:
-        by_pattern.setdefault(acl.pattern, {})[acl] = None
+        exists = acl.rule in image.acls.get(acl.pattern, NO_ACLS).get(acl.principal, ())
+        if exists == (action == AclAction.REMOVE):
+            by_pattern.setdefault(acl.pattern, {})[acl.principal, acl.rule] = None
         yield
-    rows = []
-    for pattern, named in by_pattern.items():
-        row = AclsRecord(resource_type=pattern[0], pattern_type=pattern[1], name=pattern[2])
-        before = image.acls.get(pattern, row).entries
-        row.entries = []
-        for entry in before:
-            acl = _acl(row, entry)
-            if not (is_removal and acl in named):
-                row.entries.append(entry)
-            named.pop(acl, None)
-            yield
-        row.entries += yield from collect(map(_entry, named))
-        if len(row.entries) != len(before):
-            rows.append(row)
-    return rows
-
-
-def _acl(row: AclsRecord, entry: AclsRecord.Entry) -> Acl:
-    return Acl(*row.key, entry.principal, entry.host, entry.operation, entry.permission_type)
-
-
-def _entry(acl: Acl) -> AclsRecord.Entry:
-    return AclsRecord.Entry(
-        principal=acl.principal, host=acl.host, operation=acl.operation, permission_type=acl.permission_type
-    )
+    records = []
+    for pattern, changed in by_pattern.items():
+        record = yield from record_of(pattern, action, changed)
+        if image.features.get(DATA_VERSION, 0) < ACL_CHANGES_LEVEL:
+            edits = AclEdits(image.acls)
+            yield from edits.replay(record)
+            record = yield from whole_record((yield from edits.build()), pattern)
+        records.append(record)
+        yield
+    return records
 
 
 def _host_fault(host: str) -> str | None:

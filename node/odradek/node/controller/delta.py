@@ -20,6 +20,7 @@ from itertools import chain
 from typing import Any, Final
 
 from odradek.node.config.definitions import is_password
+from odradek.node.controller.acl_table import AclEdits
 from odradek.node.controller.image import (
     PARTITIONS_PER_STEP,
     BrokerImage,
@@ -50,7 +51,7 @@ from odradek.node.controller.metadata_records import (
     UnregisterBrokerRecord,
 )
 from odradek.node.controller.partition_changes import apply_change, decode_indexes, decoded
-from odradek.node.controller.tables import TABLES, Row
+from odradek.node.controller.tables import TABLES, AclsRecord, Row
 from odradek.proto.kafka.config_types import Secret
 from odradek.proto.slices import Steps
 
@@ -84,6 +85,7 @@ class MetadataDelta:
         self.changed_features: dict[str, int] = {}
         self._changed_rows: dict[str, dict[Any, Row | None]] = {}
         """By table. Listeners compare the tables of two images instead."""
+        self._acls = AclEdits(before.acls)
         self.cluster_id = before.cluster_id
         self.next_producer_id = before.next_producer_id
         self.snapshot_index = -1
@@ -122,6 +124,7 @@ class MetadataDelta:
             features=_merged(before.features, {n: v or None for n, v in self.changed_features.items()}),
             partition_count=sum(self._layouts.values()),
             layouts={layout: count for layout, count in self._layouts.items() if count},
+            acls=(yield from self._acls.build()),
             **tables,
         )
 
@@ -288,6 +291,9 @@ class MetadataDelta:
         assert record.next_producer_id >= self.next_producer_id, "producer ids are never given out twice"
         self.next_producer_id = record.next_producer_id
 
+    def _replay_acls(self, record: AclsRecord, index: int) -> Steps[None]:
+        return self._acls.replay(record)
+
     def _replay_row(self, row: Row, index: int) -> None:
         self._changed_rows.setdefault(TABLES[type(row)], {})[row.key] = None if row.is_removed else row
 
@@ -305,6 +311,7 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None
     ProducerIdsRecord: MetadataDelta._replay_producer_ids,
     BrokerChangeRecord: MetadataDelta._replay_broker_change,
     PartitionChangesRecord: MetadataDelta._replay_partition_changes,
+    AclsRecord: MetadataDelta._replay_acls,
     **dict.fromkeys(TABLES, MetadataDelta._replay_row),
 }
 

@@ -38,7 +38,9 @@ TRANSACTION_VERSION: Final = "transaction.version"
 """From level 2 on, clients that can do so follow KIP-890's second protocol. Lower levels permit transactions too."""
 DATA_VERSION: Final = "odradek.data.version"
 """The data format that nodes may write (`app/data_format`). Level 3 has transactions and compacted logs, level 4
-the `tables`."""
+the `tables`. Format 5 needs no level."""
+ACL_CHANGES_LEVEL: Final = 6
+"""From this level of the data format on, a record has only the ACLs that change, not all of their resource."""
 
 
 class FeatureRange(NamedTuple):
@@ -52,13 +54,13 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         KRAFT_VERSION: FeatureRange(0, 1),
         METADATA_VERSION: FeatureRange(7, 30),
         TRANSACTION_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, 4),
+        DATA_VERSION: FeatureRange(0, 6),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
 
 FOUNDING_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
-    {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 4}
+    {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 6}
 )
 """What a new cluster begins with."""
 

@@ -18,10 +18,9 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from odradek.node.controller.acl_table import AclTable
 from odradek.node.controller.persistent_map import PersistentMap
 from odradek.node.controller.tables import (
-    AclPattern,
-    AclsRecord,
     ControllerRecord,
     QuotaEntity,
     QuotaRecord,
@@ -161,7 +160,7 @@ class MetadataImage:
     features: Mapping[str, int] = field(default_factory=dict)
     partition_count: int = 0
     layouts: Mapping[Layout, int] = field(default_factory=dict)
-    acls: PersistentMap[AclPattern, AclsRecord] = field(default_factory=PersistentMap)
+    acls: AclTable = field(default_factory=PersistentMap)
     scram: PersistentMap[str, ScramRecord] = field(default_factory=PersistentMap)
     tokens: PersistentMap[str, TokenRecord] = field(default_factory=PersistentMap)
     quotas: PersistentMap[QuotaEntity, QuotaRecord] = field(default_factory=PersistentMap)

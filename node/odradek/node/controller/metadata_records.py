@@ -302,6 +302,7 @@ Record = (
     | ProducerIdsRecord
     | BrokerChangeRecord
     | PartitionChangesRecord
+    | AclsRecord
     | Row
 )
 

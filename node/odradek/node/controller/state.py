@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from odradek.node.controller.acl_table import whole_record
 from odradek.node.controller.delta import Interned, MetadataDelta, delta_between
 from odradek.node.controller.features import check_levels
 from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
@@ -138,6 +139,8 @@ def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
     for resource in (yield from in_order(image.configs)):
         configs = dict(sorted(image.configs[resource].items()))
         yield from append_records(frame, [ConfigRecord.of(*resource, configs)])
+    for pattern in (yield from in_order(image.acls)):
+        yield from append_records(frame, [(yield from whole_record(image.acls, pattern))])
     for table in TABLES.values():
         rows = yield from in_order(getattr(image, table).values(), lambda row: repr(row.key))
         yield from append_records(frame, rows)

@@ -2,10 +2,12 @@
 
 A record of the metadata log is a whole row. It replaces the row with its key, or removes that row if it `is_removed`.
 The image holds the records themselves, so nobody may change one. They need data format 4 (`app/data_format`).
+The ACLs are the exception: one resource may have thousands, so a record can change a part of them (`acl_table`).
 """
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import Final
 
 from odradek.proto.kafka.schema import (
@@ -28,8 +30,16 @@ QuotaEntity = tuple[tuple[str, str | None], ...]
 """Pairs of entity type and name, sorted by type. None is the default of the type."""
 
 
+class AclAction(IntEnum):
+    """What an `AclsRecord` does with its entries. ADD and REMOVE need `features.ACL_CHANGES_LEVEL`."""
+
+    REPLACE = 0
+    ADD = 1
+    REMOVE = 2
+
+
 class AclsRecord(Message, versions="0", flexible="0+"):
-    """All ACLs of one resource pattern."""
+    """ACLs of one resource pattern."""
 
     class Entry(Struct):
         principal: str = string("0+")
@@ -41,14 +51,11 @@ class AclsRecord(Message, versions="0", flexible="0+"):
     pattern_type: int = int8("0+")
     name: str = string("0+")
     entries: list[Entry] = array("Entry", "0+")
+    action: int = int8("0+", tag=0)
 
     @property
     def key(self) -> AclPattern:
         return self.resource_type, self.pattern_type, self.name
-
-    @property
-    def is_removed(self) -> bool:
-        return not self.entries
 
 
 class ScramRecord(Message, versions="0", flexible="0+"):
@@ -136,10 +143,9 @@ class ControllerRecord(Message, versions="0", flexible="0+"):
         return {one.name: (one.host, one.port) for one in self.listeners}
 
 
-Row = AclsRecord | ScramRecord | TokenRecord | QuotaRecord | ControllerRecord
+Row = ScramRecord | TokenRecord | QuotaRecord | ControllerRecord
 
 TABLES: Final[dict[type[Row], str]] = {
-    AclsRecord: "acls",
     ScramRecord: "scram",
     TokenRecord: "tokens",
     QuotaRecord: "quotas",

@@ -1,29 +1,25 @@
-from dataclasses import replace
-
 import pytest
+from tests.unit.node.controller.image_world import ImageWorld
 from tests.unit.node.kafka_api.handlers.permissions import AUTHORIZER, acl
 
 from odradek.node.app import authorizer
 from odradek.node.app.api import Operation, Resource
 from odradek.node.controller import acls
-from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.proto.slices import finish
 from odradek.testing import Broker
 
 
 class Judge:
     def __init__(self, *made, **settings):
-        self.image = EMPTY_IMAGE
+        self.world = ImageWorld(())
         self.add(*made)
         settings = {name.replace("_", "."): value for name, value in settings.items()}
-        self.authorizer = authorizer.Authorizer(config_of(settings), lambda: self.image)
+        self.authorizer = authorizer.Authorizer(config_of(settings), lambda: self.world.image)
         self.authorizer.is_current = True
 
     def add(self, *made):
-        rows = finish(
-            acls.create(self.image, [acl(one) if isinstance(one, str) else one for one in made])
-        ).records
-        self.image = replace(self.image, acls=self.image.acls.updated({row.key: row for row in rows}))
+        made = [acl(one) if isinstance(one, str) else one for one in made]
+        self.world.run(lambda image: acls.create(image, made))
 
     def on(self, topic, principal="User:alice", host="10.0.0.7"):
         permitted = self.authorizer.operations(principal, host, Resource.TOPIC, topic)

@@ -52,6 +52,7 @@ async def create_acls(
     if valid := [acl for acl, fault in zip(asked, faults, strict=True) if fault is None]:
         await node.data_format.require_tables()
         await node.controller.run(lambda image: acls.create(image, valid))
+        node.data_format.on_acls_changed(acl.pattern for acl in valid)
     results = collect(CreateAclsResponse.AclCreationResult(**_outcome(fault)) for fault in faults)
     return CreateAclsResponse(results=await run(results))
 
@@ -66,6 +67,7 @@ async def delete_acls(
     matches = await node.controller.run(lambda image: acls.delete(image, valid))
     if matches is None:
         raise ControllerError(ErrorCode.INVALID_REQUEST, f"{_TOO_MANY}: use narrower filters")
+    node.data_format.on_acls_changed(acl.pattern for found in matches for acl in found)
     return await run(_deleted(faults, matches))
 
 
