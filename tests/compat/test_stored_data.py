@@ -3,12 +3,15 @@
 `stored/format-N.tar.xz` is the data directory of a node, written by the last release with data format N. That node was
 stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop.
 That of format 3 has a transaction too, which committed the same offsets again. That of format 4 also has a user, and a
-compacted topic whose tombstone is gone. A change of the format adds the file of the one before.
+compacted topic whose tombstone is gone. That of format 5 has the purge point of that topic.
+A change of the format adds the file of the one before.
 """
 
 from __future__ import annotations
 
+import asyncio
 import tarfile
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -19,24 +22,41 @@ from tests.compat.clusters import until
 from tests.compat.compacted import configure, put, read_table
 from tests.compat.servers import Odradek, Server
 from tests.compat.test_durability import read_all
+from tests.logins import SCRAM
+from tests.unit.node.kafka_api.handlers.permissions import AUTHORIZER, acl, grant, revoke
+from tests.unit.node.kafka_api.sasl_client import Client
 
+from odradek.node.controller import acls
+from odradek.node.controller.features import DATA_VERSION
+from odradek.proto.kafka.messages.metadata import MetadataRequest
+from odradek.proto.slices import finish
 from odradek.storage.os_disk import OsDisk
 from odradek.storage.purge_point import read_purge_point
+from odradek.testing import Broker
 
-STORED = sorted((Path(__file__).parent / "stored").glob("format-*.tar.xz"))
+FOLDER = Path(__file__).parent / "stored"
+STORED = sorted(FOLDER.glob("format-*.tar.xz"))
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 @pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
-def test_data_of_an_earlier_release_opens_whole(archive: Path, tmp_path: Path) -> None:
+def test_data_of_an_earlier_release_opens_whole_and_takes_a_user(archive: Path, tmp_path: Path) -> None:
     with tarfile.open(archive) as stored:
         stored.extractall(tmp_path / "data", filter="data")
     with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
         node.start()
-        for _ in range(2):  # the second time it reads what this release has made of it
-            check(node)
-            node.stop()
-            node.start()
+        check(node)
+        node.stop()
+        node.start()  # reads what this release has made of it
+        check(node)
+        admin, scram = confluent.admin(node), ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
+        upsertion = UserScramCredentialUpsertion("alice", scram, b"secret", b"salt")
+        admin.alter_user_scram_credentials([upsertion])["alice"].result(30)
+        node.kill()
+        node.start()
+        admin = confluent.admin(node)
+        assert list(admin.describe_user_scram_credentials().result(30)) == ["alice"]
+        check(node)
 
 
 @pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
@@ -83,20 +103,57 @@ def test_a_transaction_continues_the_records_and_offsets_of_an_earlier_release(
         assert [place.offset for place in committed] == [12, 23]
 
 
-@pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
-def test_a_user_is_added_to_the_metadata_of_an_earlier_release(archive: Path, tmp_path: Path) -> None:
-    with tarfile.open(archive) as stored:
-        stored.extractall(tmp_path / "data", filter="data")
-    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
-        node.start()
-        admin, scram = confluent.admin(node), ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
-        upsertion = UserScramCredentialUpsertion("alice", scram, b"secret", b"salt")
-        admin.alter_user_scram_credentials([upsertion])["alice"].result(30)
-        node.kill()
-        node.start()
-        admin = confluent.admin(node)
-        assert list(admin.describe_user_scram_credentials().result(30)) == ["alice"]
-        check(node)
+async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_path: Path) -> None:
+    """`secured-4.tar.xz` has some of each in a snapshot, and changes behind it. Its tokens last a hundred years."""
+    with tarfile.open(FOLDER / "secured-4.tar.xz") as stored:
+        stored.extractall(tmp_path, filter="data")
+    settings = AUTHORIZER | {
+        "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+        "listener.name.plaintext.scram-sha-256.sasl.jaas.config": f"{SCRAM};",
+        "odradek.scram.users": "SCRAM-SHA-256=[name=admin,password=first],SCRAM-SHA-256=[name=gone,password=first]",
+        "odradek.coordinator.shards": 8,
+        "super.users": "User:admin",
+        "delegation.token.secret.key": "token-secret",
+        "connection.failed.authentication.delay.ms": 0,
+    }
+    of_alice = "TFFXjRhlUDfkAaXrdHrjKVKhXVG4aSWS+9o7wIAOMvYL5GP26t6z7Z8FLZ1ipFy9rEd3kAyHdVO+oo7Gh+E2EQ=="
+    of_bob = "YjwqFU9QjKg+XJWTfLwWdOqk0wZAAggE9RsjTuq73Bxdcg8hgNec7Ug/RxM67NPsLffh6fWhKcnI3xejfwHTQg=="
+    topics_by_login = {
+        ("admin", "second", ""): "orders payroll public",
+        ("alice", "alice-secret", ""): "orders public",
+        ("iAgiLKNxT2qwWooRUAwOiQ", of_alice, ",tokenauth=true"): "orders public",
+        ("bob", "bob-secret", ""): "orders",
+        ("OTxOFOFmRs6HZjihYK9WmA", of_bob, ",tokenauth=true"): "orders",
+        ("admin", "first", ""): None,
+        ("gone", "first", ""): None,
+    }
+    wanted = [acl("READ TOPIC *"), acl("!ALL TOPIC payroll"), acl("READ TOPIC orders", "User:bob")]
+    wanted += [acl("WRITE TOPIC orders", f"User:device{number}") for number in range(1, 150)]
+    everything = acls.Filter(acls.ANY, acls.ANY, None, None, None, acls.ANY, acls.ANY)
+
+    async def seen_by(user, password, more):
+        client = Client(*await asyncio.open_connection("127.0.0.1", broker._port))
+        with closing(client.writer):
+            if (await client.scram(user, password, more=more)).error_code:
+                return None
+            return " ".join(
+                sorted(one.name for one in (await client.ask(MetadataRequest(topics=None))).topics)
+            )
+
+    async with Broker(settings=settings, data=tmp_path, grpc=False) as broker:
+        for level in (4, 6):
+            node = broker._node._services
+            assert node.image.features[DATA_VERSION] == level
+            assert sorted(finish(acls.find(node.image, everything))) == sorted(wanted)
+            assert {login: await seen_by(*login) for login in topics_by_login} == topics_by_login
+            await revoke(node, f"device{level}")
+            node.data_format.on_acls_changed([wanted[-1].pattern])
+            await (node.data_format._raising or asyncio.sleep(0))
+            await grant(node, f"new{level}", "WRITE TOPIC orders")
+            wanted.remove(acl("WRITE TOPIC orders", f"User:device{level}"))
+            wanted.append(acl("WRITE TOPIC orders", f"User:new{level}"))
+            await broker.restart()
 
 
 def test_a_log_that_an_earlier_release_has_compacted_counts_as_purged(tmp_path: Path) -> None:
