@@ -25,6 +25,7 @@ from odradek.node.controller.acls import (
 )
 from odradek.node.controller.image import MetadataImage
 from odradek.node.controller.tables import AclPattern
+from odradek.proto.kafka.config_types import trim
 from odradek.proto.slices import Steps
 
 EVERYTHING: Final = sum(1 << operation for operation in Op)
@@ -136,7 +137,7 @@ def _covers(pattern: str, host: str) -> bool:
 
 
 def _super_users(text: str) -> frozenset[str]:
-    names = frozenset(filter(None, map(str.strip, text.split(";"))))
+    names = frozenset(filter(None, map(trim, text.split(";"))))
     for name in sorted(names):
         if ":" not in name:
             raise ConfigError(f"super.users has '{name}': write principals like User:admin;User:node")

@@ -21,6 +21,7 @@ from odradek.node.controller.controller import Controller
 from odradek.node.security import oauth, sasl, scram
 from odradek.node.security.mechanisms import Mechanisms
 from odradek.node.security.sasl import OAUTHBEARER, PLAIN, Login, LoginError, Recent, Step
+from odradek.proto.kafka.config_types import trim
 from odradek.storage.repeats import Repeats
 
 __all__ = ["Login", "LoginError", "Logins"]
@@ -100,13 +101,13 @@ class Logins:
         """For gRPC and HTTP: `Basic ...` or `Bearer ...`. Raises LoginError after the delay of a failed login."""
         offered = self.listeners[listener]
         schemes = {"Bearer" if name == OAUTHBEARER else "Basic": name for name in reversed(offered.names)}
-        scheme, _, value = (authorization or "").strip().partition(" ")
+        scheme, _, value = trim(authorization or "").partition(" ")
         mechanism = schemes.get(scheme.capitalize(), "")
         try:
             if mechanism == OAUTHBEARER:
-                login = await self._by_bearer(listener, value.strip())
+                login = await self._by_bearer(listener, trim(value))
             elif mechanism:
-                mechanism, login = await self._by_password(listener, *_basic(value.strip()))
+                mechanism, login = await self._by_password(listener, *_basic(trim(value)))
             else:
                 raise LoginError(
                     f"Authentication failed: expected the header authorization: {' or '.join(schemes)}"

@@ -19,7 +19,7 @@ from odradek.node.config.origins import Given, hints, with_places
 from odradek.node.config.properties import decode, is_damaged, read_properties
 from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided, fill_in
 from odradek.node.config.security import OWN_LISTENERS
-from odradek.proto.kafka.config_types import ConfigError, split_list
+from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
 
 GRPC_LISTENER: Final = "odradek.grpc.listener"
 GRPC_PORT: Final = 50051
@@ -94,6 +94,7 @@ def load_config(
         if (text := settings.get(name, "").strip()) and hints(text):
             notes.append(Note(True, with_places(f"{name}={text} is used exactly as written", given)))
     notes.extend(Note(True, with_places(text, given)) for text in _unreachable(config))
+    notes.extend(Note(True, with_places(text, given)) for text in _unusual_spaces(settings))
     return Loaded(config, tuple(notes), given)
 
 
@@ -106,6 +107,12 @@ def _fill_in(given: dict[str, Given], environ: Mapping[str, str]) -> Iterator[No
         if re.search(REFERENCE, text) and not isinstance(text, Provided):
             warning = f"{name} is used as written: its ${{...}} names no provider of {PROVIDERS}"
             yield Note(True, with_places(warning, given))
+
+
+def _unusual_spaces(settings: Mapping[str, str]) -> Iterator[str]:
+    for name, text in settings.items():
+        if name.endswith(OF_NAMES) and (space := re.search(r"[^\S\0- ]", text)):
+            yield f"{name} has the space U+{ord(space[0]):04X}, which counts as a part of the name beside it"
 
 
 def _unreachable(config: NodeConfig) -> Iterator[str]:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from odradek.node.config import NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
 from odradek.node.config.security import GRPC_LISTENER, HTTP_LISTENER, OWN_LISTENERS, ListenerSecurity
+from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:
     from odradek.node.security.contexts import Tls
@@ -163,7 +164,7 @@ def _permissions(config: NodeConfig, knows_clients: bool) -> Iterator[Finding]:
             "Every client may do everything with a resource that has no ACL.",
             "Give each user ACLs, then remove allow.everyone.if.no.acl.found.",
         )  # fmt: skip
-    if "User:ANONYMOUS" in map(str.strip, str(config.value("super.users")).split(";")):
+    if "User:ANONYMOUS" in map(trim, str(config.value("super.users")).split(";")):
         yield Finding(
             "permissions", "super.users",
             "User:ANONYMOUS is a super user: a client that does not say who it is may do everything.",

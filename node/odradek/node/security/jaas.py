@@ -17,7 +17,7 @@ _SETTING: Final = "sasl.jaas.config"
 _FILE: Final = "odradek.sasl.jaas.file"
 _FLAGS: Final = ("required", "requisite", "sufficient", "optional")
 _TOKEN: Final = (
-    r"(?s)\s+|//[^\n]*|#[^\n]*|/\*.*?\*/"
+    r"(?as)\s+|//[^\n]*|#[^\n]*|/\*.*?\*/"
     r"""|(?P<quoted>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')|(?P<word>[^\s=;{}"'/#]+)|(?P<sign>.)"""
 )
 _ESCAPES: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))

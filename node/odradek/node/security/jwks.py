@@ -71,7 +71,7 @@ class SignedTokens:
                     await asyncio.wait_for(self._is_fetched.wait(), _FETCH_WAIT_S)
             claims = self._verify(token, header)
             self._verified.add(digest, claims)
-        return login_of(claims, self._principal_claim, now_ms, self._skew_ms)
+        return login_of(claims, self._principal_claim, now_ms, self._skew_ms, trims=True)
 
     async def refresh(self) -> None:
         """Runs until it is cancelled. While the provider cannot be reached, the last keys count."""

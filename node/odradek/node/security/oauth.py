@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from odradek.node.config import ConfigError
 from odradek.node.security.sasl import Login, LoginError, text_of
+from odradek.proto.kafka.config_types import trim
 
 _TOKEN_BYTES_MAX: Final = 64 * 1024
 _TIME_S_MAX: Final = 2**53
@@ -53,16 +54,18 @@ def time_ms(claims: Mapping[str, Any], name: str) -> int:
     return int(seconds * 1000)
 
 
-def login_of(claims: Mapping[str, Any], principal_claim: str, now_ms: int, skew_ms: int) -> Login:
-    """Raises LoginError outside of the token's lifetime."""
+def login_of(
+    claims: Mapping[str, Any], principal_claim: str, now_ms: int, skew_ms: int, *, trims: bool
+) -> Login:
+    """Raises LoginError outside of the token's lifetime. Kafka trims the name of a signed token only."""
     name, expires_ms = claims.get(principal_claim), time_ms(claims, "exp")
-    if not isinstance(name, str) or not name.strip() or re.search("[\ud800-\udfff]", name):
+    if not isinstance(name, str) or not trim(name) or re.search("[\ud800-\udfff]", name):
         raise invalid(f"the claim {principal_claim} is not a name")
     if now_ms - skew_ms >= expires_ms:
         raise invalid("the token has expired")
     if "nbf" in claims and now_ms + skew_ms < time_ms(claims, "nbf"):
         raise invalid("the token is not valid yet")
-    return Login(f"User:{name.strip()}", expires_ms=expires_ms)
+    return Login(f"User:{trim(name) if trims else name}", expires_ms=expires_ms)
 
 
 class UnsecuredTokens:
@@ -71,19 +74,18 @@ class UnsecuredTokens:
     def __init__(self, options: Mapping[str, str]) -> None:
         self._principal_claim = options.get("unsecuredValidatorPrincipalClaimName") or "sub"
         self._scope_claim = options.get("unsecuredValidatorScopeClaimName") or "scope"
-        self._scopes = options.get("unsecuredValidatorRequiredScope", "").split()
+        self._scopes = _scopes(options.get("unsecuredValidatorRequiredScope", "").split(" "))
         self._skew_ms = int(_number(options, "unsecuredValidatorAllowableClockSkewMs", 0))
 
     async def check(self, token: str, now_ms: int) -> Login:
         header, claims = unverified(token)
         if header.get("alg") != "none" or not token.endswith("."):
             raise invalid("the token is signed, and sasl.oauthbearer.jwks.endpoint.url is not set")
-        login = login_of(claims, self._principal_claim, now_ms, self._skew_ms)
+        login = login_of(claims, self._principal_claim, now_ms, self._skew_ms, trims=False)
         if "iat" in claims and now_ms + self._skew_ms < time_ms(claims, "iat"):
             raise invalid("the token was issued in the future")
         scope = claims.get(self._scope_claim)
-        granted = scope if isinstance(scope, list) else str(scope or "").split()
-        if not all(name in granted for name in self._scopes):
+        if not self._scopes <= _scopes(scope if isinstance(scope, list) else str(scope or "").split(" ")):
             raise invalid("the token lacks a scope of unsecuredValidatorRequiredScope", "insufficient_scope")
         return login
 
@@ -102,6 +104,10 @@ def unsecured_token(options: Mapping[str, str], now_ms: int) -> str:
             claims[name] = text[1:].split(text[0])
     parts = (urlsafe_b64encode(json.dumps(part).encode()) for part in ({"alg": "none"}, claims))
     return "".join(f"{part.decode().rstrip('=')}." for part in parts)
+
+
+def _scopes(names: Iterable[object]) -> set[str]:
+    return {trim(str(name)) for name in names} - {""}
 
 
 def _number(options: Mapping[str, str], name: str, default: int) -> float:

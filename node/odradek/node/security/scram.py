@@ -97,7 +97,7 @@ class Server:
         self._mechanism = mechanism
         authorization_id, self._bare, name, self._client_nonce, more = _parse(_CLIENT_FIRST, message)
         self.user = _unescaped(name)
-        self.is_token = "tokenauth=true" in more.lower().split(",")
+        self.is_token = re.search(r",tokenauth=(?ai:true)(?:,|\Z)", more) is not None
         check_identity(_unescaped(authorization_id), self.user)
 
     def challenge(self, credential: Credential, login: Login, own_nonce: str) -> Step:

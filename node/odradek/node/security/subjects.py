@@ -9,6 +9,7 @@ import re
 from typing import Final, NamedTuple
 
 from odradek.node.security import der
+from odradek.proto.kafka.config_types import trim
 
 _KEYWORDS: Final = {
     "2.5.4.3": "CN",
@@ -25,7 +26,19 @@ _ENCODINGS: Final = {12: "utf-8", 19: "ascii", 20: "latin-1", 22: "ascii", 27: "
 """By the tag of an ASN.1 string."""
 _VERSION_TAG: Final = 0xA0
 _ESCAPED: Final = r'[,=+<>#;"\\]|^[ \r]+|[ \r]+\Z'
-_RULE: Final = r"\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,[,\s]*|\Z)"
+_RULE: Final = r"(?a)\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,[,\s]*|\Z)"
+_TOKEN: Final = r"(?as)\\Q.*?(?:\\E|\Z)|\\p\{\w+\}|\\[wds]-|\\.|\(\?<(?=\w)|\(\?[\w-]+[:)]|\[\^?\]?|&&|."
+_LINE_ENDS: Final = r"\n\r\x85\u2028\u2029"
+"""Python has only the first."""
+_NOT_IN_CRLF: Final = r"(?!(?<=\r)\n)"
+_END: Final = rf"(?={_NOT_IN_CRLF}(?:\r\n|[{_LINE_ENDS}])?\Z)"
+_BY_FLAG: Final = {
+    ".": ("s", f"[^{_LINE_ENDS}]", "."),
+    "$": ("m", _END, rf"(?={_NOT_IN_CRLF}[{_LINE_ENDS}]|\Z)"),
+    "^": ("m", "^", rf"(?<![^{_LINE_ENDS}]){_NOT_IN_CRLF}(?!\Z)"),
+}
+"""The flag that changes the meaning of a sign in Java, and that meaning without it and with it."""
+_RENAMED: Final = {"(?<": "(?P<", "\\z": "\\Z", "\\Z": _END}
 _JAVA_CLASSES: Final = {
     "Alnum": "a-zA-Z0-9",
     "Alpha": "a-zA-Z",
@@ -66,7 +79,7 @@ class MappingRules:
     def __init__(self, text: str) -> None:
         """Raises ValueError."""
         self._rules: list[_Rule | None] = []
-        text = text.strip()
+        text = trim(text)
         while text:
             match = re.match(_RULE, text)
             if match is None:
@@ -96,22 +109,41 @@ def _rule(pattern: str, replacement: str, case: str) -> _Rule:
 
 
 def _python_pattern(java: str) -> str:
-    """Python refuses most other syntax that only Java has. It would misread `&&` and classes inside classes."""
-    java = re.sub(r"^\^(\(\?[a-z]+\))", r"\1^", java)  # Python takes flags only at the start
+    """Python itself refuses most syntax that only Java has. This translates or refuses what it would misread."""
+    java = re.sub(r"^\^(\(\?[a-z]+\))", r"\1\\A", java)  # Python takes flags only at the start
     parts, is_in_class = [], False
-    for token in re.findall(r"\\Q.*?(?:\\E|$)|\\p\{\w+\}|\\[wds]-|\\.|\(\?<(?=\w)|&&|.", java):
-        if is_in_class and token in ("[", "&&"):
+    flags: list[set[str]] = [set()]  # of each open group
+    for token in re.findall(_TOKEN, java):
+        if is_in_class and (token[0] == "[" or token == "&&"):
             raise re.error(f"{token} inside a character class is not supported")
-        is_in_class = token == "[" or (is_in_class and token != "]")
+        if token in ("\\v", "\\0"):
+            raise re.error(f"{token} is not supported")
+        is_in_class = token[0] == "[" or (is_in_class and token != "]")
         if token.startswith("\\Q"):
             parts.append(re.escape(token[2:].removesuffix("\\E")))
         elif token.startswith("\\p") and (members := _JAVA_CLASSES.get(token[3:-1])):
             parts.append(members if is_in_class else f"[{members}]")
-        elif len(token) == 3 and token.endswith("-"):  # [\w-.] is no range
+        elif token in ("\\w-", "\\d-", "\\s-"):  # [\w-.] is no range
             parts.append(token[:2] + "\\-")
+        elif is_in_class:
+            parts.append(token)
+        elif token in _BY_FLAG:
+            flag, without, with_it = _BY_FLAG[token]
+            parts.append(with_it if flag in flags[-1] else without)
         else:
-            parts.append({"(?<": "(?P<", "\\z": "\\Z"}.get(token, token))
+            _follow_flags(token, flags)
+            parts.append(_RENAMED.get(token, token))
     return "".join(parts)
+
+
+def _follow_flags(token: str, flags: list[set[str]]) -> None:
+    if token[0] == "(":
+        on, _, off = token[2:-1].partition("-")
+        if "u" in on:  # Python would let \w and \d match all of Unicode
+            raise re.error("the flag u is not supported")
+        flags.append(flags[-1].union(on).difference(off))
+    elif token == ")" and len(flags) > 1:
+        flags.pop()
 
 
 def _python_template(java: str, groups: int) -> str:
@@ -127,4 +159,4 @@ def _python_template(java: str, groups: int) -> str:
                 return f"\\g<{int(digits[:end])}>{digits[end:]}"
         return match[0]
 
-    return re.sub(r"\\(.)|\$\{(\w+)\}|\$(\d+)", translate, java)
+    return re.sub(r"(?a)\\(.)|\$\{(\w+)\}|\$(\d+)", translate, java)

@@ -23,12 +23,22 @@ Source: the behaviour of Kafka's ConfigDef, observed.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from enum import IntEnum
 from typing import Final, NamedTuple
 
 ConfigValue = bool | int | float | str | tuple[str, ...] | None
 
 INT64_MAX: Final = 2**63 - 1
+OF_NAMES: Final = (
+    "super.users",
+    "ssl.principal.mapping.rules",
+    "sasl.oauthbearer.expected.audience",
+    "sasl.oauthbearer.expected.issuer",
+    "sasl.oauthbearer.sub.claim.name",
+)
+"""The settings that say who a client is. As in Kafka, a no-break space around their value is a part of it."""
+_UP_TO_SPACE: Final = "".join(map(chr, range(0x21)))
 HIDDEN: Final = "(hidden)"
 #: A backslash too many, or a line break too few, makes the next setting a part of a value.
 _SWALLOWED_SECRET: Final = r"(?is)((?:password|passphrase|secret|\.key|jaas\.config)\s*[=:]).*"
@@ -83,7 +93,7 @@ class ConfigDefinition(NamedTuple):
 
     def parse(self, text: str) -> ConfigValue:
         """The value of `text`. Raises `InvalidValueError`."""
-        value = _read(self.type, text.strip())
+        value = _read(self.type, text, trim if self.name.endswith(OF_NAMES) else str.strip)
         if value is None or not _is_allowed(self.allowed, value):
             shown = HIDDEN if self.type is ConfigType.PASSWORD or isinstance(text, Secret) else text.strip()
             raise InvalidValueError(self.name, shown, describe_allowed(self.type, self.allowed))
@@ -106,10 +116,14 @@ def format_value(value: ConfigValue) -> str | None:
     return str(value)
 
 
-def split_list(text: str) -> tuple[str, ...]:
+def trim(name: str) -> str:
+    """Java's `String.trim`. `str.strip` also drops the spaces of Unicode, and so makes one name of two."""
+    return name.strip(_UP_TO_SPACE)
+
+
+def split_list(text: str, strip: Callable[[str], str] = str.strip) -> tuple[str, ...]:
     """The elements of a comma list, trimmed; an empty text has none."""
-    text = text.strip()
-    return tuple(element.strip() for element in text.split(",")) if text else ()
+    return tuple(map(strip, text.split(","))) if strip(text) else ()
 
 
 def describe_allowed(kind: ConfigType, allowed: str) -> str:
@@ -150,8 +164,9 @@ _NOUNS: Final = {
 }
 
 
-def _read(kind: ConfigType, text: str) -> ConfigValue:
+def _read(kind: ConfigType, text: str, strip: Callable[[str], str] = str.strip) -> ConfigValue:
     """The value, or None where the text is not of the type."""
+    text = strip(text)
     if kind is ConfigType.BOOLEAN:
         return {"true": True, "false": False}.get(text.lower())
     if kind in (ConfigType.INT, ConfigType.SHORT, ConfigType.LONG):
@@ -159,7 +174,7 @@ def _read(kind: ConfigType, text: str) -> ConfigValue:
     if kind is ConfigType.DOUBLE:
         return _read_decimal(text)
     if kind is ConfigType.LIST:
-        elements = split_list(text)
+        elements = split_list(text, strip)
         # An element given twice counts once, as in Kafka.
         return tuple(dict.fromkeys(elements)) if all(elements) else None
     return Secret(text) if kind is ConfigType.PASSWORD else text

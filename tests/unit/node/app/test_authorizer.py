@@ -73,6 +73,11 @@ def test_hosts(pattern, inside, outside):
     assert (judge.on("t", host=inside), judge.on("t", host=outside)) == ("CREATE", "")
 
 
+def test_a_no_break_space_is_a_part_of_the_name_of_a_super_user():
+    judge = Judge(super_users="User:a\xa0; User:b\u3000 ")
+    assert [judge.on("t", f"User:{name}") for name in ("a", "b", "a\xa0", "b\u3000")] == ["", "", ALL, ALL]
+
+
 def test_super_users_pass_denials_and_need_no_metadata():
     judge = Judge(acl("!ALL TOPIC *", "User:CN=a,O=b"), "ALL TOPIC *", super_users="User:x; User:CN=a,O=b ;")
     judge.authorizer.is_current = False

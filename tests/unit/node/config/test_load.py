@@ -144,6 +144,12 @@ def test_every_message_says_where_its_settings_are(tmp_path):
     assert refusal(listen="<ip>:1").endswith("expected host:port, with a port up to 65535")
 
 
+def test_an_unusual_space_beside_a_name_is_a_warning():
+    (note,) = load_config(assignments=["super.users=User:a\xa0; User:b"]).notes
+    assert note.is_warning
+    assert "super.users has the space U+00A0" in note.text
+
+
 def test_notes_say_where_too(tmp_path):
     file = str(tmp_path / "f")
     Path(file).write_text("num.partitions=2\nnum.partition=1\nnum.partitions=3\n")

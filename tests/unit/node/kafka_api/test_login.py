@@ -364,13 +364,15 @@ async def test_expired_tokens_are_removed(start):
 
 async def test_tokens_need_a_key_a_login_and_users_as_renewers(start):
     async def error(settings, user, **fields):
-        return (await (await (await start(settings)).connect(user)).ask(Create(**fields))).error_code
+        return (await (await (await start(settings)).connect(user)).ask(Create(**fields), 3)).error_code
 
     assert await error({"delegation.token.secret.key": ""}, "alice") == E.DELEGATION_TOKEN_AUTH_DISABLED
     no_sasl = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT"}
     assert await error(no_sasl, None) == E.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
     group = Create.CreatableRenewers(principal_type="Group", principal_name="x")
     assert await error({}, "alice", renewers=[group]) == E.INVALID_PRINCIPAL_TYPE
+    owner = {"owner_principal_type": "User:a", "owner_principal_name": "b"}
+    assert await error({}, "alice", **owner) == E.INVALID_PRINCIPAL_TYPE
 
 
 # -- headers

@@ -28,6 +28,10 @@ def test_quotes_escapes_and_comments():
     assert passwords({SETTING: text}) == {"a": 'b"c\\dA\n', "x@y.z": "p;w // #", "bare": "bare-1_$", "é": "ü"}
 
 
+def test_a_no_break_space_is_a_part_of_a_name():
+    assert passwords({SETTING: f'{PLAIN} user_admin\xa0="x";'}) == {"admin\xa0": "x"}
+
+
 def test_the_setting_counts_before_the_listeners_section_and_that_before_the_common_one(tmp_path):
     file = tmp_path / "jaas.conf"
     common = f'\ufeffKafkaServer {{\r\n {SCRAM} user_no="no";\r\n {PLAIN}\r\n user_a="common";\r\n}};\r\nClient {{ }};'

@@ -66,6 +66,28 @@ async def test_claims(tokens, provider):
         assert outcome in await check(tokens, provider.token(**claims)), claims
 
 
+async def test_a_name_loses_only_what_java_trims(tokens, provider):
+    assert await check(tokens, provider.token(sub="\0 admin\t\n")) == "User:admin"
+    unsecured = oauth.UnsecuredTokens({"unsecuredValidatorRequiredScope": "a"})
+    for name in "admin\xa0", "\u3000admin", "admin\x85", "admin\u2028", "\u2003":
+        assert await check(tokens, provider.token(sub=name)) == f"User:{name}"
+    for scope, outcome in ([" a "], "User:admin "), ("a\xa0", "lacks a scope"), ("b\u2003a", "lacks a scope"):
+        token = jwt.encode(provider.claims(sub="admin ", scope=scope), None, "none")
+        assert outcome in await check(unsecured, token)
+
+
+async def test_issuer_and_audience_are_compared_as_they_are_written(provider, tmp_path):
+    (file := tmp_path / "keys.json").write_text(json.dumps(provider.key_set()))
+    expected = {
+        "sasl.oauthbearer.expected.issuer": "i\xa0 ",
+        "sasl.oauthbearer.expected.audience": "a\xa0 , b",
+    }
+    tokens = jwks.SignedTokens(security(provider, expected | {URL: file.as_uri()}), {})
+    assert await check(tokens, provider.token(iss="i\xa0", aud="a\xa0")) == "User:alice"
+    assert "InvalidIssuer" in await check(tokens, provider.token(iss="i", aud="b"))
+    assert "InvalidAudience" in await check(tokens, provider.token(iss="i\xa0", aud="a"))
+
+
 async def test_a_remembered_token_still_expires(tokens, provider):
     token = provider.token()
     assert [await check(tokens, token, later_s) for later_s in (0, 2000)] == [

@@ -99,3 +99,9 @@ def test_wrong_first_users_are_not_quoted(text):
     with pytest.raises(ValueError, match="expected") as raised:
         scram.parse_users(text)
     assert "hunter2" not in str(raised.value)
+
+
+def test_the_name_of_the_extension_for_tokens_has_one_spelling():
+    spellings = "tokenauth=TRUE,x=y", "TokenAuth=true", "tokenauth=truer", "x=tokenauth=true"
+    found = [scram.Server(SHA256, FIRST + f",{one}".encode()).is_token for one in spellings]
+    assert found == [True, False, False, False]

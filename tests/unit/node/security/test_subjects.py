@@ -44,6 +44,15 @@ def test_a_subject_is_written_as_in_java(tmp_path, name, expected):
         (r"RULE:^CN=(?<n>\p{Alpha}+)(x)?$/${n}$2\$/", "CN=a", "a$"),
         (r"RULE:^(?i)cn=([\w-.]+)\Q.+\E/$1/", "CN=A-b.+", "A-b"),
         ("RULE:.*/all/", "CN=a", "allall"),
+        (r"RULE:^CN=(\w+)\s*$/$1/,DEFAULT", "CN=a\xa0", "CN=a\xa0"),
+        (r"RULE:^CN=(\w+).*$/$1/,DEFAULT", "CN=a\u2028b", "CN=a\u2028b"),
+        (r"RULE:^CN=(\w+).*$/$1/,DEFAULT", "CN=a\rb", "CN=a\rb"),
+        (r"RULE:^CN=(\w+)$/$1/,DEFAULT", "CN=a\n", "CN=a\n"),
+        (r"RULE:(?s)^CN=(\w+).*$/$1/,DEFAULT", "CN=a\x85b", "a"),
+        (r"RULE:^CN=(?s:(.)).$/$1/,DEFAULT", "CN=\r\r", "CN=\r\r"),
+        (r"RULE:^CN=([].$]+)$/$1/", "CN=].$", "].$"),
+        (r"RULE:(?m)CN=(\w+)$\s^.*/$1/", "CN=a\rb", "a"),
+        ("RULE:(?i)CN=kafka/node/,DEFAULT", "CN=\u212aafka", "CN=\u212aafka"),
     ],
 )
 def test_the_first_rule_that_matches_gives_the_name(rules, subject, expected):
@@ -57,7 +66,11 @@ def test_a_rule_must_match_the_whole_subject(rules):
 
 
 @pytest.mark.parametrize(
-    "rules", ["default", "RULE:a/b", "RULE:a/b/l", "RULE:(/b/", "RULE:a/${x}/", "RULE:[a-z&&[^b]]/c/"]
+    "rules",
+    [
+        *("default", "RULE:a/b", "RULE:a/b/l", "RULE:(/b/", "RULE:a/${x}/", "RULE:[a-z&&[^b]]/c/"),
+        *(r"RULE:(?u:\w)/b/", r"RULE:\v/b/", "DEFAULT\xa0"),
+    ],
 )
 def test_rules_that_cannot_be_followed_are_refused(rules):
     with pytest.raises(ValueError, match="RULE:"):

@@ -42,7 +42,7 @@ async def create(
     if request.owner_principal_name:
         owner = f"{request.owner_principal_type}:{request.owner_principal_name}"
     token = TokenRecord(owner=owner, requester=context.principal)
-    if error := _refusal(node, context) or _refusal_to_create(request, owner):
+    if error := _refusal(node, context) or _refusal_to_create(request):
         return CreateDelegationTokenResponse(error_code=error, **_principals(token))
     token.token_id = format_uuid(random_uuid(os.urandom))
     token.renewers = [f"User:{renewer.principal_name}" for renewer in request.renewers]
@@ -109,10 +109,11 @@ def _refusal(node: Services, context: RequestContext) -> ErrorCode:
     return ErrorCode.NONE if node.logins.tokens.are_enabled else ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED
 
 
-def _refusal_to_create(request: CreateDelegationTokenRequest, owner: str) -> ErrorCode:
+def _refusal_to_create(request: CreateDelegationTokenRequest) -> ErrorCode:
     if len(request.renewers) > _RENEWERS_MAX:
         return ErrorCode.INVALID_REQUEST
-    if not owner.startswith("User:") or any(one.principal_type != "User" for one in request.renewers):
+    is_of_user = not request.owner_principal_name or request.owner_principal_type == "User"
+    if not is_of_user or any(one.principal_type != "User" for one in request.renewers):
         return ErrorCode.INVALID_PRINCIPAL_TYPE
     return ErrorCode.NONE
 
