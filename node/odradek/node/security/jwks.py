@@ -1,7 +1,7 @@
 """Signed OAUTHBEARER tokens, and the keys of their provider (RFC 7517).
 
 The type of a key decides which algorithms count, so a token cannot have a public key taken for an HMAC secret.
-Source of the required claims and settings: Kafka 4.4.0's BrokerJwtValidator.
+Source of the required claims and settings: Kafka 4.4.0's BrokerJwtValidator. Of keys: RFC 7518 and 8037.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import hashlib
 import json
 import logging
 from collections.abc import Mapping
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Final
 
 import jwt
@@ -28,11 +28,16 @@ FETCH_PAUSE_S = 1.0
 """The least time between two fetches, however many tokens name an unknown key."""
 _FETCH_WAIT_S: Final = 5.0
 _RETRY_S: Final = 10.0
+_RSA_BITS_MIN: Final = 2048
 _ALGORITHMS: Final = {
     "RSA": ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512"),
-    "EC": ("ES256", "ES384", "ES512"),
-    "OKP": ("EdDSA",),
+    "EC P-256": ("ES256",),
+    "EC P-384": ("ES384",),
+    "EC P-521": ("ES512",),
+    "OKP Ed25519": ("EdDSA",),
+    "OKP Ed448": ("EdDSA",),
 }
+"""By the type of a key and its curve."""
 _NOT_BY_PYJWT: Final = {f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "sub", "jti")}
 
 log = logging.getLogger(__name__)
@@ -58,6 +63,8 @@ class SignedTokens:
             self._keys = self._fetch() if self._endpoint.is_file else []
         except OSError as error:
             raise ConfigError(str(error)) from None
+        if self._endpoint.is_file and not self._keys:
+            raise ConfigError(self._without_keys())
 
     async def check(self, token: str, now_ms: int) -> Login:
         """Raises LoginError."""
@@ -80,6 +87,8 @@ class SignedTokens:
             wait_s = self._refresh_s
             try:
                 self._keys, self._verified = await asyncio.to_thread(self._fetch), Recent()
+                if not self._keys:
+                    failures.warn("empty", "no OAUTHBEARER token is accepted: %s", self._without_keys())
             except OSError as error:
                 failures.warn("", "the keys for OAUTHBEARER are not renewed: %s", error)
                 wait_s = min(wait_s, _RETRY_S)
@@ -110,18 +119,58 @@ class SignedTokens:
     def _fetch(self) -> list[tuple[object, list[str], Any]]:
         """The id, the algorithms and the public key of each key for signatures. Blocks. Raises OSError."""
         body, keys = self._endpoint.read(), []
-        with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
-            for one in json.loads(body)["keys"]:
-                with contextlib.suppress(jwt.PyJWTError, ValueError, LookupError, TypeError):
-                    algorithms = [name for name in _ALGORITHMS[one["kty"]] if one.get("alg", name) == name]
-                    if algorithms and one.get("use", "sig") == "sig":
-                        key = jwt.PyJWK(one).key
-                        keys.append((one.get("kid"), algorithms, key.public_key() if "d" in one else key))
-        if not keys:
-            raise OSError(
-                f"{self._endpoint.setting} has no JSON Web Key Set with an RSA, EC or OKP key for signatures"
+        try:
+            listed = json.loads(body)["keys"]
+        except (ValueError, LookupError, TypeError, RecursionError):
+            listed = None
+        if not isinstance(listed, list):
+            raise OSError(f"{self._endpoint.setting} has no JSON Web Key Set")
+        for one in listed:
+            jwk = (
+                {name: part for name, part in one.items() if part is not None}
+                if isinstance(one, dict)
+                else {}
             )
+            try:
+                keys.append((jwk.get("kid"), *_for_signatures(jwk)))
+            except ValueError as error:
+                name = f"the key {jwk['kid']!r:.200}" if "kid" in jwk else "a key without an id"
+                _warn_once(f"{name} of {self._endpoint.setting} verifies no token: {error}")
         return keys
+
+    def _without_keys(self) -> str:
+        return (
+            f"{self._endpoint.setting} has no key for signatures: expected RSA of at least {_RSA_BITS_MIN} bits,"
+            " EC or EdDSA"
+        )
+
+
+def _for_signatures(jwk: dict[str, Any]) -> tuple[list[str], Any]:
+    """The algorithms and the public key. Raises ValueError with the reason why the key may not verify a token."""
+    operations = jwk.get("key_ops", ["verify"])
+    if jwk.get("use", "sig") != "sig":
+        raise ValueError(f"its use is {jwk['use']!r:.40}, not 'sig'")
+    if not isinstance(operations, list) or "verify" not in operations:
+        raise ValueError("its key_ops lack 'verify'")
+    kind = "RSA" if jwk.get("kty") == "RSA" else f"{jwk.get('kty')} {jwk.get('crv', '')}"
+    if kind not in _ALGORITHMS:
+        raise ValueError(f"its type is none of {', '.join(_ALGORITHMS)}")
+    algorithms = [name for name in _ALGORITHMS[kind] if jwk.get("alg", name) == name]
+    if not algorithms:
+        raise ValueError(f"its alg is {jwk['alg']!r:.40}, not {' or '.join(_ALGORITHMS[kind])}")
+    try:
+        key = jwt.PyJWK({name: part for name, part in jwk.items() if name != "d"}, algorithms[0]).key
+    except (jwt.PyJWTError, ValueError, LookupError, TypeError):  # their texts may quote a private key
+        raise ValueError(f"it is not a valid key of the type {kind}") from None
+    if kind == "RSA" and key.key_size < _RSA_BITS_MIN:
+        raise ValueError(f"it has {key.key_size} bits, and RSA needs at least {_RSA_BITS_MIN}")
+    return algorithms, key
+
+
+@lru_cache(maxsize=1024)
+def _warn_once(text: str) -> None:
+    """Each listener fetches the same keys, again and again."""
+    log.warning("%s", text)
 
 
 def _expected(security: ListenerSecurity, setting: str, waiver: str) -> Any:

@@ -8,11 +8,11 @@ import time
 import jwt
 import pytest
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from tests.logins import Provider, every_mechanism
 from tests.pki import PASSWORD, Authority
 
-from odradek.node.config import NodeConfig
+from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security import jwks, oauth
 from odradek.node.security.provider import Endpoint
 from odradek.node.security.sasl import Login, LoginError
@@ -130,6 +130,55 @@ async def test_rsa_keys_from_a_file_and_another_claim_for_the_name(provider, tmp
     )
     assert await check(tokens, jwt.encode(provider.claims(n="bob"), key, "RS256")) == "User:bob"
     assert "key id and algorithm" in await check(tokens, jwt.encode(provider.claims(n="bob"), key, "PS256"))
+
+
+@pytest.mark.filterwarnings("ignore:The RSA key is")
+async def test_keys_that_may_not_verify_are_skipped_and_named_once(provider, tmp_path, caplog):
+    curve, edwards = provider.keys["first"], ed25519.Ed25519PrivateKey.generate()
+    keys = {"ES256": curve, "RS256": rsa.generate_private_key(65537, 2047), "EdDSA": edwards}
+    rows = [
+        ("ES256", {"use": "sig", "key_ops": ["sign", "verify"], "alg": "ES256"}, None),
+        ("EdDSA", {"use": None}, None),
+        ("RS256", {}, "it has 2047 bits"),
+        ("ES256", {"use": "enc"}, "its use is 'enc'"),
+        ("ES256", {"key_ops": ["encrypt", "wrapKey"]}, "its key_ops lack"),
+        ("ES256", {"key_ops": "verify"}, "its key_ops lack"),
+        ("ES256", {"alg": "ECDH-ES"}, "its alg is 'ECDH-ES'"),
+        ("ES256", {"alg": "ES384"}, "its alg is 'ES384'"),
+        ("ES256", {"crv": "secp256k1"}, "its type is none of"),
+        ("EdDSA", {"crv": "X25519"}, "its type is none of"),
+        ("ES256", {"x": 5}, "it is not a valid key"),
+    ]
+    listed = [
+        jwt.get_algorithm_by_name(algorithm).to_jwk(keys[algorithm], True)
+        | {"kid": f"k{n}", "key_ops": None}
+        | more
+        for n, (algorithm, more, _) in enumerate(rows)
+    ]
+    file = tmp_path / "keys.json"
+    settings = security(provider, {URL: file.as_uri()})
+    file.write_text(json.dumps({"keys": [7, *listed[2:]]}))
+    with pytest.raises(ConfigError, match="has no key for signatures"):
+        jwks.SignedTokens(settings, {})
+    file.write_text(json.dumps({"keys": listed}))
+    tokens = jwks.SignedTokens(settings, {})
+    tokens._is_fetched.set()
+    for n, (algorithm, _, reason) in enumerate(rows):
+        outcome = await check(
+            tokens, jwt.encode(provider.claims(), keys[algorithm], algorithm, {"kid": f"k{n}"})
+        )
+        assert ("key id and algorithm" if reason else "User:alice") in outcome, n
+        assert caplog.text.count(f"the key 'k{n}' of {URL} verifies no token: {reason or ''}") == bool(
+            reason
+        ), n
+
+
+async def test_the_last_key_stops_counting_when_the_provider_withdraws_it(tokens, provider):
+    token, unknown = provider.token(), jwt.encode({}, provider.keys["first"], "ES256", {"kid": "new"})
+    assert await check(tokens, token) == "User:alice"
+    provider.keys = {}
+    for one in unknown, token:
+        assert "key id" in await check(tokens, one)
 
 
 def test_https_needs_an_authority_that_the_system_or_the_jaas_entry_trusts(tmp_path):
