@@ -34,9 +34,9 @@ done
 names=$(
     [ ! -f "$config" ] || PYTHONIOENCODING=utf-8:replace python3 -c '
 import sys
-from odradek.node.config.properties import decode, parse_properties
-with open(sys.argv[1], "rb") as file:
-    print(*parse_properties(decode(file.read())), sep="\n")
+from odradek.node.config.properties import parse_properties
+from odradek.proto import text_files
+print(*parse_properties(text_files.read(sys.argv[1])), sep="\n")
 ' "$config" 2>/dev/null || :
 )
 is_set() { # whether the file has a setting

@@ -216,3 +216,26 @@ def test_nothing_swallows_everything() -> None:
         if node.type is None
     ]
     assert not bare, _listed(bare)
+
+
+#: Modules that open a file for reading themselves, with what they read.
+OPEN_FILES = {
+    "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
+    "node/odradek/node/config/machine_memory.py": "files of the kernel",
+    "node/odradek/node/security/stores.py": "stores, which may be binary; PEM goes to text_files.decode",
+}
+
+
+def _opens_for_reading(call: ast.Call) -> bool:
+    if isinstance(call.func, ast.Attribute):
+        return call.func.attr in ("read_text", "read_bytes")
+    modes = [*call.args[1:2], *(one.value for one in call.keywords if one.arg == "mode")]
+    return getattr(call.func, "id", "") == "open" and all("r" in ast.unparse(mode) for mode in modes)
+
+
+def test_nodes_and_clients_read_text_files_through_one_reader() -> None:
+    names = [name for name in _source_modules() if name.startswith(("node/", "client/"))]
+    assert {name for name in names if any(map(_opens_for_reading, _all(name, ast.Call)))} == set(OPEN_FILES)
+    assert [
+        name for name in names if re.search(r"utf.8.sig|BOM_UTF|\\xef\\xbb|\"utf-16\"", _text(name))
+    ] == []

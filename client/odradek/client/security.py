@@ -8,13 +8,13 @@ import re
 import ssl
 from base64 import b64encode
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.errors import AuthenticationError
+from odradek.proto import text_files
 
 if TYPE_CHECKING:
     import grpc
@@ -125,17 +125,17 @@ class Security:
         context = _new_context(verifies=True)
         try:
             if self.tls_ca:
-                context.load_verify_locations(cadata=_read_pem(self.tls_ca).decode("ascii", "ignore"))
+                context.load_verify_locations(cadata=_read_pem(self.tls_ca).decode())
             else:
                 context.load_default_certs()
         except (ssl.SSLError, ValueError):
             raise ValueError(f"tls_ca: {self.tls_ca} holds no certificate in PEM format") from None
         if self.tls_cert:
             files = [self.tls_cert, *([self.tls_key] if self.tls_key else [])]
-            for file in files:
-                os.stat(file)  # ssl would not name a missing file
             try:
-                context.load_cert_chain(self.tls_cert, self.tls_key or None, self.tls_key_password or "")
+                with ExitStack() as stack:
+                    paths = [_for_openssl(file, stack) for file in files]
+                    context.load_cert_chain(paths[0], paths[-1], self.tls_key_password or "")
             except ssl.SSLError:
                 raise ValueError(
                     f"tls_cert: found no certificate with its key in {' and '.join(map(str, files))}."
@@ -166,7 +166,22 @@ def _bearer(token: str) -> str:
 
 
 def _read_pem(path: str | os.PathLike[str]) -> bytes:
-    return Path(path).read_bytes().removeprefix(b"\xef\xbb\xbf")
+    return text_files.read(path).encode("ascii", "ignore")
+
+
+def _for_openssl(path: str | os.PathLike[str], stack: ExitStack) -> str | os.PathLike[str]:
+    """Python takes a key only from a file, and in ASCII. Another file gets a private copy until `stack` closes."""
+    with open(path, "rb") as file:
+        if b"-----BEGIN" in file.read(text_files.FILE_BYTES_MAX):
+            return path
+    from tempfile import TemporaryDirectory
+
+    folder = stack.enter_context(
+        TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
+    )
+    with open(os.path.join(folder, "pem"), "wb") as copy:
+        copy.write(_read_pem(path))
+    return copy.name
 
 
 def _new_context(*, verifies: bool) -> ssl.SSLContext:

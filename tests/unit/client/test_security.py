@@ -84,6 +84,9 @@ async def test_client_certificates(ca, tmp_path):
             "tls_key_password": "secret",
         }
         assert await read(broker.grpc_servers, Security(tls_ca=ca.file, **apart)) == b"v"
+        wide = tmp_path / "utf-16.pem"
+        wide.write_text(f"# für Tests\n{root.key_pem()}{root.chain_pem}", "utf-16", newline="\r\n")
+        await write(broker.grpc_servers, Security(tls_ca=ca.file, tls_cert=wide))
         await refused(broker, Security(tls_ca=ca.file), "requires a client certificate")
         await refused(broker, Security(tls_ca=ca.file, tls_cert=stranger.pem_file()), "does not accept")
 

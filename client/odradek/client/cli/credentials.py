@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from odradek.client.cli import exits
+from odradek.proto import text_files
 
 if TYPE_CHECKING:
     from odradek.client.security import Security
@@ -125,10 +126,15 @@ def ask_password(prompt: str) -> str:
         signal.signal(signal.SIGINT, on_interrupt)
 
 
-def _read_secret(path: str) -> str:
-    from odradek.client.cli.profiles import decoded
+def secret_in(text: str, source: str) -> str:
+    """The text of a file without the line end that editors add. Raises CommandError."""
+    try:
+        return text_files.checked(text).rstrip("\r\n")
+    except text_files.EncodingError as error:
+        raise exits.usage(f"{source}: {error}") from None
 
-    with open(path, "rb") as file:
-        if secret := decoded(file.read()).rstrip("\r\n"):
-            return secret
+
+def _read_secret(path: str) -> str:
+    if secret := secret_in(text_files.read(path), path):
+        return secret
     raise exits.usage(f"{path} is empty")

@@ -16,7 +16,7 @@ from __future__ import annotations
 import re
 import struct
 import time
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE, getincrementaldecoder
+from codecs import getincrementaldecoder
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
@@ -25,12 +25,14 @@ from odradek.client.cli.commands import complain
 from odradek.client.cli.header_text import parse_headers
 from odradek.client.cli.record_format import split_template
 from odradek.client.cli.times import parse_timestamp_ms
+from odradek.proto import text_files
 
 LETTERS: Final = "tpksThKSR"
 _SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}
 _CHUNK_BYTES: Final = 256 * 1024
 _DIGITS: Final = re.compile(rb"\s*[+-]?[0-9]{1,20}\s*")
 #: UTF-32, and two letters of UTF-16 without a byte-order mark.
+_MARK: Final = text_files.MARK.encode()
 _NOT_UTF8: Final = re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff|(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}")
 
 Read = Callable[[int], bytes]
@@ -268,14 +270,16 @@ class _Buffered:
                     "the input looks like UTF-32, or like UTF-16 without a byte-order mark: convert it to UTF-8, for"
                     " example with `iconv -f UTF-16LE -t UTF-8`"
                 )
-            marked = self._starts_with(BOM_UTF16_LE) or self._starts_with(BOM_UTF16_BE)
+            while len(self._buffer) < 2 and self._buffer[0] >= 0xFE and self._more():  # half a mark
+                pass
+            encoding = text_files.marked_encoding(self._buffer)
             # The \n of UTF-16 has a zero byte: lines without one only begin with the same odd bytes.
-            if marked and (b"\0" in self._buffer or b"\n" not in self._buffer):
-                self._decode_utf16()
+            if encoding and (b"\0" in self._buffer or b"\n" not in self._buffer):
+                self._decode(encoding)
 
-    def _decode_utf16(self) -> None:
-        """Go on with UTF-8 instead. The byte-order mark goes, and says which of its two forms this is."""
-        decoder, read = getincrementaldecoder("utf-16")(), self._read
+    def _decode(self, encoding: str) -> None:
+        """Go on with UTF-8 instead."""
+        decoder, read = getincrementaldecoder(encoding)(), self._read
 
         def decoded(count: int) -> bytes:
             while chunk := read(count):
@@ -288,8 +292,8 @@ class _Buffered:
 
     def at_end(self) -> bool:
         """Whether no further record comes."""
-        if self._lines and self._starts_with(BOM_UTF8):
-            self._position += len(BOM_UTF8)
+        if self._lines and self._starts_with(_MARK):
+            self._position += len(_MARK)
         return self._position == len(self._buffer) and not self._more()
 
     def skip_blank_line(self) -> bool:

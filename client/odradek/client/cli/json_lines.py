@@ -21,6 +21,7 @@ from odradek.client.cli.commands import complain
 from odradek.client.cli.input_format import InputRecord, Read, lines_with_keys, parse_timestamp, reason
 from odradek.client.cli.times import LIKE_SECONDS
 from odradek.client.records import ConsumerRecord
+from odradek.proto import text_files
 
 _NAMES: Final = frozenset(
     {"topic", "partition", "offset", "timestamp_ms", "key", "key_base64", "value", "value_base64", "headers"}
@@ -66,7 +67,7 @@ def read_json_lines(read: Read) -> Iterator[InputRecord]:
 
 def _parsed(text: bytes) -> Any:
     try:
-        return json.loads(text.decode("utf-8-sig"))
+        return json.loads(text.decode().lstrip(text_files.MARK))
     except json.JSONDecodeError as error:
         raise ValueError(
             f"not a JSON object on one line: {error.msg} at column {error.colno} (`jq -c .` puts each on a line)"

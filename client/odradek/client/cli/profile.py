@@ -23,7 +23,6 @@ from odradek.client.cli.profiles import (
     DEFAULT_SERVER,
     Profile,
     Profiles,
-    decoded,
     format_profiles,
     parse_profiles,
     parse_servers,
@@ -31,6 +30,7 @@ from odradek.client.cli.profiles import (
     read_profiles,
     write_profiles,
 )
+from odradek.proto import text_files
 
 _COLUMNS = ("name", "in_use", "servers", "client_id")
 
@@ -159,8 +159,7 @@ def _edit(options: argparse.Namespace) -> int:
             raise exits.CommandError(
                 f"the editor {editor!r} failed with exit code {code}: the profiles are unchanged"
             )
-        with open(copy.name, "rb") as edited:
-            text = decoded(edited.read())
+        text = text_files.read(copy.name)
     finally:
         os.unlink(copy.name)
     write_profiles(os.environ, parse_profiles(text))

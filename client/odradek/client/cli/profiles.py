@@ -16,18 +16,19 @@ from __future__ import annotations
 import os
 import re
 import sys
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from odradek.client.cli.credentials import SECRETS, SETTINGS, Settings, masked
+from odradek.proto import text_files
 
 DEFAULT_SERVER: Final = "localhost:50051"
 DEFAULT_CLIENT_ID: Final = "odradek-cli"
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _SERVER: Final = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\s:,\[\]]+):(\d{1,5})")
+_STRING_OR_COMMENT: Final = r"""("(?:[^"\\\n]|\\.)*"|'[^'\n]*')|#.*"""
 _FIELDS: Final = ("servers", "client_id", *SETTINGS)
 
 
@@ -111,7 +112,10 @@ def parse_profiles(text: str) -> Profiles:
     import tomllib
 
     try:
+        text_files.checked(re.sub(_STRING_OR_COMMENT, r"\1", text))
         data = tomllib.loads(text)
+    except text_files.EncodingError as error:
+        raise ProfileError(str(error)) from None
     except tomllib.TOMLDecodeError as error:
         raise ProfileError(f"not TOML: {error}") from None
     unknown = data.keys() - {"current", "profiles"}
@@ -173,9 +177,8 @@ def read_profiles(environ: Mapping[str, str]) -> Profiles:
     """Those of the file; none if there is no file. Raises ProfileError, OSError."""
     path = profiles_path(environ)
     try:
-        with open(path, "rb") as file:
-            profiles = parse_profiles(decoded(file.read()))
-            is_shared = os.name == "posix" and os.fstat(file.fileno()).st_mode & 0o044
+        profiles = parse_profiles(text_files.read(path))
+        is_shared = os.name == "posix" and os.stat(path).st_mode & 0o044
     except FileNotFoundError:
         return Profiles()
     except ProfileError as error:
@@ -183,16 +186,6 @@ def read_profiles(environ: Mapping[str, str]) -> Profiles:
     if is_shared and profiles.has_secrets:
         sys.stderr.write(f"odradek: other users can read the secrets in {path}: run chmod 600 on it\n")
     return profiles
-
-
-def decoded(data: bytes) -> str:
-    """UTF-8, or UTF-16 with a byte-order mark: editors on Windows write both."""
-    try:
-        is_utf16 = data.startswith((BOM_UTF16_LE, BOM_UTF16_BE))
-        return data.decode("utf-16" if is_utf16 else "utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise ProfileError(f"line {line} is not UTF-8: save the file as UTF-8") from None
 
 
 def write_profiles(environ: Mapping[str, str], profiles: Profiles) -> None:

@@ -9,8 +9,8 @@ import sys
 from odradek.client.cli import exits
 from odradek.client.cli.commands import CommandParser, Verbs, each, open_admin, say, show_rows
 from odradek.client.cli.confirming import add_yes, confirm, is_shown
-from odradek.client.cli.credentials import ask_password
-from odradek.client.cli.profiles import decoded
+from odradek.client.cli.credentials import ask_password, secret_in
+from odradek.proto import text_files
 
 
 def fill(parser: CommandParser) -> None:
@@ -48,7 +48,7 @@ def _new_password(name: str) -> str:
         if password != ask_password("The same again: "):
             raise exits.CommandError("the passwords differ: nothing was changed")
     else:
-        password = decoded(sys.stdin.buffer.read()).rstrip("\r\n")
+        password = secret_in(text_files.decode(sys.stdin.buffer.read()), "stdin")
     if not password or "\n" in password:
         raise exits.usage("expected the password as one line on stdin")
     return password

@@ -17,7 +17,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from odradek.node.config.origins import Given
-from odradek.node.config.providers import Provided, read_text
+from odradek.node.config.providers import Provided, read_secret
 from odradek.proto.kafka.config_types import ConfigError
 
 CLUSTER_ID: Final = "odradek.cluster.id"
@@ -101,7 +101,7 @@ def _add_secret_files(given: dict[str, Given], environ: Mapping[str, str]) -> No
         if environ.get(variable) and (wins or (name not in given and os.path.exists(path))):
             try:
                 given[name] = Given(
-                    path if name.endswith("location") else Provided(read_text(path)), variable
+                    path if name.endswith("location") else Provided(read_secret(path)), variable
                 )
             except ConfigError as error:
                 raise ConfigError(f"{variable}: {error}") from None

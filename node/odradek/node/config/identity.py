@@ -22,6 +22,7 @@ import base64
 import contextlib
 import logging
 import os
+import re
 import unicodedata
 import zlib
 from collections.abc import Callable, Mapping, Sequence, Set
@@ -29,6 +30,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.config.intent import check_new_directory
 from odradek.node.config.properties import format_properties, parse_properties
+from odradek.proto import text_files
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.raft.host import has_history
 from odradek.storage.disk import (
@@ -373,10 +375,11 @@ def _refuse_strangers(disk: Disk, directory: str, names: Sequence[str]) -> None:
 def _read_meta(disk: Disk, directory: str) -> _Meta | None:
     """The identity in a directory, None if it has none. Raises `ConfigError` for one that is damaged, DiskError."""
     try:
-        text = _checked(directory, disk.read(f"{directory}/{META_PROPERTIES}")).decode("utf-8")
+        text = text_files.decode(_checked(directory, disk.read(f"{directory}/{META_PROPERTIES}")))
+        text_files.checked(re.sub(r"(?m)^#.*", "", text))
     except MissingFileError:
         return None
-    except UnicodeDecodeError:
+    except text_files.EncodingError:
         raise ConfigError(f"{directory}/{META_PROPERTIES} is not text") from None
     return _parse_meta(directory, parse_properties(text))
 

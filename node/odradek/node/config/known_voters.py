@@ -20,6 +20,7 @@ from odradek.node.config.identity import METADATA_FOLDER
 from odradek.node.config.listeners import Voter, format_address, parse_voters
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.properties import format_properties, parse_properties
+from odradek.proto import text_files
 from odradek.proto.kafka.config_types import ConfigError, split_list
 from odradek.storage.disk import Disk, DiskError, replace_file
 
@@ -115,7 +116,7 @@ def read_known_voters(disk: Disk, config: NodeConfig) -> KnownVoters:
     for directory in dict.fromkeys([config.metadata_log_dir, *config.log_dirs]):
         path = f"{directory}/{METADATA_FOLDER}/{FILE_NAME}"
         try:
-            text = disk.read(path).decode("utf-8")
+            text = text_files.decode(disk.read(path))
         except DiskError:
             continue
         try:

@@ -16,9 +16,10 @@ from odradek.node.config.listeners import Listener, format_address, parse_addres
 from odradek.node.config.names import Note, notes_on_names
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.origins import Given, hints, with_places
-from odradek.node.config.properties import decode, is_damaged, read_properties
+from odradek.node.config.properties import is_damaged, read_properties
 from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided, fill_in
 from odradek.node.config.security import OWN_LISTENERS
+from odradek.proto import text_files
 from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
 
 GRPC_LISTENER: Final = "odradek.grpc.listener"
@@ -199,8 +200,7 @@ def _check_locale(config: NodeConfig) -> None:
 def _read(file: str, notes: list[Note]) -> dict[str, Given]:
     """The settings of a file; `notes` is told of names that are there twice."""
     try:
-        with open(file, "rb") as stream:
-            text = decode(stream.read())
+        text = text_files.read(file)
     except OSError as error:
         raise ConfigError(f"--config {file}: {error.strerror}") from None
     given: dict[str, Given] = {}

@@ -8,12 +8,10 @@ escaped; one = or : with blanks around it is the separator. Escapes: \t \n \r \f
 anything else stands for that character. A name given twice has its last value. Source: the documented format
 of java.util.Properties.
 
-`decode` reads files of other editors: UTF-8 and UTF-16, with and without a byte-order mark. Bytes that are neither
-do no harm in comments; elsewhere `is_damaged` finds them. Blanks that no editor shows are not part of a name."""
+Blanks that no editor shows are not part of a name."""
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
@@ -37,16 +35,6 @@ class Property(NamedTuple):
     name: str
     value: str
     line: int
-
-
-def decode(data: bytes) -> str:
-    """The text of a file, with a character that `is_damaged` finds wherever the encoding is another one."""
-    for mark, encoding in ((codecs.BOM_UTF16_LE, "utf-16-le"), (codecs.BOM_UTF16_BE, "utf-16-be")):
-        if data.startswith(mark):
-            return data[len(mark) :].decode(encoding, "replace")
-    if b"\0" in data[:2]:  # UTF-16 without its mark: the first character is ASCII
-        return data.decode("utf-16-be" if data[0] == 0 else "utf-16-le", "replace")
-    return data.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
 
 
 def is_damaged(text: str) -> bool:

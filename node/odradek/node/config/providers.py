@@ -13,7 +13,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from odradek.node.config.properties import decode, parse_properties
+from odradek.node.config.properties import is_damaged, parse_properties
+from odradek.proto import text_files
 from odradek.proto.kafka.config_types import ConfigError, Secret, split_list
 
 PROVIDERS: Final = "config.providers"
@@ -45,10 +46,17 @@ def fill_in(name: str, settings: Mapping[str, str], environ: Mapping[str, str]) 
     return settings[name] if text == settings[name] else Provided(text)
 
 
-def read_text(path: str) -> str:
-    """A file that holds secrets, without the line end that editors add. Raises `ConfigError`."""
+def read_secret(path: str) -> str:
+    """A file that holds one secret, without the line end that editors add. Raises `ConfigError`."""
     try:
-        return decode(Path(path).read_bytes()).rstrip("\r\n")
+        return text_files.checked(_read(path)).rstrip("\r\n")
+    except text_files.EncodingError as error:
+        raise ConfigError(f"{path}: {error}") from None
+
+
+def _read(path: str) -> str:
+    try:
+        return text_files.read(path)
     except OSError as error:
         raise ConfigError(f"cannot read {path}: {error.strerror}") from None
 
@@ -70,10 +78,12 @@ def _look_up(
     if kind == _DIRECTORY:
         if os.path.basename(key) != key:
             raise ConfigError(f"{key} is not the name of a file in {path}")
-        return read_text(os.path.join(path, key))
-    properties = parse_properties(read_text(path))
+        return read_secret(os.path.join(path, key))
+    properties = parse_properties(_read(path))
     if key not in properties:
         raise ConfigError(f"{path} has no line for {key}")
+    if is_damaged(properties[key]):
+        raise ConfigError(f"{key} in {path} is not UTF-8: save the file as UTF-8")
     return properties[key]
 
 

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Final
 
 from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.properties import is_damaged
 from odradek.node.config.security import ListenerSecurity
+from odradek.proto import text_files
 
 _SETTING: Final = "sasl.jaas.config"
 _FILE: Final = "odradek.sasl.jaas.file"
@@ -32,7 +33,7 @@ class Entry:
 
 class _Reader:
     def __init__(self, text: str, source: str) -> None:
-        self._text = text
+        self._text = text = re.sub(r"\r\n?", "\n", text)
         self._source = source
         self._tokens = [token for token in re.finditer(_TOKEN, text) if token.lastgroup][::-1]
 
@@ -65,6 +66,8 @@ class _Reader:
     def _value(self, expected: str) -> str:
         if not self._tokens or self._tokens[-1]["sign"]:
             raise self._error(expected)
+        if is_damaged(self._tokens[-1][0]):
+            raise self._error("text in UTF-8")
         token = self._tokens.pop()
         return token["word"] or re.sub(r"(?s)\\([0-3][0-7]{2}|[0-7]{1,2}|.)", _unescaped, token[0][1:-1])
 
@@ -122,10 +125,9 @@ def _of_file(config: NodeConfig, security: ListenerSecurity) -> list[Entry]:
     if not path:
         return []
     try:
-        text = Path(str(path)).read_text("utf-8-sig")
-    except (OSError, ValueError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise ConfigError(f"{_FILE}: cannot read {path}: {reason}") from None
+        text = text_files.read(str(path))
+    except OSError as error:
+        raise ConfigError(f"{_FILE}: cannot read {path}: {error.strerror}") from None
     sections = _Reader(text, f"{_FILE}={path}").sections()
     names = [*(f"{name.lower()}.KafkaServer" for name in security.names), "KafkaServer"]
     return next((sections[name] for name in names if name in sections), [])

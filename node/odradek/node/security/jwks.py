@@ -22,6 +22,7 @@ from odradek.node.config.security import ListenerSecurity
 from odradek.node.security.oauth import invalid, login_of, unverified
 from odradek.node.security.provider import Endpoint
 from odradek.node.security.sasl import OAUTHBEARER, Login, Recent
+from odradek.proto import text_files
 from odradek.storage.repeats import Repeats
 
 FETCH_PAUSE_S = 1.0
@@ -120,7 +121,7 @@ class SignedTokens:
         """The id, the algorithms and the public key of each key for signatures. Blocks. Raises OSError."""
         body, keys = self._endpoint.read(), []
         try:
-            listed = json.loads(body)["keys"]
+            listed = json.loads(text_files.decode(body))["keys"]
         except (ValueError, LookupError, TypeError, RecursionError):
             listed = None
         if not isinstance(listed, list):

@@ -17,6 +17,7 @@ from odradek.node.config.security import ListenerSecurity
 from odradek.node.runtime.clock import wall_ms
 from odradek.node.security import jaas, oauth, scram
 from odradek.node.security.sasl import OAUTHBEARER, PLAIN, SERVED, LoginError
+from odradek.proto import text_files
 
 _CLASSES: Final = {
     "sasl.login.class": ("DefaultLogin", "OAuthBearerRefreshingLogin"),
@@ -142,7 +143,7 @@ def _from_provider(security: ListenerSecurity, options: Mapping[str, str]) -> Ca
 
     endpoint = Endpoint(security, _TOKEN_URL, options)
     if endpoint.is_file:
-        return lambda: endpoint.read().decode("utf-8-sig", "replace").strip()
+        return lambda: text_files.decode(endpoint.read()).strip()
     client_id, secret, scope = (
         security.text(setting, OAUTHBEARER) or options.get(option, "")
         for setting, option in (

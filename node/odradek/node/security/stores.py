@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import pkcs12
 
 from odradek.node.config import ConfigError
-from odradek.node.config.properties import decode
 from odradek.node.config.security import ListenerSecurity
 from odradek.node.security import der, jks
+from odradek.proto import text_files
 
 _TYPES: Final = ("JKS", "PKCS12", "PEM")
 _KEYS: Final = (
@@ -178,7 +178,7 @@ def _open_pkcs12(
 
 
 def _pem_text(data: bytes) -> str:
-    text = decode(data)
+    text = text_files.decode(data)
     if "-----BEGIN" not in text:
         raise ValueError(f"its format is none of {', '.join(_TYPES)}")
     return text

@@ -57,13 +57,15 @@ def test_a_flag_counts_before_a_variable_and_that_before_the_profile():
 def test_each_refusal_has_one_line_and_an_exit_code(odradek, ca, tmp_path, monkeypatch):
     monkeypatch.setattr(os, "isatty", lambda _: False)
     (tmp_path / "password").write_bytes(b"\xef\xbb\xbfroot-secret\r\n")
-    (tmp_path / "token").write_text(token("alice") + "\n")
+    (tmp_path / "token").write_text(token("alice") + "\n", "utf-16-le")
+    (tmp_path / "old").write_bytes(b"p\xe4ss\n")
     trusting, password = ("--tls-ca", ca.file), ("--password-file", str(tmp_path / "password"))
     for flags, code, said in [
         ((*trusting, "--username", "root", *password), exits.OK, ""),
         ((*trusting, "--username", "alice", *password), exits.DENIED, "Authentication failed"),
         ((*trusting, "--token-file", str(tmp_path / "token")), exits.DENIED, "CLUSTER_AUTHORIZATION_FAILED"),
         ((*trusting, "--username", "root"), exits.USAGE, "set ODRADEK_PASSWORD"),
+        (("--token-file", str(tmp_path / "old")), exits.USAGE, "/old: line 1 is not UTF-8"),
         (("--tls-ca", password[1]), exits.USAGE, "no certificate"),
         ((), exits.DENIED, "the node expects TLS"),
     ]:

@@ -83,7 +83,9 @@ def test_files_of_windows_editors(encoding, tmp_path):
 
 
 def test_a_broken_file_names_itself(tmp_path):
-    (tmp_path / "p.toml").write_bytes(b"# a\n# \xfc\n")
+    (tmp_path / "p.toml").write_bytes(b'# \xfc\n[profiles.a] # \xfc\nservers = ["a:1"]\n')
+    assert read_profiles({"ODRADEK_CONFIG": str(tmp_path / "p.toml")}).get("a").servers == ("a:1",)
+    (tmp_path / "p.toml").write_bytes(b'# \xfc\ncurrent = "#\xfc"\n')
     with pytest.raises(ProfileError, match=r"p\.toml: line 2 is not UTF-8"):
         read_profiles({"ODRADEK_CONFIG": str(tmp_path / "p.toml")})
     (tmp_path / "p.toml").write_text("[")

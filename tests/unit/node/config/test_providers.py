@@ -90,3 +90,11 @@ def test_a_client_cannot_read_files_or_variables_through_a_setting(load):
         with pytest.raises(ConfigError, match="config providers work only at its start"):
             check_dynamic(*change, per_broker=True)
     assert load().config.with_dynamic({}, {name: "${env:PW}"}).value(name) == "${env:PW}"
+
+
+def test_a_secret_in_latin_1_is_refused_with_the_name_of_its_file(load, tmp_path):
+    (tmp_path / "secrets" / "old").write_bytes(b"# J\xfcrgen\ngood=secret\nbad=p\xe4ss\n")
+    assert load("ssl.key.password=${file:DIR/old:good}").config.value("ssl.key.password") == "secret"
+    for reference in "${file:DIR/old:bad}", "${dir:DIR:old}":
+        with pytest.raises(ConfigError, match=r"has no value: .*/old.* is not UTF-8"):
+            load(f"ssl.key.password={reference}")

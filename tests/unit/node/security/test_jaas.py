@@ -95,3 +95,15 @@ def test_gssapi_beside_another_mechanism_and_unsecured_tokens_are_warned_of(capl
 def test_a_node_that_cannot_log_in_says_why(mechanism, settings, words):
     with pytest.raises(ConfigError, match=words):
         OwnLogin(config(settings | {"sasl.mechanism.inter.broker.protocol": mechanism}), "OUTSIDE")
+
+
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("line_end", ["\r\n", "\r"])
+def test_files_of_other_editors(tmp_path, encoding, line_end):
+    file = tmp_path / "jaas.conf"
+    text = f'// Zugänge\nKafkaServer {{ /* ü */\n{PLAIN} user_a="PASSWORD";\n}};'.replace("\n", line_end)
+    file.write_bytes(text.encode(encoding))
+    assert passwords({"odradek.sasl.jaas.file": str(file)}) == {"a": "PASSWORD"}
+    file.write_bytes(text.replace("PASSWORD", "ä").encode("latin-1"))
+    with pytest.raises(ConfigError, match=r"jaas\.conf: expected text in UTF-8 in line 3"):
+        passwords({"odradek.sasl.jaas.file": str(file)})

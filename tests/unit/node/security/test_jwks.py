@@ -124,7 +124,7 @@ async def test_rsa_keys_from_a_file_and_another_claim_for_the_name(provider, tmp
     key, file = rsa.generate_private_key(65537, 2048), tmp_path / "my keys.json"
     public = jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key(), True)
     keys = [{"kty": "new"}, public | {"kid": "a", "alg": "RS256"}, public | {"kid": "b", "use": "enc"}]
-    file.write_text("\ufeff" + json.dumps({"keys": keys}))
+    file.write_bytes(b'\xef\xbb\xbf{"by": "J\xfcrgen", "keys": %b}' % json.dumps(keys).encode())
     tokens = jwks.SignedTokens(
         security(provider, {URL: file.as_uri(), "sasl.oauthbearer.sub.claim.name": "n"}), {}
     )

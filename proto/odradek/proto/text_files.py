@@ -1,0 +1,61 @@
+"""The one reader of the text files that people give to a node or a client.
+
+A file may be UTF-8, UTF-16 or UTF-32, with or without a byte-order mark. Other bytes, such as Latin-1, become lone
+surrogates, as in `os.environ`. So they do no harm in a comment, and `checked` finds them elsewhere. They are not
+guessed: a wrong guess would be another password.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+from typing import Final
+
+MARK: Final = "\ufeff"
+FILE_BYTES_MAX: Final = 16 * 1024 * 1024
+_WIDE: Final = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
+"""UTF-32 is first, because its marks begin like those of UTF-16."""
+
+
+class EncodingError(ValueError):
+    """Names the line, and never shows its text."""
+
+
+def read(path: str | os.PathLike[str]) -> str:
+    """The text of a file. Raises OSError."""
+    with open(path, "rb") as file:
+        data = file.read(FILE_BYTES_MAX + 1)
+    if len(data) > FILE_BYTES_MAX:
+        raise OSError(errno.EFBIG, f"the file has more than {FILE_BYTES_MAX} bytes", os.fspath(path))
+    return decode(data)
+
+
+def decode(data: bytes) -> str:
+    """The text of a file's content, without its byte-order mark."""
+    encoding = marked_encoding(data) or _unmarked_encoding(data)
+    if encoding is None:
+        return data.decode("utf-8", "surrogateescape").lstrip(MARK)
+    return data.decode(encoding, "replace").replace("\ufffd", "\udcff").lstrip(MARK)
+
+
+def marked_encoding(start: bytes | bytearray) -> str | None:
+    """The form of UTF-16 or UTF-32 whose byte-order mark the bytes begin with."""
+    return next((encoding for encoding in _WIDE if start.startswith(MARK.encode(encoding))), None)
+
+
+def checked(text: str) -> str:
+    """The same text. Raises EncodingError if a part of it could not be decoded."""
+    if found := re.search("[\0\ud800-\udfff]", text):
+        line = text.count("\n", 0, found.start()) + 1
+        raise EncodingError(f"line {line} is not UTF-8: save the file as UTF-8")
+    return text
+
+
+def _unmarked_encoding(data: bytes) -> str | None:
+    """Without a mark, the zero bytes of a first character below U+0100 show the encoding."""
+    for encoding in _WIDE:
+        width = len("a".encode(encoding))
+        if len(data) >= width and "\0" < data[:width].decode(encoding, "replace") <= "\xff":
+            return encoding
+    return None
