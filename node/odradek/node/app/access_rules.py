@@ -125,7 +125,7 @@ def _operations_on_groups(check: Check, response: Any) -> Steps[None]:
 
 
 def _offset_fetch(check: Check) -> Steps[None]:
-    """The response names each topic, also if the request has its id."""
+    """Topics are checked in the response. From version 10 on, that of another node has their ids and no names."""
     is_batched = check.version >= 8
     clause = (
         each(Op.DESCRIBE, GROUP, "groups", "groups") if is_batched else whole(Op.DESCRIBE, GROUP, "group_id")
@@ -134,21 +134,30 @@ def _offset_fetch(check: Check) -> Steps[None]:
     request = check.request
     listed = set((yield from collect(one.group_id if one.topics is None else None for one in request.groups)))
 
+    def checked(topics: list[Any], is_listing: bool) -> Steps[list[Any]]:
+        kept = []
+        for topic in topics:
+            yield
+            # The coordinator may know an id that this node does not know yet.
+            name = (
+                (check.access.topic_name(None, topic.topic_id) or None) if check.version >= 10 else topic.name
+            )
+            if is_listing:
+                if name is None or not check.allows(Op.DESCRIBE, TOPIC, name):
+                    continue
+            elif name is None or check.refusal(Op.DESCRIBE, TOPIC, name):
+                error = ErrorCode.UNKNOWN_TOPIC_ID if name is None else _HIDDEN
+                topic.partitions = yield from collect(
+                    type(one)(partition_index=one.partition_index, committed_offset=-1, error_code=error)
+                    for one in topic.partitions
+                )
+            kept.append(topic)
+        return kept
+
     def amend(response: Any) -> Steps[None]:
         for group in response.groups if is_batched else [response]:
             is_listing = group.group_id in listed if is_batched else request.topics is None
-            if is_listing:
-                group.topics = yield from check.visible(group.topics, TOPIC, "name")
-            for topic in () if is_listing else group.topics:
-                is_unknown_id = check.version >= 10 and not topic.name
-                if not is_unknown_id and check.refusal(Op.DESCRIBE, TOPIC, topic.name):
-                    topic.partitions = yield from collect(
-                        type(one)(
-                            partition_index=one.partition_index, committed_offset=-1, error_code=_HIDDEN
-                        )
-                        for one in topic.partitions
-                    )
-                yield
+            group.topics = yield from checked(group.topics, is_listing)
             yield
 
     check.amendments.append(amend)

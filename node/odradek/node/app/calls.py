@@ -225,9 +225,7 @@ class Calls:
             target = self._node_id  # as its front
         is_direct = api.owner is not Owner.CONTROLLER and self._is_broker and is_broker
         is_wrapped = not api.is_inter_broker and (
-            not is_direct
-            or (self._has_authorizer and not context.is_node)
-            or self._needs_stamp(api, context, request, version)
+            not is_direct or self._needs_client(api, context, request, version)
         )
         try:
             if target == self._node_id:
@@ -255,9 +253,19 @@ class Calls:
                     await self._catch_up()
         return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
 
-    def _needs_stamp(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
-        return (
-            bool(subjects_of(api, context, request, version))
+    def _needs_client(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
+        """Whether another broker must learn who asks. Without an Envelope it takes the request for this node's.
+
+        The ACLs need that, and so do the audit log, the host of a group member and `app/request_order`.
+        """
+        if context is self.own:
+            return False
+        return self._has_authorizer or (
+            (
+                api.is_change
+                or api.key == ApiKey.JOIN_GROUP
+                or bool(subjects_of(api, context, request, version))
+            )
             and self._controller.image.features.get(DATA_VERSION, 0) >= _ALL_TAKE_ENVELOPES_LEVEL
         )
 
@@ -401,7 +409,11 @@ def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
     if error is ErrorCode.UNSUPPORTED_VERSION:
         reason = f"the active controller runs a release that does not support this version of {api.key.name}"
         return NoAnswerError(error, reason)
-    reason = "the active controller could not read the forwarded request: if it runs an earlier release, upgrade it"
+    reason = (
+        "the active controller takes no requests from this broker: its principal needs ClusterAction on the cluster"
+        if error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+        else "the active controller could not read the forwarded request: if it runs an earlier release, upgrade it"
+    )
     return NoAnswerError(ErrorCode.UNKNOWN_SERVER_ERROR, reason)
 
 

@@ -29,8 +29,9 @@ class RequestContext:
     `advertised.listeners` answers Metadata and FindCoordinator with it. `received_by` is the node whose connection
     it is, where another node passed the request on; None where it is this node's. `connected_ms` is
     when a Kafka connection was accepted, by the event loop's clock. `is_token_login`: the client has logged in with a
-    delegation token. `is_node`: a node makes the request for itself, and may do everything. `presence` is that
-    of a client of this node, and `stamp` has come with a request that another node passed on.
+    delegation token. `is_node`: the request needs no permission, because a node makes it for itself or has checked it
+    (`app/fronts`). `presence` is that of a client of this node, and `stamp` has come with a request that another node
+    passed on.
     """
 
     client_id: str | None

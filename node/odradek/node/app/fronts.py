@@ -47,7 +47,7 @@ def front_of(image: MetadataImage, leader_id: int | None) -> int | None:
 
 
 class Fronts:
-    """`call` is that of `Calls`. The access is checked before, so the requests go on as this node's own."""
+    """`call` is that of `Calls`. The client's access is checked before, so the coordinator does not check it again."""
 
     def __init__(
         self, controller: Controller, coordinators: CoordinatorRuntime, call: Callable[..., Awaitable[Any]]

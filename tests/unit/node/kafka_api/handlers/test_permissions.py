@@ -19,10 +19,10 @@ from tests.unit.node.kafka_api.handlers.permissions import (
     denials_in,
     grant,
     in_version,
-    produce,
     revoke,
     topics,
 )
+from tests.unit.node.kafka_api.kafka_errors import errors_in
 
 from odradek.node.app.api import Api, CloseConnection, Operation, Owner, Resource, settled
 from odradek.node.kafka_api.table import TABLE
@@ -30,6 +30,7 @@ from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
+from odradek.proto.kafka.schema import parse_versions, resolve
 from odradek.testing.kafka_faults import KafkaFaults
 
 APIS = {api.key.name: api for api in TABLE}
@@ -81,6 +82,25 @@ async def is_carried_out(node, api, user, request=None):
 
 def test_each_api_has_a_row():
     assert {row.api for row in ROWS} | set(BETWEEN_NODES) == set(APIS)
+
+
+def test_each_version_that_names_topics_by_id_has_a_row_with_an_id():
+    def has_id(cls, version):
+        fields = [field for field in cls.FIELDS if version in parse_versions(field.versions)]
+        inner = [resolve(cls, field) for field in fields if field.kind in ("array", "struct")]
+        return any(field.name == "topic_id" for field in fields) or any(
+            has_id(one, version) for one in inner if hasattr(one, "FIELDS")
+        )
+
+    by_id = {
+        (name, version)
+        for name, api in APIS.items()
+        for version in range(api.min_version, api.max_version + 1)
+        if name not in (*BETWEEN_NODES, "CONSUMER_GROUP_HEARTBEAT")  # which is always refused
+        and has_id(request_class(api.key), version)
+    }
+    with_row = {(row.api, one) for row in ROWS if "topic_id" in repr(row.fields) for one in row.versions}
+    assert by_id - with_row == {("METADATA", 10), ("METADATA", 11)}  # these reject the ids that they have
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: f"{row.api} {row.needs}")
@@ -218,12 +238,18 @@ async def test_no_response_tells_whether_a_hidden_topic_exists(kafka):
 
 async def test_the_id_of_a_hidden_topic_does_not_give_its_name_away(kafka):
     kafka.topic_id, user = await kafka.create("secret"), {"principal": "User:alice"}
-    for api in "METADATA", "DELETE_TOPICS":
-        response = await ask(kafka, user, api, {"topics": [{"name": None, "topic_id": ID}]})
-        assert denials_in(response) and "secret" not in repr(response)
+    await grant(kafka.node, "alice", "ALL GROUP *", "ALL TRANSACTIONAL_ID *")
+    rows = [row for row in ROWS if "topic_id" in repr(row.fields) and row.needs != NODE]
+    for row in rows:
+        response = await ask(kafka, user, row.api, row.fields)
+        assert denials_in(response) == {"TOPIC"} and "secret" not in repr(response), row.api
+    for version in 10, 11:
+        asked = {"topics": [{"name": "", "topic_id": ID}]}
+        assert "secret" not in repr(await ask(kafka, user, "METADATA", asked, version))
     kafka.topic_id = b"?" * 16
-    (unknown,) = (await ask(kafka, user, "PRODUCE", produce())).responses
-    assert unknown.partition_responses[0].error_code == ErrorCode.UNKNOWN_TOPIC_ID
+    for row in rows:
+        errors = set(errors_in(await ask(kafka, user, row.api, row.fields))) - {ErrorCode.NONE}
+        assert errors == {ErrorCode.UNKNOWN_TOPIC_ID}, row.api
 
 
 async def test_metadata_0_for_a_hidden_topic_does_not_become_a_listing(kafka):

@@ -1,0 +1,281 @@
+"""Permissions where requests are passed on: node 1 has both roles, node 2 is a controller, node 3 a broker.
+
+The controllers are super users, and the broker has ClusterAction alone. So a request that ran as a node would be
+allowed too much in one direction, and too little in the other.
+"""
+
+import asyncio
+import json
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from itertools import count
+
+import pytest
+from tests.compat.servers import HOST, quiet_ports
+from tests.unit.node.grpc_api import test_permissions as grpc
+from tests.unit.node.grpc_api.cluster import until
+from tests.unit.node.kafka_api.handlers.conftest import CONTEXT
+from tests.unit.node.kafka_api.handlers.permissions import (
+    AUTHORIZER,
+    NODE,
+    OFFSETS_BY_ID,
+    ROWS,
+    acl,
+    denials_in,
+    in_version,
+)
+
+from odradek.node.app.api import EncodedResponse, settled
+from odradek.node.app.fronts import BATCHES
+from odradek.node.broker import Broker
+from odradek.node.config import NodeConfig
+from odradek.node.controller import acls
+from odradek.node.controller.topics import NewTopic
+from odradek.node.interbroker import shard_leaders
+from odradek.node.kafka_api.table import TABLE
+from odradek.node.net.peer import decode_response
+from odradek.node.ports import system_ports
+from odradek.proto.kafka.api import ApiKey, request_class
+from odradek.proto.kafka.codec import decode, encode_to_bytes
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.slices import finish
+from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
+
+APIS = {api.key.name: api for api in TABLE}
+ROLES = {1: "broker,controller", 2: "controller", 3: "broker"}
+SECURED = AUTHORIZER | {"super.users": "User:ANONYMOUS;User:controller"}
+
+
+def settings_of(number, ports):
+    login = "broker" if ROLES[number] == "broker" else "controller"
+    jaas = (
+        f'org.apache.kafka.common.security.plain.PlainLoginModule required username="{login}" password="secret"'
+        ' user_broker="secret" user_controller="secret";'
+    )
+    listeners = {"broker": f"NODES://{HOST}:0", "controller": f"CONTROLLER://{HOST}:{ports.get(number)}"}
+    return {
+        "node.id": str(number),
+        "process.roles": ROLES[number],
+        "listeners": ",".join(listeners[role] for role in ROLES[number].split(",")),
+        "controller.quorum.voters": ",".join(f"{one}@{HOST}:{port}" for one, port in ports.items()),
+        "controller.listener.names": "CONTROLLER",
+        "inter.broker.listener.name": "NODES",
+        "listener.security.protocol.map": "NODES:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "sasl.mechanism.controller.protocol": "PLAIN",
+        "listener.name.nodes.plain.sasl.jaas.config": jaas,
+        "listener.name.controller.plain.sasl.jaas.config": jaas,
+        "log.dirs": ROOT,
+        "controlled.shutdown.enable": "false",
+        "group.initial.rebalance.delay.ms": "0",
+        "delegation.token.secret.key": "key",
+        "odradek.coordinator.shards": "2",
+        "odradek.grpc.listener": "",
+    }
+
+
+class Cluster:
+    def __init__(self):
+        self.nodes, self.topic_id, self._users = {}, None, count()
+
+    @property
+    def controller(self):
+        return next(node.controller for node in self.nodes.values() if node.controller.is_active)
+
+    def is_balanced(self):
+        for number in 1, 2:
+            shard_leaders.balance(number, self.nodes[number].quorum.shards, lambda _: True)
+        return all(list(node.coordinators.leaders()) == [1, 2] for node in self.nodes.values())
+
+    async def current(self):
+        await asyncio.gather(*(node.current() for node in self.nodes.values()))
+
+    async def create(self, name, leader):
+        (outcome,) = await self.controller.create_topics([NewTopic(name, assignments=[(0, [leader])])])
+        await self.current()
+        return outcome.topic_id
+
+    async def user(self, *texts, name=None, host=CONTEXT.client_host):
+        """The ACLs hold only for the client's address, which no node has."""
+        principal = f"User:{name or next(self._users)}"
+        made = [acl(text, principal, host) for text in texts]
+        await self.controller.run(lambda image: acls.create(image, made))
+        await self.current()
+        return {"principal": principal}
+
+    def key_at(self, coordinator):
+        """A group or a transactional id."""
+        leader_of = self.nodes[3].coordinators.leader_of
+        return next(key for key in map("key{}".format, range(99)) if leader_of(key) == coordinator)
+
+    async def ask(self, user, api, fields, version):
+        """The response that a Kafka client gets from the broker."""
+        request = in_version(request_class(ApiKey[api]), fields, version, self.topic_id)
+        request = decode(type(request), version, bytearray(encode_to_bytes(request, version)))
+        route = self.nodes[3].calls.routes()[ApiKey[api]]
+        response = await settled(route.call(replace(CONTEXT, listener="NODES", **user), request, version))
+        if isinstance(response, EncodedResponse):
+            return finish(decode_response(response.data, ApiKey[api], version))
+        return decode(type(response), version, bytearray(encode_to_bytes(response, version)))
+
+
+@asynccontextmanager
+async def running(settings):
+    cluster, brokers, ports = Cluster(), [], dict(enumerate(quiet_ports(2), 1))
+    transport = system_ports(asyncio.get_running_loop()).raft_transport
+
+    async def start(number):
+        outside = replace(memory_ports(VolatileDisk()), raft_transport=transport, is_threaded=False)
+        broker = Broker(NodeConfig(settings_of(number, ports) | settings), outside)
+        await broker.start()
+        brokers.append(broker)
+        cluster.nodes[number] = broker._services
+
+    try:
+        await asyncio.gather(start(1), start(2))
+        await cluster.user(NODE, name="broker", host="*")
+        await start(3)
+        await until(cluster.is_balanced)
+        cluster.topic_id = await cluster.create("t", 3)
+        yield cluster
+    finally:
+        await asyncio.gather(*(broker.stop() for broker in brokers))
+
+
+def renamed(value, key):
+    """The fields or the permissions of a row, with this key as its group and its transactional id."""
+    if isinstance(value, dict):
+        return {name: renamed(one, key) for name, one in value.items()}
+    if isinstance(value, list):
+        return [renamed(one, key) for one in value]
+    if isinstance(value, str):
+        return " ".join(key if word in ("g", "x") else word for word in value.split(" "))
+    return value
+
+
+async def check_row(cluster, row, key):
+    api, fields = APIS[row.api], renamed(row.fields, key)
+    needs = renamed(list(filter(None, row.needs.split(", "))), key)
+    versions = [one for one in range(api.min_version, api.max_version + 1) if one in row.versions]
+    for missing in [*needs, None]:
+        user = await cluster.user(*needs, *([f"!{missing}"] if missing else []))
+        for version in versions:
+            denials = denials_in(await cluster.ask(user, row.api, fields, version))
+            expected = {row.error or missing.split()[1]} if missing else set()
+            assert denials == expected, (row.api, version, key, missing)
+
+
+async def check_offsets_by_id(cluster, key, monkeypatch):
+    hidden_id = await cluster.create(f"hidden-{key}", 3)
+    offsets = [{"name": name, "partitions": [{"committed_offset": 7}]} for name in ("t", f"hidden-{key}")]
+    commit = in_version(request_class(ApiKey.OFFSET_COMMIT), {"group_id": key, "topics": offsets}, 9, None)
+    await cluster.nodes[3].calls.call(CONTEXT, commit, asyncio.get_running_loop().time() + 20)
+    user = await cluster.user("DESCRIBE GROUP *", "DESCRIBE TOPIC *", f"!DESCRIBE TOPIC hidden-{key}")
+    named = [*OFFSETS_BY_ID, {"topic_id": hidden_id, "partition_indexes": [0]}]
+
+    async def fetched(asked):
+        groups = [{"group_id": key, "topics": asked}]
+        (group,) = (await cluster.ask(user, "OFFSET_FETCH", {"groups": groups}, 10)).groups
+        return [
+            (one.topic_id, at.committed_offset, at.error_code)
+            for one in group.topics
+            for at in one.partitions
+        ]
+
+    visible = cluster.topic_id, 7, ErrorCode.NONE
+    assert await fetched(None) == [visible]
+    assert await fetched(named) == [visible, (hidden_id, -1, ErrorCode.TOPIC_AUTHORIZATION_FAILED)]
+    with monkeypatch.context() as patch:
+        image = cluster.nodes[3].image
+        lagging = replace(image, topics_by_id={cluster.topic_id: image.topics_by_id[cluster.topic_id]})
+        patch.setattr(cluster.nodes[3].access, "image", lambda: lagging)
+        assert await fetched(None) == [visible]
+        assert await fetched(named) == [visible, (hidden_id, -1, ErrorCode.UNKNOWN_TOPIC_ID)]
+
+
+async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, monkeypatch):
+    audit = tmp_path / "audit.log"
+    async with running(SECURED | {"odradek.audit.log": str(audit)}) as cluster:
+        for key in map(cluster.key_at, (1, 2)):
+            await check_offsets_by_id(cluster, key, monkeypatch)
+            for row in ROWS:
+                if ApiKey[row.api] in BATCHES:
+                    await check_row(cluster, row, key)
+        for row in ROWS:
+            if "topic_id" in repr(row.fields):
+                await check_row(cluster, row, cluster.key_at(2))
+    events = [json.loads(line) for line in audit.read_text().splitlines()]
+    assert {one["host"] for one in events} == {CONTEXT.client_host}
+    deletions = [one for one in events if (one["event"], one.get("api")) == ("change", "DELETE_GROUPS")]
+    assert [one["node"] for one in deletions] == [3] * 6  # three versions, two coordinators
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("coordinator", [1, 2])
+async def test_each_row_holds_on_a_broker(coordinator):
+    async with running(SECURED) as cluster:
+        for row in ROWS:
+            await check_row(cluster, row, cluster.key_at(coordinator))
+            if row.api == "DELETE_TOPICS":
+                cluster.topic_id = await cluster.create("t", 3)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("entrance", "leader", "coordinator"), [(3, 1, 1), (3, 1, 2), (1, 3, 2)])
+async def test_each_grpc_row_holds_where_other_nodes_own_the_topic_and_the_key(entrance, leader, coordinator):
+    async with running(SECURED) as cluster:
+        node, key = cluster.nodes[entrance], cluster.key_at(coordinator)
+        for name, needs, fields in grpc.ROWS:
+            await cluster.controller.delete_topics(["t", "new"], [])
+            await cluster.create("t", entrance if name in ("Produce", "Fetch", "ListOffsets") else leader)
+            await grpc.call(node, {}, "SetGroupOffsets", {"group_id": key, "positions": [grpc.START]})
+            await grpc.begin(node, key, "t")
+            needs, fields = renamed(list(filter(None, needs.split(", "))), key), renamed(fields, key)
+            for missing in [*needs, None]:
+                user = await cluster.user(*needs, *([f"!{missing}"] if missing else []))
+                answer = str(await grpc.call(node, user, name, fields))
+                assert (grpc.DENIED in answer) == bool(missing), (name, missing, answer)
+
+
+@pytest.mark.long
+async def test_listings_of_all_coordinators_have_only_what_the_client_may_describe():
+    async with running(SECURED) as cluster:
+        keys = [cluster.key_at(1), cluster.key_at(2)]
+        for key in keys:
+            await grpc.call(
+                cluster.nodes[3], {}, "SetGroupOffsets", {"group_id": key, "positions": [grpc.START]}
+            )
+            await grpc.begin(cluster.nodes[3], key, "t")
+        for visible, hidden in keys, keys[::-1]:
+            user = await cluster.user(f"DESCRIBE GROUP {visible}", f"DESCRIBE TRANSACTIONAL_ID {visible}")
+            for entrance in 1, 3:
+                for name in "ListGroups", "ListTransactions":
+                    answer = await grpc.call(cluster.nodes[entrance], user, name, {})
+                    assert (
+                        f'"{visible}"' in str(answer)
+                        and f'"{hidden}"' not in str(answer)
+                        and not answer.errors
+                    )
+
+
+@pytest.mark.long
+async def test_without_an_authorizer_the_audit_log_and_the_group_name_the_client_too(tmp_path):
+    audit, alice = tmp_path / "audit.log", {"principal": "User:alice"}
+    async with running({"odradek.audit.log": str(audit)}) as cluster:
+        await grpc.call(cluster.nodes[1], alice, "DeleteRecords", {"before": [grpc.T]})
+        group = {"group_id": cluster.key_at(1)}
+        request = grpc.REQUESTS["Consume"](credit=1, subscribe={"topics": ["t"]} | group)
+        stream = grpc.Stream(request, is_consume=True, stays=True)
+        consuming = asyncio.create_task(grpc.call(cluster.nodes[3], alice, "Consume", stream))
+        await stream.responses.get()  # the assignment
+        (member,) = (await grpc.call(cluster.nodes[3], {}, "GetGroup", group)).group.members
+        stream.requests.put_nowait(None)
+        await consuming
+        assert CONTEXT.client_host in member.client_host
+    (event,) = map(json.loads, audit.read_text().splitlines())
+    assert (event["api"], event["principal"], event["host"]) == (
+        "DELETE_RECORDS",
+        "User:alice",
+        CONTEXT.client_host,
+    )
