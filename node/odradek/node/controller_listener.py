@@ -104,7 +104,14 @@ class ControllerListeners:
         return reply
 
     def _refusal(self, context: RequestContext) -> str:
-        if self._node.access.is_node(context):
+        access = self._node.access
+        if access.is_node(context):
+            if access.is_enabled and context.principal not in access.authorizer.super_users:
+                text = (
+                    "a controller connects as %r, which is not in super.users: add it on all controllers. ACLs count"
+                    " only while a quorum runs, so the cluster may not come back after a stop"
+                )
+                self._refusals.warn(context.principal, text, context.principal)
             return ""
         return (
             f"node {self._node.node_id} does not take {context.principal!r} for a node of the cluster:"

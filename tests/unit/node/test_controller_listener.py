@@ -15,6 +15,7 @@ from odradek.node.quorum import Quorum
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest
 from odradek.proto.kafka.messages.cluster import (
     DescribeClusterRequest,
     UnregisterControllerRequest,
@@ -157,6 +158,23 @@ async def test_both_nodes_say_why_a_stranger_is_refused(controllers, tmp_path, c
 
     await until(lambda: told(f"connection from {HOST}:") and told("rejects the connection of this node"))
     assert not any(start.done() for start in controllers.starts.values())
+
+
+async def test_a_controller_that_seeks_the_quorum_is_told_its_principal(
+    controllers, tmp_path, caplog, monkeypatch
+):
+    monkeypatch.setattr(dynamic_quorum, "_QUIET_S", 0)
+    settings = secured(Authority(tmp_path), "SASL_PLAINTEXT", "stranger") | controllers.servers(1, 2)
+    for number in 1, 2:
+        controllers.launch(number, settings, "SASL_PLAINTEXT")
+    await until(lambda: "only super.users, which lacks 'User:stranger'" in caplog.text)
+
+
+async def test_a_controller_that_only_the_acls_let_in_is_named(controllers, caplog):
+    settings = AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
+    await controllers.launch(1, settings | controllers.voters(1))
+    assert not (await controllers.ask(1, OpenRaftStreamRequest(), 0)).error_code
+    assert "connects as 'User:ANONYMOUS', which is not in super.users" in caplog.text
 
 
 async def test_the_port_behind_the_listener_takes_no_node(controllers, caplog):

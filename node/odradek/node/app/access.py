@@ -173,7 +173,12 @@ class Access:
             error = (
                 ErrorCode.NOT_CONTROLLER if api.owner is Owner.CONTROLLER else ErrorCode.BROKER_NOT_AVAILABLE
             )
-            return (yield from error_response_steps(check.request, error, "this node is loading its ACLs"))
+            reason = "this node is loading its ACLs"
+            if api.is_inter_broker:
+                reason = (
+                    f"until it has the ACLs it serves only super.users, which lacks {context.principal!r}"
+                )
+            return (yield from error_response_steps(check.request, error, reason))
         for clause in rule:
             yield from clause(check)
             if check.response is not None:

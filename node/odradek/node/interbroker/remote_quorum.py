@@ -160,7 +160,8 @@ class RemoteQuorum:
         if error is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
             raise ConfigError(f"node.id={self._node_id} belongs to a controller: each node needs its own")
         if error:
-            raise PeerUnavailableError(_REFUSALS.get(error, error.name))
+            said = f" ({response.error_message})" if response.error_message else ""
+            raise PeerUnavailableError(_REFUSALS.get(error, error.name) + said)
         if 0 <= node_id != response.node_id:
             raise PeerUnavailableError(
                 f"it is node {response.node_id}, not {node_id} (controller.quorum.voters)"

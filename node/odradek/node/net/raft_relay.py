@@ -148,7 +148,13 @@ class RaftRelay:
         if answer.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
             raise ConnectionError("it is still reading its metadata")
         if answer.error_code:
-            raise PermissionError("it does not take this node for one of the cluster (super.users)")
+            said = (
+                f" ({answer.error_message})" if answer.error_message else ""
+            )  # an earlier release says nothing
+            raise PermissionError(
+                f"it does not take this node for one of the cluster{said}:"
+                " name the principals of all controllers in super.users"
+            )
         return answer
 
     @asynccontextmanager

@@ -70,6 +70,7 @@ class PollControllerResponse(Message, key=10001, versions="0", flexible="0+"):
     snapshot_index: int = int64("0+")
     snapshot: bytes = octets("0+")
     relayed: list[Relayed] = array("Relayed", "0+")
+    error_message: str | None = string("0+", nullable="0+", default=None, tag=0)
 
 
 class AnswerControllerRequest(Message, key=10002, versions="0", flexible="0+"):
@@ -124,3 +125,4 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     """False from an earlier release."""
     shards: list[Shard] = array("Shard", "0+", tag=1)
     """The coordinator shards that it leads."""
+    error_message: str | None = string("0+", nullable="0+", default=None, tag=2)
