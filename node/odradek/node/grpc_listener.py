@@ -74,8 +74,11 @@ def _advertised(config: NodeConfig, server: GrpcServer) -> tuple[str, int]:
     if config.grpc_advertised is not None:
         host, port = config.grpc_advertised
         return host, port or server.port
-    clients = [config.advertised_listeners.get(listener.name) for listener in config.client_listeners]
-    return _reachable(config, server, clients[0].host if clients and clients[0] else ""), server.port
+    # A secured listener has the certificate and the users of the one that it takes after, so it needs that host.
+    security = config.security_of(GRPC_LISTENER)
+    is_copy = security.protocol != "PLAINTEXT" and security.names[-1] != GRPC_LISTENER
+    like = config.advertised_listeners.get(security.names[-1] if is_copy else config.client_listeners[0].name)
+    return _reachable(config, server, like.host if like else ""), server.port
 
 
 def _reachable(config: NodeConfig, server: GrpcServer, host: str) -> str:

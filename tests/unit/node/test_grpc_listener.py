@@ -116,3 +116,8 @@ def test_a_door_that_is_bound_everywhere_is_found_where_the_node_is(everywhere):
 def test_clients_may_be_told_of_another_address_than_nodes():
     told = endpoints("0.0.0.0", odradek_grpc_advertised_listener="proxy:443")
     assert told == {"GRPC": "proxy:443", "GRPC_NODES": "private:50051"}
+
+
+def test_a_secured_listener_has_the_host_of_the_one_that_it_takes_after():
+    protocols = "PLAINTEXT:PLAINTEXT,INTERNAL:SASL_SSL,CONTROLLER:PLAINTEXT"
+    assert endpoints("", listener_security_protocol_map=protocols)["GRPC"] == "mapped:50051"

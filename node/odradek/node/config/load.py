@@ -96,6 +96,7 @@ def load_config(
             notes.append(Note(True, with_places(f"{name}={text} is used exactly as written", given)))
     notes.extend(Note(True, with_places(text, given)) for text in _unreachable(config))
     notes.extend(Note(True, with_places(text, given)) for text in _unusual_spaces(settings))
+    notes.extend(_followed(config))
     return Loaded(config, tuple(notes), given)
 
 
@@ -108,6 +109,25 @@ def _fill_in(given: dict[str, Given], environ: Mapping[str, str]) -> Iterator[No
         if re.search(REFERENCE, text) and not isinstance(text, Provided):
             warning = f"{name} is used as written: its ${{...}} names no provider of {PROVIDERS}"
             yield Note(True, with_places(warning, given))
+
+
+def _followed(config: NodeConfig) -> Iterator[Note]:
+    """Which of several listeners gRPC and HTTP take after."""
+    for name, address in zip(OWN_LISTENERS, (config.grpc_listener, config.http_listener), strict=True):
+        followed = config.security_of(config.security_of(name).names[-1])
+        if (
+            address
+            and len(config.client_listeners) > 1
+            and followed.name != name
+            and followed.protocol != "PLAINTEXT"
+        ):
+            text = f"the {name} listener is secured like the listener {followed.name} ({followed.protocol})"
+            if followed.is_for_nodes:
+                text += (
+                    ", which is the inter-broker listener, because the others ask for neither a login nor a"
+                    f" certificate: name {name} in listener.security.protocol.map to give it settings of its own"
+                )
+            yield Note(followed.is_for_nodes, text)
 
 
 def _unusual_spaces(settings: Mapping[str, str]) -> Iterator[str]:

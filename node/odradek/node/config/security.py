@@ -3,8 +3,9 @@
 As in Kafka, `listener.name.NAME.MECHANISM.x` counts before `listener.name.NAME.x`, and that before `x`.
 
 The gRPC and HTTP listeners are called GRPC and HTTP in `listener.security.protocol.map`. One that is not named there
-is secured like the strictest listener for clients, so that it cannot be left open by mistake. On a node that is
-only a controller, it is secured like the controller listener.
+is secured like the strictest listener for clients, so that it cannot be left open by mistake. The inter-broker
+listener counts only if no other one asks who a client is. On a node that is only a controller, the controller
+listener counts.
 """
 
 from __future__ import annotations
@@ -30,9 +31,7 @@ class ListenerSecurity:
         """Its own, and that of the listener whose settings it takes."""
         if name not in config.security_map:
             others = (config.security_of(one.name) for one in config.client_listeners or config.listeners)
-            self.names.append(
-                max(others, key=lambda one: (one.knows_clients, one.uses_tls, one.uses_sasl)).name
-            )
+            self.names.append(max(others, key=ListenerSecurity._rank).name)
         self.protocol = config.security_map[self.names[-1]]
         self.uses_tls = self.protocol in ("SSL", "SASL_SSL")
         self.uses_sasl = self.protocol in ("SASL_PLAINTEXT", "SASL_SSL")
@@ -41,6 +40,19 @@ class ListenerSecurity:
     def knows_clients(self) -> bool:
         """True if every client has to say who it is, by a login or by a certificate."""
         return self.uses_sasl or (self.uses_tls and self.value("ssl.client.auth") == "required")
+
+    @property
+    def is_for_nodes(self) -> bool:
+        """True for the inter-broker listener. A node that was told of none has no other nodes."""
+        config = self._config
+        is_named = config.is_set("inter.broker.listener.name") or config.is_set(
+            "security.inter.broker.protocol"
+        )
+        return self.name == config.inter_broker_listener_name and (is_named or not config.is_standalone)
+
+    def _rank(self) -> tuple[bool, ...]:
+        knows, is_for_clients = self.knows_clients, not self.is_for_nodes
+        return knows, knows and is_for_clients, self.uses_tls, self.uses_sasl, is_for_clients
 
     def name_of(self, setting: str, mechanism: str = "") -> str:
         """The name under which the operator has set it for this listener, for messages."""

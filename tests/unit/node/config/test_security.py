@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.node.config import NodeConfig
+from odradek.node.config import NodeConfig, load_config
 
 
 def test_the_mechanism_counts_before_the_listener_and_that_before_all():
@@ -42,6 +42,39 @@ def test_grpc_is_secured_like_the_strictest_listener_unless_it_is_named(protocol
     grpc = config.security_of("GRPC")
     assert grpc.protocol == config.security_map[followed or "GRPC"]
     assert grpc.value("ssl.keystore.location") == followed
+
+
+@pytest.mark.parametrize("listeners", ["NODES://:1,CLIENTS://:2", "CLIENTS://:2,NODES://:1"])
+@pytest.mark.parametrize(
+    ("nodes", "clients", "followed"),
+    [
+        ("SASL_SSL", "SASL_SSL", "CLIENTS"),
+        ("SASL_SSL", "SASL_PLAINTEXT", "CLIENTS"),
+        ("SSL", "SASL_PLAINTEXT", "CLIENTS"),
+        ("SASL_SSL", "SSL", "CLIENTS"),
+        ("PLAINTEXT", "SSL", "CLIENTS"),
+        ("SASL_PLAINTEXT", "PLAINTEXT", "NODES"),
+        ("SSL", "PLAINTEXT", "NODES"),
+    ],
+)
+def test_the_inter_broker_listener_counts_only_where_the_others_are_open(listeners, nodes, clients, followed):
+    loaded = load_config(
+        assignments=[
+            f"listeners={listeners}",
+            f"listener.security.protocol.map=NODES:{nodes},CLIENTS:{clients}",
+            "inter.broker.listener.name=NODES",
+            "ssl.client.auth=required",
+        ]
+    )
+    assert [loaded.config.security_of(name).names[-1] for name in ("GRPC", "HTTP")] == [followed] * 2
+    (note,) = loaded.notes
+    assert f"GRPC listener is secured like the listener {followed}" in note.text
+    assert note.is_warning == (followed == "NODES")
+
+
+def test_the_first_listener_of_a_node_alone_is_for_clients():
+    settings = {"listeners": "A://:1,B://:2", "listener.security.protocol.map": "A:SASL_SSL,B:SASL_SSL"}
+    assert NodeConfig(settings).security_of("GRPC").names == ["GRPC", "A"]
 
 
 def test_http_of_a_controller_is_secured_like_its_controller_listener():
