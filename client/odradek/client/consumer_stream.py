@@ -37,6 +37,10 @@ CREATION_S: Final = 2.0
 _LOOK_UP_TIMEOUT_MS: Final = 5_000
 _ANY_TOPIC: Final = "-"
 """Asked for where only the nodes matter: without a name, the answer has all topics."""
+_EXPIRED: Final = "the login has expired"
+"""A node says so when it ends a stream whose login it had accepted."""
+_EXPIRIES_MAX: Final = 8
+"""In a row, which takes about 3 s. A program may get its next token a moment after the old one has ended."""
 _AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
 _FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT_FOUND", "DATA_LOSS"})
 
@@ -62,7 +66,7 @@ class StreamKeeper:
         self._is_closing = False
         self._was_answered = False
         self._is_answered = False
-        self._failures = 0
+        self._failures = self._expiries = 0
         self._begun_ms = steady_ms()
         self.failure: OdradekError | None = None
         self._task = asyncio.get_running_loop().create_task(self._run())
@@ -134,9 +138,10 @@ class StreamKeeper:
     def _is_final(self, error: OdradekError) -> bool:
         if error.status in _AGAIN:
             return not self._was_answered and steady_ms() - self._begun_ms > FIRST_CONTACT_MS
-        if (
-            error.status == "UNAUTHENTICATED"
-        ):  # a stream ends when its login expires, and the next one logs in again
+        if error.status == "UNAUTHENTICATED":
+            if _EXPIRED in error.message:
+                self._expiries += 1
+                return self._expiries > _EXPIRIES_MAX
             return not self._was_answered or self._failures > 0
         return error.status not in _FEW_TIMES or self._failures >= FEW
 
@@ -172,7 +177,7 @@ class StreamKeeper:
 
     def _on_answered(self) -> None:
         self._is_answered = self._was_answered = True
-        self._failures = 0
+        self._failures = self._expiries = 0
         if self._look_up is not None:
             self._look_up.cancel()
         self._look_up = asyncio.get_running_loop().create_task(self._learn_addresses())

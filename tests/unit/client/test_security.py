@@ -108,13 +108,13 @@ async def test_a_consumer_outlives_its_tokens(ca):
         await create(broker.grpc_servers, login(ca, "root"))
         node = broker._node._services
         wall_ms = node.wall_ms
-        node.wall_ms = lambda: wall_ms() + 99_700
+        node.logins._wall_ms = lambda: wall_ms() + 99_700
         async with Consumer(
             broker.grpc_servers, topics=["t"], security=Security(tls_ca=ca.file, token=issue)
         ) as consumer:
             while len(tokens) < 5:  # each stream also looks up the nodes
                 assert not await consumer.poll(timeout_ms=20)
-            node.wall_ms = wall_ms
+            node.logins._wall_ms = wall_ms
             await write(broker.grpc_servers, login(ca, "root"))
             assert (await anext(consumer)).value == b"v"
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
 import logging
 import secrets
@@ -10,7 +11,7 @@ from base64 import b64decode
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NoReturn, TypeVar
 
 from odradek.node.app.audit import Audit
 from odradek.node.app.data_format import DataFormat
@@ -99,19 +100,9 @@ class Logins:
 
     async def by_header(self, listener: str, authorization: str | None, client_host: str) -> Login:
         """For gRPC and HTTP: `Basic ...` or `Bearer ...`. Raises LoginError after the delay of a failed login."""
-        offered = self.listeners[listener]
-        schemes = {"Bearer" if name == OAUTHBEARER else "Basic": name for name in reversed(offered.names)}
-        scheme, _, value = trim(authorization or "").partition(" ")
-        mechanism = schemes.get(scheme.capitalize(), "")
+        mechanism, value = self._scheme_of(listener, authorization)
         try:
-            if mechanism == OAUTHBEARER:
-                login = await self._by_bearer(listener, trim(value))
-            elif mechanism:
-                mechanism, login = await self._by_password(listener, *_basic(trim(value)))
-            else:
-                raise LoginError(
-                    f"Authentication failed: expected the header authorization: {' or '.join(schemes)}"
-                )
+            mechanism, login = await self._by_scheme(listener, mechanism, value)
         except LoginError as error:
             await self.fail(listener, mechanism, client_host, error)
             raise
@@ -121,6 +112,43 @@ class Logins:
             self._callers.add((listener, client_host, login), True)
             self.succeed(listener, mechanism, client_host, login)
         return login
+
+    async def watch_header(self, listener: str, authorization: str | None) -> NoReturn:
+        """Raises LoginError when a header that `by_header` has accepted holds no longer.
+
+        A stream cannot log in again. So the node checks its header again whenever a Kafka client would have to, and
+        when its delegation token changes."""
+        scheme, value = self._scheme_of(listener, authorization)
+        while True:
+            mechanism, login = await self._by_scheme(listener, scheme, value)
+            limits_ms = [self.listeners[listener].session_ms_max[mechanism]]
+            if login.expires_ms is not None:
+                limits_ms.append(login.expires_ms - self._wall_ms())
+                if limits_ms[-1] <= 0:  # as in Kafka, the allowed clock skew does not prolong a session
+                    raise LoginError("the token has expired")
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min((ms / 1000 for ms in limits_ms if ms > 0), default=None)):
+                    await (
+                        self.tokens.until_changed(_basic(value)[0]) if login.is_token else asyncio.Future()
+                    )
+
+    def _scheme_of(self, listener: str, authorization: str | None) -> tuple[str, str]:
+        """The first mechanism of the listener for the scheme of a header, or nothing, and the rest of the header."""
+        scheme, _, value = trim(authorization or "").partition(" ")
+        return self._schemes(listener).get(scheme.capitalize(), ""), trim(value)
+
+    def _schemes(self, listener: str) -> dict[str, str]:
+        names = reversed(self.listeners[listener].names)
+        return {"Bearer" if name == OAUTHBEARER else "Basic": name for name in names}
+
+    async def _by_scheme(self, listener: str, mechanism: str, value: str) -> tuple[str, Login]:
+        """And the mechanism that has the user."""
+        if mechanism == OAUTHBEARER:
+            return mechanism, await self._by_bearer(listener, value)
+        if mechanism:
+            return await self._by_password(listener, *_basic(value))
+        expected = " or ".join(self._schemes(listener))
+        raise LoginError(f"Authentication failed: expected the header authorization: {expected}")
 
     def succeed(self, listener: str, mechanism: str, client_host: str, login: Login) -> None:
         self.successes[listener, mechanism] += 1

@@ -24,6 +24,9 @@ class Tokens:
         self._key = str(config.value("delegation.token.secret.key") or "").encode()
         self._interval_s = int(str(config.value("delegation.token.expiry.check.interval.ms"))) / 1000
         self.are_enabled = bool(self._key)
+        self._rows: object = None
+        self._have_changed = asyncio.Event()
+        controller.subscribe(self._on_image)
 
     def hmac_of(self, token_id: str) -> bytes:
         return hmac.digest(self._key, token_id.encode(), "sha512")
@@ -37,6 +40,18 @@ class Tokens:
         if token is None or not self.are_enabled or token.expiry_ms <= self._wall_ms():
             return None
         return Login(token.owner, is_token=True, expires_ms=token.expiry_ms)
+
+    async def until_changed(self, token_id: str) -> None:
+        """Returns when the token is renewed, given an earlier end, or removed."""
+        token = self._controller.image.tokens.get(token_id)
+        while self._controller.image.tokens.get(token_id) is token:
+            await self._have_changed.wait()
+
+    def _on_image(self, _delta: object, image: MetadataImage) -> None:
+        if image.tokens is not self._rows:
+            self._rows = image.tokens
+            self._have_changed.set()
+            self._have_changed.clear()
 
     async def remove_expired(self) -> None:
         """Runs until it is cancelled."""

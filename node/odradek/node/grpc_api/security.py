@@ -17,7 +17,7 @@ import grpc
 from odradek.node.app.logins import Login, LoginError
 from odradek.node.config import ConfigError
 from odradek.node.config.security import GRPC_LISTENER
-from odradek.node.grpc_api.refusal import refused
+from odradek.node.grpc_api.refusal import RefusalError, refused
 from odradek.node.services import Services
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -53,6 +53,15 @@ class GrpcSecurity:
         except LoginError as error:
             raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, str(error)) from None
         return login
+
+    async def until_refused(self, context: Any) -> RefusalError:
+        """Returns when the login of a stream holds no longer."""
+        header = dict(context.invocation_metadata()).get(AUTHORIZATION_KEY)
+        try:
+            await self._node.logins.watch_header(GRPC_LISTENER, header)
+        except LoginError:
+            message = "the login has expired, or holds no longer: open a new stream"
+            return refused(ErrorCode.SASL_AUTHENTICATION_FAILED, message)
 
     def _by_handshake(self, facts: Mapping[str, list[bytes]]) -> Login:
         tls = self._node.certificates.of(GRPC_LISTENER)

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import grpc
 import grpc.aio
@@ -19,7 +19,6 @@ from grpc_health.v1 import health, health_pb2
 
 from odradek.node.app.cluster import GRPC_LISTENER
 from odradek.node.app.context import RequestContext
-from odradek.node.app.logins import Login
 from odradek.node.config.listeners import format_address
 from odradek.node.grpc_api.large_messages import encode, long_lists
 from odradek.node.grpc_api.methods import Call, Method, Servicer, Shape
@@ -41,6 +40,11 @@ KEEPALIVE_MS: Final = 10_000
 again."""
 CALLS_MAX: Final = 50_000
 """At once, streams included; more are refused with RESOURCE_EXHAUSTED."""
+LATE_REQUEST_S = 1.0
+"""A client can begin a call and keep its request back. After so long, the login is checked again."""
+_FAULT: Final = "a fault in the node ended this call; the log of the node has the details"
+
+T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 
@@ -135,11 +139,8 @@ class GrpcServer:
         self._calls.add(task)
         call = None
         try:
-            call, login = await self._call(context)
-            stream = _Stream(self._transfers, method, call, context)
-            if login.expires_ms is None or method.shape is Shape.UNARY:
-                return await stream.serve()
-            return await _until_expiry(stream.serve(), login.expires_ms - self._node.wall_ms())
+            call = await self._call(context)
+            return await _Stream(self._transfers, self._security, method, call, context).serve()
         except RefusalError as refusal:
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
@@ -150,8 +151,7 @@ class GrpcServer:
             if isinstance(error, grpc.aio.InternalError) or context.cancelled() or context.done():
                 return None  # gRPC's way of saying that the client is gone
             log.exception("/%s/%s failed", service, method.name)
-            message = "a fault in the node ended this call; the log of the node has the details"
-            await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, message))
+            await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, _FAULT))
         finally:
             self._calls.discard(task)
             if call is not None and call.claim.size:  # gRPC sends the response later in this task
@@ -159,7 +159,7 @@ class GrpcServer:
             elif call is not None:
                 call.claim.release()
 
-    async def _call(self, context: Any) -> tuple[Call, Login]:
+    async def _call(self, context: Any) -> Call:
         metadata = dict(context.invocation_metadata() or ())
         peer = context.peer()
         client_host = _host_of(peer)
@@ -177,7 +177,7 @@ class GrpcServer:
         )
         remaining_s = context.time_remaining()
         deadline_s = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
-        return Call(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata), login
+        return Call(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata)
 
     def _options(self) -> list[tuple[str, Any]]:
         return [
@@ -195,24 +195,70 @@ class GrpcServer:
 
 
 class _Stream:
-    """`Stream` over a gRPC context."""
+    """`Stream` over a gRPC context. It ends with its login."""
 
-    def __init__(self, transfers: Transfers, method: Method, call: Call, context: Any) -> None:
+    def __init__(
+        self, transfers: Transfers, security: GrpcSecurity, method: Method, call: Call, context: Any
+    ) -> None:
         self._transfers = transfers
+        self._security = security
         self._method = method
         self._call = call
         self._context = context
         self._throttle = Throttle(call, method.name)
+        self._began_s = call.now_s()
+        self._refusal: RefusalError | None = None
+        self._interruptible: asyncio.Timeout | None = None
 
     async def serve(self) -> bytes | None:
         """The response. None if the method has written its responses."""
+        if self._method.shape is Shape.UNARY or not self._security.needs_login:
+            return await self._serve()
+        watching = asyncio.get_running_loop().create_task(self._watch_login())
+        try:
+            if self._method.shape is Shape.BIDIRECTIONAL:
+                return await self._unless_refused(self._serve)
+            return await self._serve()
+        finally:
+            watching.cancel()
+
+    async def _watch_login(self) -> None:
+        try:
+            self._refusal = await self._security.until_refused(self._context)
+        except Exception:  # the boundary of this task: a stream must not go on unchecked
+            log.exception("the login of a %s stream cannot be checked", self._method.name)
+            self._refusal = refused(ErrorCode.UNKNOWN_SERVER_ERROR, _FAULT)
+        if self._interruptible is not None:
+            self._interruptible.reschedule(0)
+
+    async def _unless_refused(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Cancels the work and raises RefusalError when the login ends."""
+        try:
+            if self._refusal is None:
+                async with asyncio.timeout(None) as self._interruptible:
+                    return await work()
+        except TimeoutError:
+            if self._refusal is None:
+                raise
+        finally:
+            self._interruptible = None
+        raise self._refusal
+
+    async def _serve(self) -> bytes | None:
         await self._throttle.begin()
         return await self._throttle.timed(self._respond())
 
-    async def _respond(self) -> bytes | None:
-        given = await self.read() if self._method.shape is Shape.UNARY else self
-        if given is None:
+    async def _sole_request(self) -> Any:
+        request = await self._read()
+        if request is None:
             raise invalid("the call ended before its request")
+        if self._security.needs_login and self._call.now_s() - self._began_s > LATE_REQUEST_S:
+            metadata = dict(self._context.invocation_metadata())
+            await self._security.identify(self._context, metadata, self._call.context.client_host)
+        return request
+
+    async def _respond(self) -> bytes | None:
+        given = await self._sole_request() if self._method.shape is Shape.UNARY else self
         response = await self._method.call(self._call, given)
         if response is None:
             return None
@@ -224,6 +270,11 @@ class _Stream:
         return data
 
     async def read(self) -> Any | None:
+        # PublishStream is refused between two requests, so that it can say how many records it has written.
+        is_between = self._method.shape is Shape.CLIENT_STREAM
+        return await (self._unless_refused(self._read) if is_between else self._read())
+
+    async def _read(self) -> Any | None:
         self._call.claim.release()
         await self._throttle.before_request()
         data = await self._context.read()
@@ -242,16 +293,6 @@ class _Stream:
             await self._context.write(response)
         finally:
             claim.release()
-
-
-async def _until_expiry(serving: Awaitable[bytes | None], left_ms: int) -> bytes | None:
-    try:
-        async with asyncio.timeout(left_ms / 1000) as expiry:
-            return await serving
-    except TimeoutError:
-        if not expiry.expired():
-            raise
-    raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, "the login has expired: open a new stream")
 
 
 async def _abort(task: asyncio.Task[Any], context: Any, refusal: RefusalError) -> None:

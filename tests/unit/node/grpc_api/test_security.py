@@ -97,8 +97,8 @@ async def test_a_stream_ends_when_its_login_expires(ca):
     async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:
         await broker.create_topic("t")
         node, metadata = broker._node._services, [("authorization", f"Bearer {token('root', 100)}")]
-        now_ms = node.wall_ms() + 99_700
-        node.wall_ms = lambda: now_ms
+        wall_ms = node.wall_ms
+        node.logins._wall_ms = lambda: wall_ms() + 99_700
         stream = record_service_pb2_grpc.RecordServiceStub(channel).Consume(metadata=metadata)
         await stream.write(pb.ConsumeRequest(subscribe={"topics": ["t"]}, credit=1))
 
