@@ -6,7 +6,7 @@ it, is the id for directories that are still empty. Variables that configure the
 those that Kubernetes sets for a service called kafka, stand for no setting. A few others stand for one
 indirectly: they name a file in /etc/kafka/secrets, or are arguments of the JVM or of `kafka-storage format`.
 
-A value is taken as it is; the image passes it through a properties file, where backslashes mean something.
+`backslashes` says how a value is read.
 """
 
 from __future__ import annotations
@@ -14,14 +14,19 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from typing import Final
 
+from odradek.node.config import jvm
+from odradek.node.config.backslashes import read_value
+from odradek.node.config.names import Note
 from odradek.node.config.origins import Given
 from odradek.node.config.providers import Provided, read_secret
 from odradek.proto.kafka.config_types import ConfigError
 
 CLUSTER_ID: Final = "odradek.cluster.id"
 _CLUSTER_IDS: Final = ("KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "CLUSTER_ID")
+_JAAS_FILE: Final = "odradek.sasl.jaas.file"
 
 SECRETS_DIR: Final = "/etc/kafka/secrets"
 #: Variables that name a file there: a key store, or a file that holds a password.
@@ -75,23 +80,42 @@ def variables_by_setting(environ: Mapping[str, str]) -> dict[str, str]:
     return found | plain
 
 
-def add_environment(given: dict[str, Given], environ: Mapping[str, str]) -> None:
+def add_environment(given: dict[str, Given], environ: Mapping[str, str]) -> list[Note]:
     """Puts the settings of the environment over those of a file. Raises `ConfigError`."""
+    notes = [Note(True, text) for text in jvm.warnings(environ)]
     for name, variable in variables_by_setting(environ).items():
-        given[name] = Given(environ[variable], variable)
-    _add_secret_files(given, environ)
-    for path in re.findall(r"-Djava\.security\.auth\.login\.config=+(\S+)", environ.get("KAFKA_OPTS", ""))[
-        -1:
-    ]:
-        given.setdefault(
-            "odradek.sasl.jaas.file", Given(path.strip("\"'").removeprefix("file:"), "KAFKA_OPTS")
-        )
+        given[name] = Given(_value(name, environ[variable], variable, notes), variable)
+    _add_secret_files(given, environ, notes)
     for voters in re.findall(r"--initial-controllers[=\s]+(\S+)", environ.get("STORAGE_FORMAT_ARGS", "")):
         without_directories = re.sub(r":[\w-]{22}(?=,|$)", "", voters.strip("\"'"))
         given.setdefault("controller.quorum.voters", Given(without_directories, "STORAGE_FORMAT_ARGS"))
+    return notes
 
 
-def _add_secret_files(given: dict[str, Given], environ: Mapping[str, str]) -> None:
+def _value(name: str, text: str, variable: str, notes: list[Note]) -> str:
+    value, note = read_value(name, text, variable)
+    if note is not None:
+        notes.append(note)
+    return value
+
+
+def add_jaas_file(given: dict[str, Given], properties: Mapping[str, Given]) -> list[Note]:
+    """Takes the JAAS file from the JVM's properties, unless a setting names one."""
+    if (argument := properties.get(jvm.JAAS_FILE)) is None:
+        return []
+    path = argument.text.lstrip("=").strip("\"'")
+    with suppress(KeyError):  # a listener that needs the file says that it cannot be read
+        path = jvm.expand(path, {name: one.text for name, one in properties.items()})
+    if path.startswith("file:"):
+        from urllib.parse import unquote
+
+        path = unquote(re.sub(r"^file:(//(localhost)?(?=/))?", "", path))
+    if given.setdefault(_JAAS_FILE, Given(path, argument.source)).text.strip() == path:
+        return []
+    return [Note(True, f"-D{jvm.JAAS_FILE} in {argument.source} has no effect beside {_JAAS_FILE}")]
+
+
+def _add_secret_files(given: dict[str, Given], environ: Mapping[str, str], notes: list[Note]) -> None:
     # The images look at these variables only for such a listener name. For others they count where nothing else does.
     is_needed = "SSL://" in environ.get("KAFKA_ADVERTISED_LISTENERS", "")
     asks_clients = "requ" in environ.get("KAFKA_SSL_CLIENT_AUTH", "")
@@ -100,9 +124,9 @@ def _add_secret_files(given: dict[str, Given], environ: Mapping[str, str]) -> No
         wins = is_needed and (asks_clients or "TRUSTSTORE" not in variable)
         if environ.get(variable) and (wins or (name not in given and os.path.exists(path))):
             try:
-                given[name] = Given(
-                    path if name.endswith("location") else Provided(read_secret(path)), variable
-                )
+                is_store = name.endswith("location")  # the images make variables of the passwords
+                text = path if is_store else Provided(_value(name, read_secret(path), path, notes))
+                given[name] = Given(text, variable)
             except ConfigError as error:
                 raise ConfigError(f"{variable}: {error}") from None
 

@@ -1,17 +1,19 @@
 """Single settings that are valid as text, and would silently do something else than the operator wants.
 
-Decides two things. What would keep clients out in Kafka and is not served here is refused: the node would be open to
+What would keep clients out in Kafka and is not served here is refused: the node would be open to
 all. An address or a path that cannot be meant as it is written is refused: clients would be told to connect to
 ${HOSTNAME}, or all nodes would be in a rack of that name. Everything that can be a host or a path is left alone.
+An entry of `super.users` that matches nobody is warned of.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from odradek.node.config.definitions import Support, definition_of
-from odradek.proto.kafka.config_types import ConfigError, InvalidValueError
+from odradek.proto.kafka.config_types import ConfigError, InvalidValueError, trim
 
 _ADDRESSES: Final = (
     "listeners",
@@ -43,6 +45,28 @@ _QUOTE: Final = r"^['\"‘’“”„«»]|['\"‘’“”„«»]$"
 _COMMENT: Final = r"(^|\s)#(?!\d)"
 #: [/a, /a;/b, /a:/b, "/a /b", file:///a
 _LIST_OR_URL: Final = r"^\[|;$|[:;\s]\s*/"
+#: What an entry of `super.users` should not have, with the reason. Commas alone are in the subjects of certificates.
+_SUPER_USERS: Final = (
+    (
+        r"(?i)(?<!\\)[,\s]\s*[\"']?User:",
+        "is one name: separate principals with semicolons, as in User:a;User:b",
+    ),
+    (r"^(?!User:)", "matches nobody: a principal begins with User:"),
+    (r"^User:\*$", "is no wildcard here: name each principal"),
+    (r"^User:\s", "has a space at the start of its name"),
+    (r"^User:[^=]*,", "is one name: separate principals with semicolons, as in User:a;User:b"),
+    (
+        r"(?<!\\),(\s+[A-Za-z]+=|$)",
+        "matches no certificate: a subject has no space behind a comma, and no comma at its end",
+    ),
+)
+
+
+def doubts_about_super_users(text: str) -> Iterator[str]:
+    """A warning for each entry that is most likely nobody's principal. Kafka starts with all of them."""
+    for entry in filter(None, map(trim, text.split(";"))):
+        if why := next((why for pattern, why in _SUPER_USERS if re.search(pattern, entry)), None):
+            yield f"'{entry}' in super.users {why}"
 
 
 def check_intent(name: str, text: str) -> None:

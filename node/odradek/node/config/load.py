@@ -10,8 +10,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from odradek.node.config import jvm
 from odradek.node.config.definitions import definition_of, is_password
-from odradek.node.config.environment import add_environment, refuse_bitnami_security
+from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
+from odradek.node.config.intent import doubts_about_super_users
 from odradek.node.config.listeners import Listener, format_address, parse_address
 from odradek.node.config.names import Note, notes_on_names
 from odradek.node.config.node_config import NodeConfig
@@ -59,9 +61,11 @@ def load_config(
     notes: list[Note] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
-    add_environment(given, environ)
+    notes += add_environment(given, environ)
+    properties = jvm.read_arguments(environ)
     assigned = parse_assignments(assignments)
     given |= {name: Given(text, "--set") for name, text in assigned.items()}
+    notes += add_jaas_file(given, properties)
     try:
         notes += _fill_in(given, environ)
         if data is not None:
@@ -83,7 +87,9 @@ def load_config(
             settings[GRPC_LISTENER] = _beside(NodeConfig(settings).client_listeners)
             # The default port may be taken: a second node on this machine starts all the same.
             settings.setdefault("odradek.grpc.required", "false")
-        config = NodeConfig(settings)
+        config = NodeConfig(settings, jvm={name: one.text for name, one in properties.items()})
+        if any(protocol.endswith("SSL") for protocol in _protocols_in_use(config)):
+            jvm.refuse_revocation(properties)
         _check_locale(config)
         refuse_bitnami_security([one.protocol for one in config.listeners], environ)
     except ConfigError as error:
@@ -97,7 +103,14 @@ def load_config(
     notes.extend(Note(True, with_places(text, given)) for text in _unreachable(config))
     notes.extend(Note(True, with_places(text, given)) for text in _unusual_spaces(settings))
     notes.extend(_followed(config))
-    return Loaded(config, tuple(notes), given)
+    doubts = doubts_about_super_users(settings.get("super.users", ""))
+    notes.extend(Note(True, with_places(text, given)) for text in doubts)
+    return Loaded(config, tuple(notes), given | {f"-D{name}": one for name, one in properties.items()})
+
+
+def _protocols_in_use(config: NodeConfig) -> list[str]:
+    names = [*(one.name for one in config.listeners), *config.controller_listener_names, *OWN_LISTENERS]
+    return [config.security_of(name).protocol for name in names]
 
 
 def _fill_in(given: dict[str, Given], environ: Mapping[str, str]) -> Iterator[Note]:
@@ -106,7 +119,8 @@ def _fill_in(given: dict[str, Given], environ: Mapping[str, str]) -> Iterator[No
     for name in filter(definition_of, settings):
         text = fill_in(name, settings, environ)
         given[name] = given[name]._replace(text=text)
-        if re.search(REFERENCE, text) and not isinstance(text, Provided):
+        has_placeholder = is_password(name) and re.search(r"\$\{[\w.-]+\}", settings[name])
+        if has_placeholder or (re.search(REFERENCE, text) and not isinstance(text, Provided)):
             warning = f"{name} is used as written: its ${{...}} names no provider of {PROVIDERS}"
             yield Note(True, with_places(warning, given))
 

@@ -48,7 +48,7 @@ def read_properties(text: str) -> Iterator[Property]:
         match = re.match(_NAME, line)
         assert match is not None, line
         try:
-            yield Property(_unescape(match[1].strip(_UNSEEN)), _unescape(line[match.end() :]), number)
+            yield Property(unescape(match[1].strip(_UNSEEN)), unescape(line[match.end() :]), number)
         except ConfigError as error:
             raise ConfigError(f"line {number}: {error}") from None
 
@@ -87,7 +87,8 @@ def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
         yield first, pending
 
 
-def _unescape(text: str) -> str:
+def unescape(text: str) -> str:
+    """A name or a value without its escapes. Raises `ConfigError` for a malformed \\u escape."""
     if "\\" not in text:
         return text
     text = re.sub(_ESCAPE, _replacement, text)

@@ -66,7 +66,8 @@ def _look_up(
 ) -> str:
     kind = settings.get(f"{prefix}.class", "").strip().removeprefix(_PACKAGE)
     if kind not in (_FILE, _DIRECTORY, _VARIABLE):
-        raise ConfigError(f"{prefix}.class must be {_PACKAGE}{_FILE}, {_DIRECTORY} or {_VARIABLE}")
+        plugin = f": Odradek cannot load the Java class {kind}" if kind else ""
+        raise ConfigError(f"{prefix}.class must be {_PACKAGE}{_FILE}, {_DIRECTORY} or {_VARIABLE}{plugin}")
     if bool(path) == (kind == _VARIABLE):
         raise ConfigError(f"{kind} takes {'a variable without a path' if path else 'a path and a key'}")
     if kind == _VARIABLE:

@@ -1,6 +1,7 @@
 """The security protocol of a listener, and its `ssl.*` and `sasl.*` settings.
 
-As in Kafka, `listener.name.NAME.MECHANISM.x` counts before `listener.name.NAME.x`, and that before `x`.
+As in Kafka, `listener.name.NAME.MECHANISM.x` counts before `listener.name.NAME.x`, and that before `x`. A listener
+without a trust store has that of `-Djavax.net.ssl.trustStore`.
 
 The gRPC and HTTP listeners are called GRPC and HTTP in `listener.security.protocol.map`. One that is not named there
 is secured like the strictest listener for clients, so that it cannot be left open by mistake. The inter-broker
@@ -13,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from odradek.node.config.definitions import LISTENER_PREFIX
+from odradek.node.config.jvm import TRUST_STORE
 from odradek.proto.kafka.config_types import ConfigValue, format_value
 
 if TYPE_CHECKING:
@@ -26,6 +28,7 @@ OWN_LISTENERS: Final = (GRPC_LISTENER, HTTP_LISTENER)
 class ListenerSecurity:
     def __init__(self, config: NodeConfig, name: str) -> None:
         self._config = config
+        self.jvm = config.jvm
         self.name = name
         self.names = [name]
         """Its own, and that of the listener whose settings it takes."""
@@ -56,12 +59,25 @@ class ListenerSecurity:
 
     def name_of(self, setting: str, mechanism: str = "") -> str:
         """The name under which the operator has set it for this listener, for messages."""
+        if setting in TRUST_STORE and self._has_trust_store_of_jvm():
+            return f"-D{TRUST_STORE[setting]}"
+        return self._name_of(setting, mechanism)
+
+    def _has_trust_store_of_jvm(self) -> bool:
+        own = ("ssl.truststore.location", "ssl.truststore.certificates")
+        is_named = bool(self._config.jvm.get(TRUST_STORE[own[0]]))
+        return is_named and not any(self._config.value(self._name_of(setting)) for setting in own)
+
+    def _name_of(self, setting: str, mechanism: str = "") -> str:
         own = [f"{mechanism.lower()}.{setting}", setting] if mechanism else [setting]
         names = (f"{LISTENER_PREFIX}{listener.lower()}.{rest}" for listener in self.names for rest in own)
         return next((name for name in names if self._config.is_set(name)), setting)
 
     def value(self, setting: str, mechanism: str = "") -> ConfigValue:
-        return self._config.value(self.name_of(setting, mechanism))
+        name = self.name_of(setting, mechanism)
+        if name.startswith("-D"):
+            return self._config.jvm.get(name[2:]) or self._config.default_text(setting)
+        return self._config.value(name)
 
     def text(self, setting: str, mechanism: str = "") -> str:
         """Empty if it has no value. A password stays a `Secret`."""

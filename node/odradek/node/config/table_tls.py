@@ -38,7 +38,7 @@ ROWS: tuple[tuple[str, str, str | None, str, str, str], ...] = (
     ("ssl.truststore.certificates", "PASSWORD", None, "", "mb+",
      "The trusted certificates in PEM, instead of a file."),
     ("ssl.truststore.location", "STRING", None, "", "mb+",
-     "The file with the trusted certificates; without it the system's authorities are trusted."),
+     "The file with the trusted certificates; without it, that of -Djavax.net.ssl.trustStore or of the system."),
     ("ssl.truststore.password", "PASSWORD", None, "", "mb+", "Opens the trust store."),
     ("ssl.truststore.type", "STRING", "JKS", "", "mb+", "JKS, PKCS12 or PEM."),
 )  # fmt: skip

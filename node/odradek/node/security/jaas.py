@@ -1,103 +1,45 @@
-"""The settings of a listener's SASL mechanisms that have Java's form: JAAS entries and the names of classes.
-
-An error names the place and what was expected there, never the text, which has passwords.
-"""
+"""The settings of a listener's SASL mechanisms that have Java's form: JAAS entries and the names of classes."""
 
 from __future__ import annotations
 
+import logging
 import re
-from dataclasses import dataclass, field
 from typing import Final
 
-from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.properties import is_damaged
+from odradek.node.config import ConfigError, NodeConfig, jaas_syntax, jvm
+from odradek.node.config.jaas_syntax import Entry
 from odradek.node.config.security import ListenerSecurity
 from odradek.proto import text_files
+from odradek.proto.kafka.config_types import split_list
 
 _SETTING: Final = "sasl.jaas.config"
 _FILE: Final = "odradek.sasl.jaas.file"
-_FLAGS: Final = ("required", "requisite", "sufficient", "optional")
-_TOKEN: Final = (
-    r"(?as)\s+|//[^\n]*|#[^\n]*|/\*.*?\*/"
-    r"""|(?P<quoted>"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*')|(?P<word>[^\s=;{}"'/#]+)|(?P<sign>.)"""
-)
-_ESCAPES: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
+_PACKAGE: Final = "org.apache.kafka.common.security."
+_MODULES: Final = {
+    "PlainLoginModule": _PACKAGE + "plain.PlainLoginModule",
+    "ScramLoginModule": _PACKAGE + "scram.ScramLoginModule",
+    "OAuthBearerLoginModule": _PACKAGE + "oauthbearer.OAuthBearerLoginModule",
+    "Krb5LoginModule": "com.sun.security.auth.module.Krb5LoginModule",
+}
+"""Those that are no plugin, by their short name."""
 
-
-@dataclass(frozen=True, slots=True)
-class Entry:
-    module: str
-    """The class without its package."""
-    options: dict[str, str] = field(repr=False)
-
-
-class _Reader:
-    def __init__(self, text: str, source: str) -> None:
-        self._text = text = re.sub(r"\r\n?", "\n", text)
-        self._source = source
-        self._tokens = [token for token in re.finditer(_TOKEN, text) if token.lastgroup][::-1]
-
-    def sections(self) -> dict[str, list[Entry]]:
-        sections: dict[str, list[Entry]] = {}
-        while self._tokens:
-            entries = sections[self._value("the name of a section")] = []
-            self._expect("{")
-            while not self._skip("}"):
-                entries.append(self._entry())
-            self._expect(";")
-        return sections
-
-    def sole_entry(self) -> Entry:
-        entry = self._entry()
-        if self._tokens:
-            raise self._error("the end after one login module")
-        return entry
-
-    def _entry(self) -> Entry:
-        entry = Entry(self._value("the class of a login module").rpartition(".")[2], {})
-        if not any(map(self._skip, _FLAGS)):
-            raise self._error(f"one of {', '.join(_FLAGS)}")
-        while not self._skip(";"):
-            name = self._value("an option or ;")
-            self._expect("=")
-            entry.options[name] = self._value("a value in quotes")
-        return entry
-
-    def _value(self, expected: str) -> str:
-        if not self._tokens or self._tokens[-1]["sign"]:
-            raise self._error(expected)
-        if is_damaged(self._tokens[-1][0]):
-            raise self._error("text in UTF-8")
-        token = self._tokens.pop()
-        return token["word"] or re.sub(r"(?s)\\([0-3][0-7]{2}|[0-7]{1,2}|.)", _unescaped, token[0][1:-1])
-
-    def _skip(self, text: str) -> bool:
-        return bool(self._tokens and self._tokens[-1][0].lower() == text and self._tokens.pop())
-
-    def _expect(self, sign: str) -> None:
-        if not self._skip(sign):
-            raise self._error(sign)
-
-    def _error(self, expected: str) -> ConfigError:
-        place = "at the end"
-        if self._tokens:
-            lines = self._text[: self._tokens[-1].start()].split("\n")
-            place = f"in line {len(lines)}, column {len(lines[-1]) + 1}"
-        return ConfigError(f"{self._source}: expected {expected} {place}")
+log = logging.getLogger(__name__)
 
 
 def entries_of(config: NodeConfig, listener: str, mechanism: str) -> list[Entry]:
     """Those of the mechanism's login module. Raises ConfigError.
 
     The setting for the listener and the mechanism counts first, then the file. A setting without the mechanism in its
-    name, which Kafka ignores, counts last.
+    name, which Kafka ignores, counts last. As in Kafka, `${name}` is filled in only in the file.
     """
     security = config.security_of(listener)
     name, text = security.name_of(_SETTING, mechanism), security.text(_SETTING, mechanism)
-    entries = [] if text and name.endswith(f".{mechanism.lower()}.{_SETTING}") else _of_file(config, security)
-    if text and not entries:
-        entries = [_Reader(text, name).sole_entry()]
-    return [entry for entry in entries if entry.module == _module_of(mechanism)]
+    source = f"{_FILE}={config.value(_FILE)}"
+    is_own = text and name.endswith(f".{mechanism.lower()}.{_SETTING}")
+    of_file = [] if is_own else _section(config, security, source)
+    if text and not of_file:
+        return _served([jaas_syntax.sole_entry(text, name)], config, mechanism, name)
+    return [_filled(entry, config, source) for entry in _served(of_file, config, mechanism, source)]
 
 
 def missing(listener: str, mechanism: str, what: str) -> ConfigError:
@@ -109,33 +51,67 @@ def missing(listener: str, mechanism: str, what: str) -> ConfigError:
 
 
 def kafka_class(security: ListenerSecurity, setting: str, mechanism: str, served: tuple[str, ...]) -> str:
-    """The class that the setting names, without its package; empty for none. Raises ConfigError for a plugin."""
+    """The class that the setting names, without its package; empty for none. Raises ConfigError for a plugin.
+
+    `served` has the names below the package of Kafka's security classes.
+    """
     name = security.text(setting, mechanism)
-    short = name.rpartition(".")[2]
-    if name and not (name.startswith("org.apache.kafka.common.security.") and short in served):
+    if name and name not in (_PACKAGE + one for one in served):
         raise ConfigError(
-            f"{security.name_of(setting, mechanism)}={name}: Odradek cannot load Java classes, and of Kafka's own"
-            f" it serves {', '.join(served)}"
+            f"{security.name_of(setting, mechanism)}={name}: Odradek cannot load Java classes, and of those in"
+            f" {_PACKAGE[:-1]} it serves {', '.join(served)}"
         )
-    return short
+    return name.rpartition(".")[2]
 
 
-def _of_file(config: NodeConfig, security: ListenerSecurity) -> list[Entry]:
+def _section(config: NodeConfig, security: ListenerSecurity, source: str) -> list[Entry]:
     path = config.value(_FILE)
     if not path:
         return []
     try:
-        text = text_files.read(str(path))
+        sections = jaas_syntax.sections(text_files.read(str(path)), source)
     except OSError as error:
         raise ConfigError(f"{_FILE}: cannot read {path}: {error.strerror}") from None
-    sections = _Reader(text, f"{_FILE}={path}").sections()
     names = [*(f"{name.lower()}.KafkaServer" for name in security.names), "KafkaServer"]
     return next((sections[name] for name in names if name in sections), [])
 
 
+def _served(entries: list[Entry], config: NodeConfig, mechanism: str, source: str) -> list[Entry]:
+    """Those of Kafka's module for the mechanism. A plugin in its place is refused, and one beside it is warned of."""
+    wanted = _MODULES[_module_of(mechanism)]
+    classes = [_MODULES.get(entry.module, entry.module) for entry in entries]
+    for module in classes:
+        _check_allowed(module, config, source)
+        if module not in _MODULES.values():
+            problem = f"{source} has the login module {module}, but Odradek cannot load Java classes"
+            if wanted not in classes:
+                raise ConfigError(f"{problem}: for {mechanism} it serves {wanted}")
+            log.warning("%s: for %s only %s counts", problem, mechanism, wanted)
+    return [entry for entry, module in zip(entries, classes, strict=True) if module == wanted]
+
+
+def _check_allowed(module: str, config: NodeConfig, source: str) -> None:
+    """As in Kafka, the list of allowed modules replaces that of the others."""
+    limit = jvm.ALLOWED_MODULES if jvm.ALLOWED_MODULES in config.jvm else jvm.DISALLOWED_MODULES
+    if (module in split_list(config.jvm.get(limit, ""))) != (limit == jvm.ALLOWED_MODULES):
+        raise ConfigError(f"{source} has the login module {module}, which -D{limit} does not allow")
+
+
+def _filled(entry: Entry, config: NodeConfig, source: str) -> Entry:
+    options = {}
+    for option, text in entry.options.items():
+        try:
+            options[option] = jvm.expand(text, config.jvm)
+        except KeyError as error:
+            # Inside a longer value, it may be a part of a password that only looks like a placeholder.
+            name = error.args[0] if re.fullmatch(r"\$\{[\w.-]+\}", text) else "NAME"
+            raise ConfigError(
+                f"{source}: ${{{name}}} in the option {option} has no value: add -D{name}=VALUE to KAFKA_OPTS"
+            ) from None
+        if text and not options[option]:
+            raise ConfigError(f"{source}: {text} in the option {option} is empty")
+    return Entry(entry.module, options)
+
+
 def _module_of(mechanism: str) -> str:
     return {"PLAIN": "Plain", "OAUTHBEARER": "OAuthBearer"}.get(mechanism, "Scram") + "LoginModule"
-
-
-def _unescaped(escape: re.Match[str]) -> str:
-    return chr(int(escape[1], 8)) if escape[1][0] in "01234567" else _ESCAPES.get(escape[1], escape[1])

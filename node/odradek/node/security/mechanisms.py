@@ -13,10 +13,15 @@ from odradek.node.security.sasl import OAUTHBEARER, PLAIN, SERVED
 if TYPE_CHECKING:
     from odradek.node.security.jwks import SignedTokens
 
-_SIGNED: Final = "OAuthBearerValidatorCallbackHandler"
 _UNSECURED: Final = "OAuthBearerUnsecuredValidatorCallbackHandler"
-_HANDLERS: Final = ("PlainServerCallbackHandler", "ScramServerCallbackHandler", _SIGNED, _UNSECURED)
-_VALIDATORS: Final = ("DefaultJwtValidator", "BrokerJwtValidator")
+_HANDLERS: Final = (
+    "plain.internals.PlainServerCallbackHandler",
+    "scram.internals.ScramServerCallbackHandler",
+    "oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",  # before Kafka 4.0
+    f"oauthbearer.internals.unsecured.{_UNSECURED}",
+)
+_VALIDATORS: Final = ("oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator")
 _JWKS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
 
 log = logging.getLogger(__name__)
@@ -32,7 +37,12 @@ class Mechanisms:
             for name in self.names
         }
         self.scram = [scram.MECHANISMS[name] for name in self.names if name in scram.MECHANISMS]
-        self.passwords = _passwords(config, listener) if PLAIN in self.names else {}
+        for mechanism in filter(scram.MECHANISMS.__contains__, self.names):
+            try:
+                jaas.entries_of(config, listener, mechanism)
+            except ConfigError as error:
+                log.warning("%s. The users of %s are those of the metadata log", error, mechanism)
+        self.passwords = _passwords(config, listener, self.names) if PLAIN in self.names else {}
         self.bearer = _bearer(config, listener, handlers[OAUTHBEARER]) if OAUTHBEARER in self.names else None
         self.session_ms_max = {
             name: int(security.text("connections.max.reauth.ms", name) or 0) for name in self.names
@@ -60,10 +70,13 @@ def _enabled(config: NodeConfig, listener: str) -> list[str]:
     return served
 
 
-def _passwords(config: NodeConfig, listener: str) -> dict[str, str]:
+def _passwords(config: NodeConfig, listener: str, enabled: list[str]) -> dict[str, str]:
     entries = jaas.entries_of(config, listener, PLAIN)
     if not entries:
-        raise jaas.missing(listener, PLAIN, 'with user_NAME="PASSWORD" for each user')
+        missing = jaas.missing(listener, PLAIN, 'with user_NAME="PASSWORD" for each user')
+        if enabled == [PLAIN]:
+            raise missing
+        log.warning("%s. Until then PLAIN lets nobody in", missing)
     return {
         name.removeprefix("user_"): password
         for entry in reversed(entries)

@@ -20,19 +20,20 @@ from odradek.node.security.sasl import OAUTHBEARER, PLAIN, SERVED, LoginError
 from odradek.proto import text_files
 
 _CLASSES: Final = {
-    "sasl.login.class": ("DefaultLogin", "OAuthBearerRefreshingLogin"),
+    "sasl.login.class": ("authenticator.DefaultLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"),
     "sasl.client.callback.handler.class": (
-        "SaslClientCallbackHandler",
-        "OAuthBearerSaslClientCallbackHandler",
+        "authenticator.SaslClientCallbackHandler",
+        "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
     ),
     "sasl.login.callback.handler.class": (
-        "OAuthBearerLoginCallbackHandler",
-        "OAuthBearerUnsecuredLoginCallbackHandler",
+        "oauthbearer.OAuthBearerLoginCallbackHandler",
+        "oauthbearer.secured.OAuthBearerLoginCallbackHandler",  # before Kafka 4.0
+        "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
     ),
     "sasl.oauthbearer.jwt.retriever.class": (
-        "DefaultJwtRetriever",
-        "ClientCredentialsJwtRetriever",
-        "FileJwtRetriever",
+        "oauthbearer.DefaultJwtRetriever",
+        "oauthbearer.ClientCredentialsJwtRetriever",
+        "oauthbearer.FileJwtRetriever",
     ),
 }
 _TOKEN_URL: Final = "sasl.oauthbearer.token.endpoint.url"

@@ -11,10 +11,11 @@ from urllib.parse import urlsplit
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config import ConfigError, NodeConfig, jvm
 from odradek.node.config.security import ListenerSecurity
 from odradek.node.security.sasl import OAUTHBEARER
 from odradek.node.security.stores import read_trusted
+from odradek.proto.kafka.config_types import split_list
 
 _TIMEOUT_MS: Final = 10_000
 _BYTES_MAX: Final = 1024 * 1024
@@ -33,9 +34,11 @@ class Endpoint:
             raise ConfigError(
                 f"{self.setting}: expected a URL with https:, http: or file:, without a user"
             ) from None
+        if {self._url, "*"}.isdisjoint(split_list(security.jvm.get(jvm.ALLOWED_URLS, "*"))):
+            raise ConfigError(f"{self.setting}={self._url} is not among those of -D{jvm.ALLOWED_URLS}")
         self.is_file = parts.scheme == "file"
         self._timeout_s = int(security.text("sasl.login.read.timeout.ms", OAUTHBEARER) or _TIMEOUT_MS) / 1000
-        self._trust = _trust(options) if parts.scheme == "https" else None
+        self._trust = _trust(options, security.jvm) if parts.scheme == "https" else None
 
     def read(self, form: bytes | None = None, authorization: str = "") -> bytes:
         """Blocks. Raises OSError."""
@@ -54,13 +57,14 @@ class Endpoint:
         return body
 
 
-def _trust(options: Mapping[str, str]) -> ssl.SSLContext:
-    """The authorities of the system, unless the options name a trust store."""
-    store = NodeConfig({name: text for name, text in options.items() if name.startswith("ssl.truststore.")})
+def _trust(options: Mapping[str, str], properties: Mapping[str, str]) -> ssl.SSLContext:
+    """The authorities of the system, unless the options or the JVM's properties name a trust store."""
+    settings = {name: text for name, text in options.items() if name.startswith("ssl.truststore.")}
+    store = NodeConfig(settings, jvm=properties)
     try:
         trusted = read_trusted(store.security_of("PLAINTEXT"))
     except ConfigError as error:
-        raise ConfigError(f"the JAAS option {error}") from None
+        raise ConfigError(f"the trust store for the OAuth provider: {error}") from None
     return ssl.create_default_context(
         cadata=b"".join(one.public_bytes(Encoding.DER) for one in trusted) or None
     )

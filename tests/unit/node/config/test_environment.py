@@ -212,14 +212,12 @@ def test_key_stores_and_their_passwords_are_files_among_the_secrets(
     assert "ssl.keystore.password" not in config.written()
 
 
-def test_arguments_of_the_jvm_and_of_the_format_step_that_are_settings():
+def test_arguments_of_the_format_step_that_are_settings():
     environ = {
-        "KAFKA_OPTS": "-Xss1m -Djava.security.auth.login.config=/etc/kafka/jaas.conf -Da=b",
         "STORAGE_FORMAT_ARGS": "--initial-controllers 1@a:9093:HuwpaoxFHE2B-Yj6GvZ1Tw,2@b:9093:3F8JcoXA2wdo2wrJ8PZUQQ",
     }
     given = {}
     environment.add_environment(given, environ)
     assert {name: one.text for name, one in given.items()} == {
-        "odradek.sasl.jaas.file": "/etc/kafka/jaas.conf",
         "controller.quorum.voters": "1@a:9093,2@b:9093",
     }

@@ -2,6 +2,7 @@
 
 import pytest
 
+from odradek.node.config import load_config
 from odradek.node.config.identity import claim_directories
 from odradek.node.config.intent import check_intent
 from odradek.node.config.node_config import NodeConfig
@@ -179,3 +180,23 @@ def test_nothing_is_written_to_a_directory_of_something_else():
     with pytest.raises(ConfigError, match=r"usr is not empty \(bin\)"):
         claim_directories(disk, ["usr"], node_id=1)
     assert disk.listdir("usr") == ["bin"]
+
+
+@pytest.mark.parametrize(
+    ("users", "said"),
+    [
+        ("User:a,User:b", "with semicolons"),
+        ("User:a;User:CN=b,O=c, user:d", "with semicolons"),
+        ("User:a User:b", "with semicolons"),
+        ("User:a,b", "with semicolons"),
+        ("user:a", "begins with User:"),
+        ("User:*", "no wildcard"),
+        ("User: a", "has a space"),
+        ("User:CN=a, O=b", "no space behind a comma"),
+        (r"User:CN=a,OU=User:b,O=Doe\, x=y; User:Jo Doe;", None),
+    ],
+)
+def test_super_users_that_match_nobody_are_warned_of(users, said):
+    loaded = load_config(assignments=[f"super.users={users}"])
+    assert [note.is_warning and said in note.text for note in loaded.notes] == ([True] if said else [])
+    assert loaded.config.value("super.users") == users

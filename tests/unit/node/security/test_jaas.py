@@ -51,7 +51,13 @@ def test_the_setting_counts_before_the_listeners_section_and_that_before_the_com
         ({SETTING: f"{PLAIN} user_a=x hunter2;"}, "expected ="),
         ({SETTING: 'PlainLoginModule hunter2="x";'}, "expected one of required"),
         ({SETTING: f'{PLAIN} a="hunter2"; {PLAIN};'}, "the end after one login module"),
-        ({SETTING: 'com.example.LdapLoginModule required a="hunter2";'}, "needs a PlainLoginModule"),
+        (
+            {SETTING: 'com.example.LdapLoginModule required a="hunter2";'},
+            "module com.example.LdapLoginModule",
+        ),
+        ({SETTING: 'com.example.PlainLoginModule required user_a="hunter2";'}, "cannot load Java classes"),
+        ({SETTING: f'{SCRAM} a="hunter2";'}, "needs a PlainLoginModule"),
+        (UNSECURED | {HANDLER: f"{KAFKAS}.mine.OAuthBearerUnsecuredValidatorCallbackHandler"}, "cannot load"),
         ({}, SETTING),
         ({"odradek.sasl.jaas.file": "/nowhere/jaas.conf"}, "cannot read /nowhere/jaas.conf"),
         ({"sasl.enabled.mechanisms": "GSSAPI"}, "sasl.enabled.mechanisms is GSSAPI"),
@@ -107,3 +113,21 @@ def test_files_of_other_editors(tmp_path, encoding, line_end):
     file.write_bytes(text.replace("PASSWORD", "ä").encode("latin-1"))
     with pytest.raises(ConfigError, match=r"jaas\.conf: expected text in UTF-8 in line 3"):
         passwords({"odradek.sasl.jaas.file": str(file)})
+
+
+def test_plain_without_users_beside_another_mechanism_lets_nobody_in(caplog):
+    assert passwords({"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256"}) == {}
+    assert "PLAIN lets nobody in" in caplog.text
+
+
+def test_a_plugin_that_no_login_depends_on_is_warned_of(tmp_path, caplog):
+    others = (
+        'acme.PlainLoginModule required user_b="b"; com.sun.security.auth.module.Krb5LoginModule required;'
+    )
+    (tmp_path / "jaas").write_text(f'KafkaServer {{ {others} {PLAIN} user_a="a"; }};')
+    assert passwords({"odradek.sasl.jaas.file": str(tmp_path / "jaas")}) == {"a": "a"}
+    passwords(
+        {"sasl.enabled.mechanisms": "SCRAM-SHA-512", "sasl.jaas.config": "acme.ScramLoginModule required;"}
+    )
+    assert "acme.PlainLoginModule" in caplog.text and "acme.ScramLoginModule" in caplog.text
+    assert "Krb5" not in caplog.text

@@ -1,0 +1,91 @@
+r"""What the backslashes in a `KAFKA_*` variable mean. Pure.
+
+Kafka's images write a variable into a properties file, so compose files have `\\w` for `\w`. Others write the value as
+it is meant. The whole value gets one of the two readings: that which makes sense, and Kafka's if both do.
+docs/operations.md has the rule for operators.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from odradek.node.config import jaas_syntax
+from odradek.node.config.definitions import is_password, plain_name
+from odradek.node.config.names import Note
+from odradek.node.config.properties import unescape
+from odradek.node.config.providers import REFERENCE
+from odradek.proto.kafka.config_types import ConfigError
+
+_JAAS: Final = "sasl.jaas.config"
+_RULES: Final = "ssl.principal.mapping.rules"
+_ESCAPE: Final = r"\\(u[0-9a-fA-F]{4}|\r?\n[ \t\f]*|.|\Z)"
+#: What writers of properties put behind a backslash. A tab or a line end is no part of a password, name or path.
+_USUAL: Final = r"u....|[\\ :=#!]"
+#: Two backslashes and a letter in a rule's pattern. As written it matches nothing: no subject has such a pair.
+_ESCAPED_CLASS: Final = r"(?<!\\)(\\\\)+[A-Za-z](?![^/]*/[LU]?\s*(,|\Z))"
+#: What looks like an escape and is none: a backslash in a rule's replacement, and in a subject as Java writes it.
+_ONLY_WRITTEN: Final = {
+    _RULES: r"(?<!\\)\\\\(\$\d|[A-Za-z])",
+    "super.users": r"(?<!\\)=(\\ |[^;]*(?<!\\)\\[=#])",
+}
+_BETWEEN_ELEMENTS: Final = r"[,;] *\\n"
+
+
+def read_value(name: str, text: str, variable: str) -> tuple[str, Note | None]:
+    """The value of a setting, and a note if the other reading may be meant. Raises `ConfigError`."""
+    escapes = re.findall(_ESCAPE, text)
+    is_continued = any("\n" in one for one in escapes)
+    if not escapes or (name.startswith("odradek.") and not is_continued):  # Kafka has no reading of those
+        return text, None
+    try:
+        escaped = unescape(re.sub(_ESCAPE, lambda one: "" if "\n" in one[1] else one[0], text))
+    except ConfigError as error:
+        if is_continued:
+            raise ConfigError(f"{variable}: {error}") from None
+        return text, _as_written(variable)
+    setting = plain_name(name)
+    if "-----BEGIN" in text:
+        return escaped, None
+    if setting == _JAAS and not is_continued and _is_entry(text) != _is_entry(escaped):
+        return (text, _as_written(variable)) if _is_entry(text) else (escaped, None)
+    if is_continued or _is_only_escaped(setting, text):
+        drops = any(re.fullmatch(r"[^\\ :=#!tnrf\"\n]", one) for one in escapes)
+        return escaped, _as_escapes(variable) if drops else None
+    if not all(re.fullmatch(_USUAL, one) for one in escapes) or _is_only_written(setting, text, escaped):
+        return text, _as_written(variable)
+    return escaped, _as_escapes(variable) if any(len(one) == 1 for one in escapes) else None
+
+
+def _is_entry(text: str) -> bool:
+    try:
+        jaas_syntax.sole_entry(re.sub(REFERENCE, "x", text), _JAAS)
+    except ConfigError:
+        return False
+    return True
+
+
+def _is_only_escaped(setting: str, text: str) -> bool:
+    if setting == _RULES and re.search(_ESCAPED_CLASS, text):
+        return True
+    return not is_password(setting) and re.search(_BETWEEN_ELEMENTS, text) is not None
+
+
+def _is_only_written(setting: str, text: str, escaped: str) -> bool:
+    if setting == _JAAS:  # it has escapes of its own: "a\\b" would lose its backslash in the second step
+        return any(one not in ("\\", '"', "'") for one in re.findall(_ESCAPE, escaped))
+    return setting in _ONLY_WRITTEN and re.search(_ONLY_WRITTEN[setting], text) is not None
+
+
+def _as_written(variable: str) -> Note:
+    return Note(
+        False, f"the backslashes of {variable} count as written; Kafka's images would read them as escapes"
+    )
+
+
+def _as_escapes(variable: str) -> Note:
+    return Note(
+        True,
+        f"the backslashes of {variable} are read as escapes, as by Kafka's images: two are one, and a single one"
+        " is dropped. Write \\u005c for each backslash that the value has",
+    )
