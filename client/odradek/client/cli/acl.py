@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli import exits
+from odradek.client.cli import exits, objections
 from odradek.client.cli.commands import CommandParser, Verbs, completes, open_admin, say, show_rows
 from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.objections import Objection
 from odradek.client.cli.quantities import counted
 
 if TYPE_CHECKING:
@@ -26,6 +28,17 @@ _RESOURCES: Final = {
     "delegation_token": "",
 }
 """With what completes their names."""
+_CONFIGS: Final = ("describe_configs", "alter_configs")
+_CHECKED: Final = {
+    "topic": ("read", "write", "create", "delete", "alter", "describe", *_CONFIGS),
+    "group": ("read", "delete", "describe", *_CONFIGS),
+    "transactional_id": ("write", "describe", "two_phase_commit"),
+    "user": ("create_tokens", "describe_tokens"),
+    "delegation_token": ("describe",),
+    "cluster": ("create", "delete", "alter", "describe", "cluster_action", "idempotent_write", *_CONFIGS),
+}
+"""The operations that a request can need on each type of resource."""
+_IMPLY_DESCRIBE: Final = ("read", "write", "delete", "alter")
 _ROLES: Final = {
     "producer": {"topic": ("write", "describe", "create"), "transactional_id": ("write", "describe")},
     "consumer": {"topic": ("read", "describe"), "group": ("read",)},
@@ -78,7 +91,9 @@ def fill(parser: CommandParser) -> None:
         )
         verb.add_argument("--prefixed", action="store_true", help="all names that begin with those given")
         verb.add_argument("--deny", action="store_true", help="deny, which counts before allow")
-        verb.add_argument("--host", default="*", metavar="IP", help="only for clients at this address")
+        verb.add_argument(
+            "--host", default="*", metavar="IP", help="only for clients at this address or in this range"
+        )
 
 
 def _principal(text: str) -> str:
@@ -109,15 +124,33 @@ def _acls(options: argparse.Namespace) -> list[Acl]:
     return list(dict.fromkeys(acls))
 
 
+def _to_operations(acls: list[Acl]) -> Iterator[Objection]:
+    """Each --operation goes with each resource. So some pairs without effect are no reason to refuse the others."""
+    odd = [acl for acl in acls if acl.operation not in ("all", *_CHECKED[acl.resource_type])]
+    for acl in odd:
+        known = _CHECKED[acl.resource_type]
+        text = f"a {acl.resource_type.replace('_', ' ')} has no operation {acl.operation}, only {', '.join(known)}"
+        if not acl.deny and acl.operation in _IMPLY_DESCRIBE and "describe" in known:
+            yield Objection(f"{text}. This ACL allows only describe")
+        else:
+            yield Objection(text, len(odd) == len(acls))
+
+
 async def _list(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
-        rows = [acl._asdict() async for acl in admin.list_acls(options.principal or "")]
-    show_rows(options, rows, _COLUMNS)
+        acls = [acl async for acl in admin.list_acls(options.principal or "")]
+    show_rows(options, [acl._asdict() for acl in acls], _COLUMNS)
+    objections.warn(one for acl in acls for one in objections.to_acl(acl) if one.is_certain)
+    if options.principal and not acls:
+        objections.warn([objections.to_principal(options.principal)])
     return exits.OK
 
 
 async def _add(options: argparse.Namespace) -> int:
     acls = _acls(options)
+    objections.refuse_or_warn(
+        [*(one for acl in acls for one in objections.to_acl(acl)), *_to_operations(acls)]
+    )
     async with open_admin(options) as admin:
         await admin.create_acls(acls)
     say(f"{options.principal}: {counted(len(acls), 'ACL')} added")
@@ -125,6 +158,7 @@ async def _add(options: argparse.Namespace) -> int:
 
 
 async def _delete(options: argparse.Namespace) -> int:
+    """Takes any name, because other tools store any."""
     from odradek.client.cli.rendering import Table
 
     acls = _acls(options)
@@ -132,6 +166,7 @@ async def _delete(options: argparse.Namespace) -> int:
         if is_shown(options):
             confirm(options, Table([acl._asdict() for acl in acls], _COLUMNS), "Delete these ACLs?")
         deleted = await admin.delete_acls(acls)
+    objections.warn(one for acl in acls if acl not in deleted for one in objections.to_acl(acl))
     if not deleted:
         raise exits.CommandError(
             f"{options.principal} has no such ACL: see odradek acl list", exits.NOT_FOUND

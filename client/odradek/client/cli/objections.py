@@ -1,0 +1,162 @@
+"""Why a name in an ACL, a quota or a user is probably not what was meant. Pure.
+
+The cluster stores any name, as Kafka does, and compares it letter by letter. So a denial with a wrong name protects
+nothing, and nothing else would tell.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator
+from ipaddress import IPv6Address, ip_network
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from odradek.client.cli import exits
+from odradek.client.cli.commands import complain
+
+if TYPE_CHECKING:
+    from odradek.client.descriptions import Acl
+
+USER_TYPE: Final = "User:"
+_WARNINGS_MAX: Final = 10
+_TOPIC: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
+_HOST_NAME: Final = re.compile(r"(?![0-9.]*$)[\w.-]+")
+_QUOTES: Final = "'\"`\u2018\u2019\u201c\u201d"
+_ODD_SUBJECT: Final = re.compile(r"^/\w+=|(?<!\\), +\w+ *=|^\w+ += |^(cn|ou|o|dc|c)=")
+"""As OpenSSL, keytool and LDAP tools write the subject of a certificate."""
+
+
+class Objection(NamedTuple):
+    """`is_certain`: nothing can have this name. Otherwise it is legal, but looks like a mistake."""
+
+    text: str
+    is_certain: bool = False
+
+
+def refuse_or_warn(objections: Iterable[Objection | None]) -> None:
+    """Before something is stored. Raises CommandError for the first objection that is certain."""
+    found = list(filter(None, objections))
+    for one in found:
+        if one.is_certain:
+            raise exits.usage(f"nothing was changed: {one.text}")
+    warn(found)
+
+
+def warn(objections: Iterable[Objection | None]) -> None:
+    texts = list(dict.fromkeys(one.text for one in objections if one))
+    for text in texts[:_WARNINGS_MAX]:
+        complain(f"warning: {text}")
+    if len(texts) > _WARNINGS_MAX:
+        complain(f"warning: {len(texts) - _WARNINGS_MAX} more of this kind")
+
+
+def to_acl(acl: Acl) -> Iterator[Objection]:
+    resource = _to_resource(acl.resource_type, acl.resource_name, acl.prefixed)
+    return filter(None, (to_principal(acl.principal), resource, _to_host(acl.host)))
+
+
+def without_type(name: str) -> str:
+    """The user of a principal such as User:alice, or the name as it is."""
+    kind, colon, rest = name.partition(":")
+    return rest.strip() if colon and kind.strip().lower() == "user" else name
+
+
+def to_principal(principal: str) -> Objection | None:
+    if principal == f"{USER_TYPE}*":
+        return None
+    name = principal.removeprefix(USER_TYPE)
+    if not name:
+        return Objection(f"the principal {principal!r} has no name", True)
+    if name != principal:
+        return to_user(name)
+    if principal.lower().startswith(("group:", "role:")):
+        return Objection(f"no client is {principal!r}: there are no groups or roles, so name each user", True)
+    meant = shlex.quote(USER_TYPE + without_type(principal.strip(_QUOTES)))
+    return Objection(
+        f"no client is {principal!r}, because each principal begins with User: as in {meant}", True
+    )
+
+
+def to_user(name: str, advice: str = "") -> Objection | None:
+    if without_type(name) != name:
+        return Objection(
+            f"the user name {name!r} has the type of a principal in it: is {without_type(name)!r} meant?"
+        )
+    if _ODD_SUBJECT.search(name):
+        return Objection(
+            f"no certificate gives the user name {name!r}: a subject is written like CN=alice,O=Example"
+        )
+    return to_name("user", name, separators=";" if "=" in name else ",;", advice=advice)
+
+
+def to_name(what: str, name: str, *, separators: str = ",", advice: str = "") -> Objection | None:
+    """For names in which every character is legal. `advice` is for a star."""
+    if not name.isprintable() or name != name.strip():
+        reason = "the spaces or invisible characters count"
+    elif name and name[0] in _QUOTES and name[-1] in _QUOTES:
+        reason = "the quotes count"
+    elif "*" in name:
+        reason = f"* is no wildcard here{advice}"
+    elif any(one in name for one in separators):
+        reason = "it is not a list"
+    else:
+        return None
+    return Objection(f"{name!r} is only the {what} of exactly this name: {reason}")
+
+
+def _to_resource(kind: str, name: str, is_prefix: bool) -> Objection | None:
+    if name == "*" and not is_prefix:
+        return None
+    flag = f"--{kind.replace('_', '-')}"
+    stem, advice = name.rstrip("*"), ""
+    if stem in ("", "."):
+        advice = f". For all, give {flag} '*' without --prefixed"
+    elif "*" not in stem:
+        advice = f". For all names that begin so, give {flag} {shlex.quote(stem)} --prefixed"
+    elif "*" in name:
+        advice = ". A name is exact, or a beginning with --prefixed"
+    if kind == "topic":
+        if _TOPIC.fullmatch(name) and (is_prefix or name not in (".", "..")):
+            return None
+        if "*" not in name:
+            advice = (
+                f". Repeat {flag} for each topic"
+                if "," in name
+                else ". A name has up to 249 ASCII letters, digits, dots, underscores and hyphens"
+            )
+        return Objection(
+            f"no topic can {'begin with' if is_prefix else 'be named'} {name!r:.300}{advice}", True
+        )
+    if kind == "user" and not name.startswith(USER_TYPE) and not (is_prefix and USER_TYPE.startswith(name)):
+        meant = shlex.quote(USER_TYPE + without_type(name))
+        return Objection(
+            f"no owner of delegation tokens is {name!r}: {flag} takes a principal, as in {meant}", True
+        )
+    return to_name(kind.replace("_", " "), name, separators="" if "=" in name else ",", advice=advice)
+
+
+def _to_host(host: str) -> Objection | None:
+    if host in ("*", ""):
+        return None
+    try:
+        network = ip_network(host, strict=False)
+    except ValueError:
+        advice = "give one IP address without a port, or a range like 10.0.0.0/8. Host names are not resolved"
+    else:
+        first = network.network_address
+        if network.num_addresses == 1 and first.is_unspecified:
+            advice = "leave --host out for all addresses"
+        elif isinstance(first, IPv6Address) and first.ipv4_mapped:
+            advice = f"write the address as {first.ipv4_mapped}"
+        else:
+            return None
+    return Objection(f"no client has the address {host!r}: {advice}", True)
+
+
+def to_quota_address(text: str) -> Objection | None:
+    """The cluster resolves a host name, or refuses it. But a resolver takes 10.1 for 10.0.0.1."""
+    if _HOST_NAME.fullmatch(text) or ("/" not in text and text != "*" and not _to_host(text.strip("[]"))):
+        return None
+    advice = "give one IP address without a port, or '<default>' for each address"
+    return Objection(f"no client has the address {text!r}: {advice}", True)
