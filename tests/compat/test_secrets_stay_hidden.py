@@ -123,15 +123,29 @@ def over_http(port: int, ca: Authority, password: str) -> bytes:
         return answer.read()
 
 
-def test_a_running_node(tmp_path):
+def test_a_running_node(tmp_path, monkeypatch):
     ca, (grpc, http) = Authority(tmp_path), quiet_ports(2)
-    with Server(Odradek(), tmp_path, settings(tmp_path, ca, grpc, http)) as server:
+    given = settings(tmp_path, ca, grpc, http)
+    # Some secrets come as they come to Kafka's image: as arguments of the JVM, and in variables of several lines.
+    del given[f"{LISTENER}.plain.sasl.jaas.config"]
+    (tmp_path / "jaas").write_text(f'KafkaServer {{ {PLAIN} user_admin="${{admin}}"; }};', "utf-16")
+    store = "-Djavax.net.ssl.trustStore"
+    for variable, text in {
+        "KAFKA_JMX_OPTS": f"-Djava.security.auth.login.config={tmp_path}/jaas -Dadmin={MARK}-admin",
+        "KAFKA_OPTS": f"{store}={given.pop('ssl.truststore.location')} {store}Password={MARK}-trust",
+        "EXTRA_ARGS": f"-Djavax.net.ssl.keyStorePassword={MARK}-unused",
+        "KAFKA_SSL_KEYSTORE_PASSWORD": rf"{MARK}\\unused",
+        "KAFKA_ODRADEK_SCRAM_USERS": given.pop("odradek.scram.users").replace(",", ",\\\n  "),
+    }.items():
+        monkeypatch.setenv(variable, text)
+    with Server(Odradek(), tmp_path, given) as server:
         server.spawn("--log-level", "debug")
         seen = [*over_kafka(server, ca), *asyncio.run(over_grpc(grpc, ca))]
         seen += [over_http(http, ca, f"{MARK}-{which}") for which in ("admin", "wrong")]
         assert server.stop() == 0
     log, audit = server.log.read_text(), (tmp_path / "audit.log").read_text()
     assert "failed (PLAIN)" in log and "acme.plugin.secret" in log and "login_failed" in audit
+    assert "keyStorePassword in EXTRA_ARGS" in log and "backslashes of KAFKA_SSL_KEYSTORE_PASSWORD" in log
     for text in repr(seen), log, audit:
         assert MARK not in text and b64encode(f"admin:{MARK}".encode()).decode()[:16] not in text
     assert stat.S_IMODE((tmp_path / "data" / "raft").stat().st_mode) == 0o700

@@ -52,6 +52,15 @@ def checked(text: str) -> str:
     return text
 
 
+def secret(text: str) -> str:
+    """The text without the line end and the blank lines that editors add. Raises EncodingError.
+
+    Spaces before that line end stay, because a password may have them.
+    """
+    end = len(checked(text).rstrip(" \t\r\n"))
+    return text[:end] + re.split("[\r\n]", text[end:], maxsplit=1)[0]
+
+
 def _unmarked_encoding(data: bytes) -> str | None:
     """Without a mark, the zero bytes of a first character below U+0100 show the encoding."""
     for encoding in _WIDE:

@@ -21,3 +21,7 @@ def test_a_file_has_a_limit(tmp_path, monkeypatch):
     (tmp_path / "large").write_text("abcd")
     with pytest.raises(OSError, match=r"more than 3 bytes.*large"):
         text_files.read(tmp_path / "large")
+
+
+def test_a_secret_keeps_its_spaces_and_loses_the_blank_lines_behind_it():
+    assert [text_files.secret(text) for text in (" a \r\n \n", "a\nb\n", "a")] == [" a ", "a\nb", "a"]

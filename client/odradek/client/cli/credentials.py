@@ -129,7 +129,7 @@ def ask_password(prompt: str) -> str:
 def secret_in(text: str, source: str) -> str:
     """The text of a file without the line end that editors add. Raises CommandError."""
     try:
-        return text_files.checked(text).rstrip("\r\n")
+        return text_files.secret(text)
     except text_files.EncodingError as error:
         raise exits.usage(f"{source}: {error}") from None
 

@@ -49,7 +49,7 @@ def fill_in(name: str, settings: Mapping[str, str], environ: Mapping[str, str]) 
 def read_secret(path: str) -> str:
     """A file that holds one secret, without the line end that editors add. Raises `ConfigError`."""
     try:
-        return text_files.checked(_read(path)).rstrip("\r\n")
+        return text_files.secret(_read(path))
     except text_files.EncodingError as error:
         raise ConfigError(f"{path}: {error}") from None
 

@@ -15,6 +15,7 @@ from odradek.proto.kafka.config_types import split_list
 _SETTING: Final = "sasl.jaas.config"
 _FILE: Final = "odradek.sasl.jaas.file"
 _PACKAGE: Final = "org.apache.kafka.common.security."
+_CLASS: Final = r"(\w+\.){2,}[\w$]+|[\w.$]*(Login|Module)\w*"
 _MODULES: Final = {
     "PlainLoginModule": _PACKAGE + "plain.PlainLoginModule",
     "ScramLoginModule": _PACKAGE + "scram.ScramLoginModule",
@@ -81,20 +82,23 @@ def _served(entries: list[Entry], config: NodeConfig, mechanism: str, source: st
     wanted = _MODULES[_module_of(mechanism)]
     classes = [_MODULES.get(entry.module, entry.module) for entry in entries]
     for module in classes:
-        _check_allowed(module, config, source)
+        # What does not look like a class may be a password in the wrong place.
+        shown = module if re.fullmatch(_CLASS, module) else "of an unknown name"
+        has = f"{source} has the login module {shown}"
+        _check_allowed(module, config, has)
         if module not in _MODULES.values():
-            problem = f"{source} has the login module {module}, but Odradek cannot load Java classes"
+            problem = f"{has}, but Odradek cannot load Java classes"
             if wanted not in classes:
                 raise ConfigError(f"{problem}: for {mechanism} it serves {wanted}")
             log.warning("%s: for %s only %s counts", problem, mechanism, wanted)
     return [entry for entry, module in zip(entries, classes, strict=True) if module == wanted]
 
 
-def _check_allowed(module: str, config: NodeConfig, source: str) -> None:
+def _check_allowed(module: str, config: NodeConfig, place: str) -> None:
     """As in Kafka, the list of allowed modules replaces that of the others."""
     limit = jvm.ALLOWED_MODULES if jvm.ALLOWED_MODULES in config.jvm else jvm.DISALLOWED_MODULES
     if (module in split_list(config.jvm.get(limit, ""))) != (limit == jvm.ALLOWED_MODULES):
-        raise ConfigError(f"{source} has the login module {module}, which -D{limit} does not allow")
+        raise ConfigError(f"{place}, which -D{limit} does not allow")
 
 
 def _filled(entry: Entry, config: NodeConfig, source: str) -> Entry:

@@ -58,6 +58,7 @@ def test_the_setting_counts_before_the_listeners_section_and_that_before_the_com
         ({SETTING: 'com.example.PlainLoginModule required user_a="hunter2";'}, "cannot load Java classes"),
         ({SETTING: f'{SCRAM} a="hunter2";'}, "needs a PlainLoginModule"),
         (UNSECURED | {HANDLER: f"{KAFKAS}.mine.OAuthBearerUnsecuredValidatorCallbackHandler"}, "cannot load"),
+        ({SETTING: "hunter2 required;"}, "login module of an unknown name"),
         ({}, SETTING),
         ({"odradek.sasl.jaas.file": "/nowhere/jaas.conf"}, "cannot read /nowhere/jaas.conf"),
         ({"sasl.enabled.mechanisms": "GSSAPI"}, "sasl.enabled.mechanisms is GSSAPI"),
