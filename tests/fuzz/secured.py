@@ -180,7 +180,7 @@ class Logins(SecuredNode):
             with suppress(LoginError):
                 reply, then = await logins.begin(LISTENER, mechanism, message)
                 if callable(then):
-                    _, then = then(second.replace(b"r=nonce", reply.partition(b",")[0]))
+                    _, then = await then(second.replace(b"r=nonce", reply.partition(b",")[0]))
                     assert isinstance(then, LoginError), "a proof is accepted that cannot be right"
                 elif isinstance(then, Login):
                     assert then.principal.encode().startswith(b"User:")

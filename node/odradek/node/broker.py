@@ -177,7 +177,9 @@ class Broker:
         await self._open_metadata(identity)
         await services.current()
         services.access.on_current()
+        services.logins.users.on_current()
         identity = self._identity = await find_cluster(services, self._disk, identity)
+        await services.logins.users.recover(services.calls, services.current)
         if config.is_broker:
             await self._join_as_broker(identity)
         else:
@@ -236,6 +238,9 @@ class Broker:
         self._controller_listeners = ControllerListeners(services, self._quorum.relay)
         await self._controller_listeners.open(self._routes)
         await self._quorum.start(identity.metadata_dir)
+        services.logins.users.has_read_log = (
+            True  # until `open` has applied it, only a node without a log waits
+        )
         self._dynamic_quorum = DynamicQuorum(services)
         may_found = await self._dynamic_quorum.find_quorum(identity)
         self._quorum.open(

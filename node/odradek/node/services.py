@@ -115,7 +115,12 @@ class Services:
         self._markers = Markers(self.calls, self.coordinators, self.current)
         self.data_format = DataFormat(self.calls, lambda: self.image)
         self.logins = Logins(
-            lambda: self.node_config, self.controller, self.data_format, ports.wall_ms, self.access.audit
+            lambda: self.node_config,
+            self.controller,
+            self.data_format,
+            self.current,
+            ports.wall_ms,
+            self.access.audit,
         )
         self._make_data_path(config, log_dirs, ports, new_alarm)
         self.cluster = ClusterService(config.node_id, config.advertised_listeners, lambda: self.image)

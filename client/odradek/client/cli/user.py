@@ -5,12 +5,26 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from collections.abc import Collection
+from typing import TYPE_CHECKING
 
 from odradek.client.cli import exits, objections
-from odradek.client.cli.commands import CommandParser, Verbs, each, open_admin, say, show_rows
+from odradek.client.cli.commands import (
+    CommandParser,
+    Verbs,
+    complain,
+    each,
+    open_admin,
+    say,
+    show_rows,
+    target_of,
+)
 from odradek.client.cli.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.credentials import ask_password, secret_in
 from odradek.proto import text_files
+
+if TYPE_CHECKING:
+    from odradek.client.admin import Admin
 
 
 def fill(parser: CommandParser) -> None:
@@ -58,14 +72,49 @@ def _new_password(name: str) -> str:
     return password
 
 
+async def _lockout(admin: Admin, names: Collection[str]) -> str:
+    """A warning if, without these users, no SCRAM user may set passwords. Empty also if the cluster does not say."""
+    from odradek.client.descriptions import ConfigResource
+    from odradek.client.errors import OdradekError
+
+    try:
+        able = {one.name async for one in admin.list_users()}
+        node = ConfigResource.node((await admin.get_cluster()).answered_by)
+        settings = {
+            one.name: one.value or ""
+            async for one in admin.list_configs(node, ["authorizer.class.name", "super.users"])
+        }
+        if settings.get("authorizer.class.name"):
+            principals = {one.strip() for one in settings.get("super.users", "").split(";")} | {
+                acl.principal
+                async for acl in admin.list_acls()
+                if acl.resource_type == "cluster" and acl.operation in ("alter", "all") and not acl.deny
+            }
+            able = {name for name in able if {f"User:{name}", "User:*"} & principals}
+    except OdradekError:
+        return ""
+    if not able or able - {*names}:
+        return ""
+    return (
+        f"Without {', '.join(sorted(able))} no super user has a SCRAM password. Unless one logs in another way, nobody"
+        " can set passwords until a node restarts with odradek.scram.recovery.users (docs/recovery.md)."
+    )
+
+
 async def _delete(options: argparse.Namespace) -> int:
     from odradek.client.cli.rendering import Table
 
     async with open_admin(options) as admin:
+        security = target_of(options).security
+        is_own = security is not None and security.username in options.names
+        warning = await _lockout(admin, options.names) if is_own or is_shown(options) else ""
+        if warning and not is_shown(options):
+            raise exits.CommandError(f"{warning} Nothing was changed: --yes deletes without a question")
+        if warning and options.yes:
+            complain(warning)
         if is_shown(options):
-            confirm(
-                options, Table([{"name": name} for name in options.names], ("name",)), "Delete these users?"
-            )
+            question = f"{warning}\nDelete these users?".lstrip()
+            confirm(options, Table([{"name": name} for name in options.names], ("name",)), question)
 
         async def delete(name: str) -> str:
             await admin.delete_user(name)

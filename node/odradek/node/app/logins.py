@@ -9,27 +9,31 @@ import logging
 import secrets
 from base64 import b64decode
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NoReturn, TypeVar
 
 from odradek.node.app.audit import Audit
 from odradek.node.app.data_format import DataFormat
-from odradek.node.app.scram_users import ScramUsers
+from odradek.node.app.scram_users import STARTING, ScramUsers
 from odradek.node.app.tokens import Tokens
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.security import oauth, sasl, scram
 from odradek.node.security.mechanisms import Mechanisms
-from odradek.node.security.sasl import OAUTHBEARER, PLAIN, Login, LoginError, Recent, Step
+from odradek.node.security.sasl import OAUTHBEARER, PLAIN, Login, LoginError, Recent, Step, TryLaterError
 from odradek.proto.kafka.config_types import trim
 from odradek.storage.repeats import Repeats
 
-__all__ = ["Login", "LoginError", "Logins"]
+__all__ = ["Login", "LoginError", "Logins", "TryLaterError"]
 
 _STRETCHING_THREADS: Final = 2
-_STRETCHINGS_MAX: Final = 256
+_STRETCHINGS_MAX: Final = 4096
+"""About as many as the threads finish in the time that a login may take."""
+_CATCH_UP_S: Final = 1.0
+"""Less than another node waits for its login, so that it can log why that has failed."""
 
+K = TypeVar("K")
 T = TypeVar("T")
 
 log = logging.getLogger(__name__)
@@ -41,11 +45,15 @@ class Logins:
         config: Callable[[], NodeConfig],
         controller: Controller,
         data_format: DataFormat,
+        current: Callable[[], Awaitable[None]],
         wall_ms: Callable[[], int],
         audit: Audit,
     ) -> None:
         """Raises ConfigError."""
         self._config = config()
+        self._current = current
+        self._catching_up = asyncio.Lock()
+        self._catch_ups_begun = self._catch_up_done = 0
         self._wall_ms = wall_ms
         self._audit = audit
         self.users = ScramUsers(self._config, controller, data_format)
@@ -75,14 +83,13 @@ class Logins:
 
     def start(self) -> None:
         """The node has joined its cluster."""
-        self.users.on_current()
         if self.tokens.are_enabled:
             self._tasks.append(asyncio.create_task(self.tokens.remove_expired()))
 
     def stop(self) -> None:
         self.users.stop()
-        for task in self._tasks:
-            task.cancel()
+        for work in *self._tasks, *self._stretching.values():
+            work.cancel()
 
     async def begin(self, listener: str, mechanism: str, message: bytes) -> Step:
         """Takes the first message of a mechanism that the listener offers. Raises LoginError."""
@@ -93,6 +100,8 @@ class Logins:
         authorization_id, token = oauth.parse_first(message)
         try:
             login = await self._by_bearer(listener, token)
+        except TryLaterError:
+            raise
         except LoginError as error:
             return Step(str(error).encode(), error)
         sasl.check_identity(authorization_id, login.principal.removeprefix("User:"))
@@ -155,30 +164,79 @@ class Logins:
         self._audit.login(login.principal, client_host, listener, mechanism, None)
 
     async def fail(self, listener: str, mechanism: str, client_host: str, error: LoginError) -> None:
-        """Counts and logs a failed login. Returns when the client may learn of it."""
-        self.failures[listener, mechanism] += 1
-        text = "login from %s on the listener %s failed (%s): %s"
+        """Logs a refused login, and counts one that is wrong. Returns when the client may learn of it."""
+        is_failure = not isinstance(error, TryLaterError)
+        outcome = "failed" if is_failure else "must be repeated"
+        text = f"login from %s on the listener %s {outcome} (%s): %s"
         reason = error.detail or str(error).removeprefix("Authentication failed: ")
         self._refusals.warn(
-            f"{listener} {mechanism}", text, client_host, listener, mechanism or "no mechanism", reason
+            f"{listener} {mechanism} {outcome}",
+            text,
+            client_host,
+            listener,
+            mechanism or "no mechanism",
+            reason,
         )
-        self._audit.login(error.user and f"User:{error.user}", client_host, listener, mechanism, reason)
+        if is_failure:
+            self.failures[listener, mechanism] += 1
+            self._audit.login(error.user and f"User:{error.user}", client_host, listener, mechanism, reason)
         await asyncio.sleep(self.listeners[listener].failure_delay_s)
 
     async def _begin_scram(self, listener: str, mechanism: scram.Mechanism, message: bytes) -> Step:
         server = scram.Server(mechanism, message)
-        user, login = server.user, Login(f"User:{server.user}")
-        if not server.is_token:
-            credential = self.users.credential(listener, user, mechanism)
-        elif (of_token := self.tokens.login_of(user)) is None:
-            credential = self.users.decoy(user, mechanism)
+        user = server.user
+        if server.is_token:
+            credential, login = await self._of_token(user, mechanism)
         else:
-            login, key = of_token, (user, mechanism.name)
-            credential = self._token_credentials.get(key) or await self._stretched(
-                key, lambda: mechanism.derive(self.tokens.password_of(user))
-            )
-            self._token_credentials.add(key, credential)
-        return server.challenge(credential, login, secrets.token_hex(16))
+            credential = self.users.credential(listener, user, mechanism)
+            claim = None if self.users.are_known else (user, mechanism, credential)
+            login = Login(f"User:{user}", provisional=claim)
+        known, was_current = self.users.find(user, mechanism), self.users.is_current
+        challenge, verify = server.challenge(credential, login, secrets.token_hex(16))
+
+        async def check(proof: bytes) -> Step:
+            try:
+                step = verify(proof)
+            except LoginError as error:
+                # Only now, because a pause before the challenge would tell which users exist.
+                if not error.user or server.is_token:
+                    raise
+                await self._catch_up()
+                if was_current and self.users.find(user, mechanism) == known:
+                    raise
+            else:
+                if login.provisional or server.is_token or self.users.find(user, mechanism) == known:
+                    return step
+            raise TryLaterError("the password of the user has changed during the login")
+
+        return Step(challenge, check)
+
+    async def _of_token(self, token_id: str, mechanism: scram.Mechanism) -> tuple[scram.Credential, Login]:
+        """A decoy if the token is not valid."""
+        if not self.users.is_current or self.tokens.login_of(token_id) is None:
+            await self._catch_up()
+        if (login := self.tokens.login_of(token_id)) is None:
+            return self.users.decoy(token_id, mechanism), Login(f"User:{token_id}")
+        key, password = (token_id, mechanism.name), self.tokens.password_of(token_id)
+        return await self._stretched(self._token_credentials, key, lambda: mechanism.derive(password)), login
+
+    async def _catch_up(self) -> None:
+        """Returns when this node has the users and tokens that others had before the call. Raises TryLaterError.
+
+        All who wait share the next question to the active controller."""
+        if not self.users.is_current:
+            raise TryLaterError(f"the password is not accepted, but {STARTING}")
+        begun_before = self._catch_ups_begun
+        try:
+            async with asyncio.timeout(_CATCH_UP_S), self._catching_up:
+                if self._catch_up_done <= begun_before:
+                    self._catch_ups_begun += 1
+                    await self._current()
+                    self._catch_up_done = self._catch_ups_begun
+        except TimeoutError:
+            raise TryLaterError(
+                "the password is not accepted, but no active controller says whether it has changed"
+            ) from None
 
     async def _by_bearer(self, listener: str, token: str) -> Login:
         bearer = self.listeners[listener].bearer
@@ -191,40 +249,54 @@ class Logins:
         if sasl.is_password(password, offered.passwords.get(user)):
             return PLAIN, Login(f"User:{user}")
         if offered.scram:
-            login = self.tokens.login_of(user)
-            if login is not None and sasl.is_password(password, self.tokens.password_of(user)):
-                return offered.scram[0].name, login
-            if mechanism := await self._scram_password(listener, user, password):
-                return mechanism, Login(f"User:{user}")
+            known = self._stored_for(listener, user)
+            if found := await self._by_stored_password(listener, user, password):
+                return found
+            await self._catch_up()
+            if self._stored_for(listener, user) != known and (
+                found := await self._by_stored_password(listener, user, password)
+            ):
+                return found
         raise LoginError(sasl.WRONG_PASSWORD, user=user)
 
-    async def _scram_password(self, listener: str, user: str, password: str) -> str | None:
-        """The mechanism of the user's credential that has this password."""
-        credentials = {
-            one: self.users.credential(listener, user, one) for one in self.listeners[listener].scram
-        }
-        checked = repr((user, password, [(one.salt, one.server_key) for one in credentials.values()]))
-        digest = hashlib.blake2b(checked.encode(), key=self._digest_key).digest()
-        if mechanism := self._right_passwords.get(digest):
-            return mechanism
-        mechanism = await self._stretched(
-            digest,
-            lambda: next((one.name for one, of in credentials.items() if one.matches(password, of)), None),
-        )
-        if mechanism:
-            self._right_passwords.add(digest, mechanism)
-        return mechanism
+    def _stored_for(self, listener: str, user: str) -> object:
+        return self.tokens.login_of(user), [
+            self.users.find(user, one) for one in self.listeners[listener].scram
+        ]
 
-    async def _stretched(self, key: object, stretch: Callable[[], T]) -> T:
-        """Runs on a thread, once for all who ask with the same key meanwhile. Raises LoginError."""
+    async def _by_stored_password(self, listener: str, user: str, password: str) -> tuple[str, Login] | None:
+        """That of a token or of a SCRAM user."""
+        offered = self.listeners[listener].scram
+        credentials = {one: self.users.credential(listener, user, one) for one in offered}
+        login = self.tokens.login_of(user)
+        if login is not None and sasl.is_password(password, self.tokens.password_of(user)):
+            return offered[0].name, login
+        checked = repr((user, password, [(one.salt, one.server_key) for one in credentials.values()]))
+        mechanism = await self._stretched(
+            self._right_passwords,
+            hashlib.blake2b(checked.encode(), key=self._digest_key).digest(),
+            lambda: next((one.name for one, of in credentials.items() if one.matches(password, of)), ""),
+        )
+        return (mechanism, Login(f"User:{user}")) if mechanism else None
+
+    async def _stretched(self, results: Recent[K, T], key: K, stretch: Callable[[], T]) -> T:
+        """Runs on a thread, once for all who ask with the same key meanwhile. Raises TryLaterError.
+
+        `results` keeps one that is not empty, also for a client that has given up and comes again."""
+
+        def on_done(work: asyncio.Future[T]) -> None:
+            del self._stretching[key]
+            if not work.cancelled() and work.exception() is None and work.result():
+                results.add(key, work.result())
+
+        if key in results:
+            return results[key]
         work: asyncio.Future[T] | None = self._stretching.get(key)
         if work is None:
             if len(self._stretching) >= _STRETCHINGS_MAX:
-                raise LoginError(
-                    f"Authentication failed: {_STRETCHINGS_MAX} other passwords wait to be checked"
-                )
+                raise TryLaterError(f"{_STRETCHINGS_MAX} other passwords wait to be checked")
             work = self._stretching[key] = asyncio.get_running_loop().run_in_executor(self._threads, stretch)
-            work.add_done_callback(lambda _: self._stretching.pop(key))
+            work.add_done_callback(on_done)
         return await asyncio.shield(work)
 
 

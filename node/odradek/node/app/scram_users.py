@@ -1,10 +1,11 @@
-"""The SCRAM users: those of the metadata log, and those that count before it has any.
+"""The SCRAM users: those of the metadata log, and those of the settings until the log has them.
 
-The users of `odradek.scram.users` count until the log has a user, and the active controller writes them there.
+The users of `odradek.scram.users` count in a cluster that has never had a user, and the active controller writes them
+to the log. Those of `odradek.scram.recovery.users` count in any case, and this node has them stored before it serves.
 
-A node that starts needs other nodes to learn what its log has committed, and they must log in first. Until then its
-controller listener accepts the node's own login, the users that it has read so far, and those of the setting. The
-other listeners accept no SCRAM user, so an old password in the setting does not open them.
+A controller that starts needs others to learn what is committed, and they must log in first. So its controller listener
+accepts the node's own login and the users that it has read from its disk. Such a login is provisional: its connection
+ends if the cluster turns out to have another password.
 """
 
 from __future__ import annotations
@@ -12,16 +13,32 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from functools import cache
+from typing import Final
 
+from odradek.node.app.calls import Calls, after
 from odradek.node.app.data_format import DataFormat
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.controller.controller import Controller, ControllerError
+from odradek.node.controller.controller import TIMEOUT_MS, Controller, ControllerError
 from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.tables import ScramRecord
 from odradek.node.security import own_login, scram
+from odradek.node.security.sasl import TryLaterError
 from odradek.node.security.scram import Credential, Mechanism
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest
 from odradek.storage.repeats import Repeats
+
+STARTING: Final = "this node is starting, and does not know the users of the cluster yet"
+_RECOVERY: Final = "odradek.scram.recovery.users"
+_RETRY_S: Final = 0.5
+
+_Given = dict[str, dict[Mechanism, Credential]]
+"""The users of a setting."""
+_Claim = tuple[str, Mechanism, Credential]
+"""A user, and the credential whose password a client has shown."""
 
 log = logging.getLogger(__name__)
 
@@ -32,65 +49,132 @@ class ScramUsers:
         self._config = config
         self._controller = controller
         self._data_format = data_format
-        try:
-            self._first = _rows(scram.parse_users(str(config.value("odradek.scram.users") or "")))
-        except ValueError as error:
-            raise ConfigError(f"odradek.scram.users: {error}") from None
-        self._own: dict[str, dict[str, ScramRecord]] = {}
+        self._first = _given(config, "odradek.scram.users")
+        self._recovered = _given(config, _RECOVERY)
+        if not all(one.password for of_user in self._recovered.values() for one in of_user.values()):
+            raise ConfigError(f"{_RECOVERY}: expected password, not saltedpassword")
+        self._own: dict[str, _Given] = {}
         """By controller listener."""
         self._model = Credential(scram.ITERATIONS_MIN, os.urandom(24), b"", os.urandom(32))
-        self._is_current = False
+        self.has_read_log = False
+        """The image has all that this node knew to be committed when it stopped."""
+        self.is_current = False
+        self._provisional: dict[asyncio.Transport, _Claim] = {}
         self._writing: asyncio.Task[None] | None = None
         self._failures = Repeats(log)
-        controller.subscribe(self.on_current)
+        controller.subscribe(self._on_image)
 
     @property
     def all(self) -> Mapping[str, ScramRecord]:
-        return self._controller.image.scram or self._first
+        return _rows(self._unstored_first) or self._controller.image.scram
+
+    @property
+    def _unstored_first(self) -> _Given:
+        return {} if self._controller.image.has_had_scram_users else self._first
+
+    @property
+    def are_known(self) -> bool:
+        """A login that is accepted now is not provisional."""
+        return self.is_current and self._controller.image.has_had_scram_users
 
     def prepare(self, listener: str) -> None:
         """Raises ConfigError."""
         config = self._config
         if listener in config.controller_listener_names:
+            self._own[listener] = {}
             mechanism = scram.MECHANISMS.get(str(config.value(own_login.mechanism_setting(config, listener))))
-            own = mechanism and own_login.name_and_password(config, listener, mechanism.name)
-            self._own[listener] = (
-                _rows({(own[0], mechanism): mechanism.derive(own[1])}) if mechanism and own else {}
-            )
+            if mechanism and (own := own_login.name_and_password(config, listener, mechanism.name)):
+                self._own[listener][own[0]] = {mechanism: replace(mechanism.derive(own[1]), password=own[1])}
 
     def credential(self, listener: str, user: str, mechanism: Mechanism) -> Credential:
-        """A decoy for a user who has none."""
-        sources = [self.all]
-        if not self._is_current:
-            sources = [self._own[listener], self.all, self._first] if listener in self._own else []
-        found = (_credential(users[user], mechanism) for users in sources if user in users)
-        return next(filter(None, found), None) or self.decoy(user, mechanism)
+        """A decoy for a user who has none. Raises TryLaterError."""
+        if not self.is_current:
+            if listener not in self._own or not self.has_read_log:
+                raise TryLaterError(STARTING)
+            # It comes first, because the password of the nodes may have changed while this one was down.
+            if own := self._own[listener].get(user, {}).get(mechanism):
+                return own
+        return self.find(user, mechanism) or self.decoy(user, mechanism)
+
+    def find(self, user: str, mechanism: Mechanism) -> Credential | None:
+        for given in self._recovered, self._unstored_first:
+            if credential := given.get(user, {}).get(mechanism):
+                return credential
+        row = self._controller.image.scram.get(user)
+        return None if row is None else _credential(row, mechanism)
 
     def decoy(self, user: str, mechanism: Mechanism) -> Credential:
         """Made from a stored credential, so that all nodes show the same salt, as they do for a real user."""
         row = next(iter(self.all.values()), None)
         return mechanism.decoy(user, _credential(row) or self._model if row else self._model)
 
-    def on_current(self, *_: object) -> None:
-        """The image is that of the cluster."""
-        self._is_current = True
-        if self._controller.image.scram:
-            self._first = {}
-        elif self._first and self._controller.is_active and (self._writing is None or self._writing.done()):
-            self._writing = asyncio.create_task(self._try_to_write())
+    def watch(self, transport: asyncio.Transport, claim: _Claim) -> None:
+        """Ends the connection of a provisional login that turns out to be wrong, also if it is Raft's by then."""
+        self._provisional = {one: of for one, of in self._provisional.items() if not one.is_closing()}
+        self._provisional[transport] = claim
+        self._review()
+
+    def on_current(self) -> None:
+        """The node has applied all metadata that was committed before it started."""
+        self.is_current = True
+        self._review()
+
+    async def recover(self, calls: Calls, current: Callable[[], Awaitable[None]]) -> None:
+        """Returns when the cluster has the passwords of `odradek.scram.recovery.users`."""
+        if not self._recovered:
+            return
+        for user, credentials in self._recovered.items():
+            for mechanism, credential in credentials.items():
+                request = _upsertion(user, mechanism, credential)
+                while True:
+                    results = (await calls.call(calls.own, request, after(TIMEOUT_MS / 1000))).results
+                    if not (error := results[0].error_code):
+                        break
+                    reason = results[0].error_message or ErrorCode(error).name
+                    self._failures.warn(
+                        _RECOVERY, "the users of %s are not stored yet: %s", _RECOVERY, reason
+                    )
+                    await asyncio.sleep(_RETRY_S)
+        await current()
+        text = "%s has set the password of %s, and does so at each start: remove this setting now"
+        log.warning(text, _RECOVERY, ", ".join(self._recovered))
+        self._recovered = {}
+        self._review()
 
     async def write_first(self) -> None:
         """Raises ControllerError."""
-        if self._first:
+        if first := [*_rows(self._unstored_first).values()]:
             await self._data_format.require_tables()
             await self._controller.run(
-                lambda image: Result([] if image.scram else [*self._first.values()], None)
+                lambda image: Result([] if image.has_had_scram_users else [*first], None)
             )
 
     def stop(self) -> None:
         self._first = {}
         if self._writing is not None:
             self._writing.cancel()
+
+    def _on_image(self, *_: object) -> None:
+        self._review()
+        is_idle = self._writing is None or self._writing.done()
+        if self._unstored_first and self._controller.is_active and is_idle:
+            self._writing = asyncio.create_task(self._try_to_write())
+
+    def _review(self) -> None:
+        if self._provisional and self.are_known:
+            watched, self._provisional, holds = self._provisional, {}, cache(self._holds)
+            for transport, claim in watched.items():
+                if not transport.is_closing() and not holds(*claim):
+                    text = "closing a connection of %r: the cluster does not have the password of its login"
+                    self._failures.warn(f"user {claim[0]}", text, claim[0])
+                    transport.abort()
+
+    def _holds(self, user: str, mechanism: Mechanism, used: Credential) -> bool:
+        """Stretches a password of the settings, because each node gives it a salt of its own."""
+        valid = self.find(user, mechanism)
+        if valid is None or valid == used:
+            return valid is not None
+        return bool(used.password) and mechanism.matches(used.password, valid)
 
     async def _try_to_write(self) -> None:
         try:
@@ -99,12 +183,42 @@ class ScramUsers:
             self._failures.warn("", "the users of odradek.scram.users are not stored yet: %s", error)
 
 
-def _rows(credentials: Mapping[tuple[str, Mechanism], Credential]) -> dict[str, ScramRecord]:
-    rows: dict[str, ScramRecord] = {}
-    for (user, mechanism), credential in credentials.items():
-        stored = ScramRecord.Credential(mechanism=mechanism.number, **vars(credential))
-        rows.setdefault(user, ScramRecord(user=user)).credentials.append(stored)
-    return rows
+def stored(mechanism: Mechanism, credential: Credential) -> ScramRecord.Credential:
+    return ScramRecord.Credential(
+        mechanism=mechanism.number,
+        iterations=credential.iterations,
+        salt=credential.salt,
+        stored_key=credential.stored_key,
+        server_key=credential.server_key,
+    )
+
+
+def _upsertion(user: str, mechanism: Mechanism, credential: Credential) -> AlterUserScramCredentialsRequest:
+    upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion(
+        name=user,
+        mechanism=mechanism.number,
+        iterations=credential.iterations,
+        salt=credential.salt,
+        salted_password=mechanism.stretch(credential.password, credential.salt, credential.iterations),
+    )
+    return AlterUserScramCredentialsRequest(upsertions=[upsertion])
+
+
+def _given(config: NodeConfig, setting: str) -> _Given:
+    users: _Given = {}
+    try:
+        for (user, mechanism), credential in scram.parse_users(str(config.value(setting) or "")).items():
+            users.setdefault(user, {})[mechanism] = credential
+    except ValueError as error:
+        raise ConfigError(f"{setting}: {error}") from None
+    return users
+
+
+def _rows(users: _Given) -> dict[str, ScramRecord]:
+    return {
+        user: ScramRecord(user=user, credentials=[stored(*one) for one in credentials.items()])
+        for user, credentials in users.items()
+    }
 
 
 def _credential(row: ScramRecord, mechanism: Mechanism | None = None) -> Credential | None:

@@ -125,6 +125,7 @@ class MetadataDelta:
             partition_count=sum(self._layouts.values()),
             layouts={layout: count for layout, count in self._layouts.items() if count},
             acls=(yield from self._acls.build()),
+            has_had_scram_users=before.has_had_scram_users or "scram" in self._changed_rows,
             **tables,
         )
 

@@ -146,7 +146,8 @@ class MetadataImage:
 
     `next_producer_id` is the first id no broker has been given. `partition_count` is the number of partitions of all
     topics. `layouts` counts them by layout, so that the controller knows the load of each broker without a scan.
-    A table (`tables`) stays the same object until one of its rows changes.
+    A table (`tables`) stays the same object until one of its rows changes. `has_had_scram_users` stays true when the
+    last user is deleted.
     """
 
     applied_index: int = 0
@@ -162,6 +163,7 @@ class MetadataImage:
     layouts: Mapping[Layout, int] = field(default_factory=dict)
     acls: AclTable = field(default_factory=PersistentMap)
     scram: PersistentMap[str, ScramRecord] = field(default_factory=PersistentMap)
+    has_had_scram_users: bool = False
     tokens: PersistentMap[str, TokenRecord] = field(default_factory=PersistentMap)
     quotas: PersistentMap[QuotaEntity, QuotaRecord] = field(default_factory=PersistentMap)
     controllers: PersistentMap[int, ControllerRecord] = field(default_factory=PersistentMap)

@@ -32,7 +32,7 @@ from odradek.node.controller.metadata_records import (
     read_records,
     runs_of,
 )
-from odradek.node.controller.tables import TABLES
+from odradek.node.controller.tables import NO_SCRAM_USER, TABLES
 from odradek.proto.slices import Steps, collect, in_order
 
 _PARTITIONS_PER_RECORD: Final = 2_000
@@ -144,6 +144,8 @@ def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
     for table in TABLES.values():
         rows = yield from in_order(getattr(image, table).values(), lambda row: repr(row.key))
         yield from append_records(frame, rows)
+    if image.has_had_scram_users and not image.scram:
+        yield from append_records(frame, [NO_SCRAM_USER])
     if image.next_producer_id:
         yield from append_records(
             frame, [ProducerIdsRecord(broker_id=-1, next_producer_id=image.next_producer_id)]

@@ -80,6 +80,10 @@ class ScramRecord(Message, versions="0", flexible="0+"):
         return not self.credentials
 
 
+NO_SCRAM_USER: Final = ScramRecord(user="")
+"""Removes a user who cannot exist. Like every `ScramRecord`, it says that the cluster has had users."""
+
+
 class TokenRecord(Message, versions="0", flexible="0+"):
     """A delegation token. Its HMAC is not stored: nodes compute it from `delegation.token.secret.key`."""
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 
-from odradek.node.app.logins import Login, LoginError
+from odradek.node.app.logins import Login, LoginError, TryLaterError
 from odradek.node.config import ConfigError
 from odradek.node.config.security import GRPC_LISTENER
 from odradek.node.grpc_api.refusal import RefusalError, refused
@@ -50,6 +50,8 @@ class GrpcSecurity:
             if self.needs_login:
                 header = metadata.get(AUTHORIZATION_KEY)
                 return await self._node.logins.by_header(GRPC_LISTENER, header, client_host)
+        except TryLaterError as error:
+            raise refused(ErrorCode.BROKER_NOT_AVAILABLE, str(error)) from None
         except LoginError as error:
             raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, str(error)) from None
         return login
@@ -59,6 +61,8 @@ class GrpcSecurity:
         header = dict(context.invocation_metadata()).get(AUTHORIZATION_KEY)
         try:
             await self._node.logins.watch_header(GRPC_LISTENER, header)
+        except TryLaterError as error:
+            return refused(ErrorCode.BROKER_NOT_AVAILABLE, str(error))
         except LoginError:
             message = "the login has expired, or holds no longer: open a new stream"
             return refused(ErrorCode.SASL_AUTHENTICATION_FAILED, message)

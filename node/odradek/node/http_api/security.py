@@ -12,7 +12,7 @@ from typing import Final
 
 from odradek.node.app.api import Operation, Resource
 from odradek.node.app.context import RequestContext
-from odradek.node.app.logins import LoginError
+from odradek.node.app.logins import LoginError, TryLaterError
 from odradek.node.config.security import HTTP_LISTENER
 from odradek.node.http_api.connection import HttpConnection, Request, Response, plain
 from odradek.node.net.tls import TlsTransport
@@ -60,6 +60,8 @@ class HttpSecurity:
         if self._security.uses_sasl:
             try:
                 login = await node.logins.by_header(HTTP_LISTENER, request.authorization, request.peer_host)
+            except TryLaterError as error:
+                return plain(HTTPStatus.SERVICE_UNAVAILABLE, f"{error}\n")
             except LoginError as error:
                 return plain(HTTPStatus.UNAUTHORIZED, f"{error}\n")._replace(headers=self._challenges())
             principal = login.principal

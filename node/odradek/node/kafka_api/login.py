@@ -12,14 +12,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum, auto
 from typing import Any, Final
 
 from odradek.node.app.api import Route
 from odradek.node.app.context import RequestContext
+from odradek.node.app.scram_users import STARTING
 from odradek.node.net.connection import Connection, FrameHandler, PeerError
-from odradek.node.security.sasl import Login, LoginError, Step
+from odradek.node.security.sasl import Login, LoginError, Step, TryLaterError
 from odradek.node.services import Services
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response
@@ -66,9 +67,10 @@ class Gate:
         self._loop = asyncio.get_running_loop()
         self._state = _State.NEW
         self._mechanism = self._asked = ""
-        self._next: Callable[[bytes], Step] | None = None
+        self._next: Callable[[bytes], Awaitable[Step]] | None = None
         self._refusal = ""  # of a login that has failed, and waits for the client to acknowledge that
         self._login: Login | None = None
+        self._is_provisional = False
         self._lifetime_ms = 0
         self._expires_at = math.inf
         self._is_deciding = False
@@ -100,6 +102,8 @@ class Gate:
         elif self._state is _State.LOGGED_IN:
             if self._lifetime_ms and self._loop.time() > self._expires_at:
                 raise PeerError("its SASL session has expired, and the client has not logged in again")
+            if self._is_provisional:
+                self._check_provisional(key)
         elif self._state is not _State.NEW or key != ApiKey.API_VERSIONS:
             self._node.logins.failures[self._listener, self._mechanism] += 1
             raise PeerError(
@@ -148,7 +152,12 @@ class Gate:
             response.auth_bytes = await self._step(bytes(request.auth_bytes))
             response.session_lifetime_ms = 0 if self._next else self._lifetime_ms
         except LoginError as error:
-            response.error_code, response.error_message = ErrorCode.SASL_AUTHENTICATION_FAILED, str(error)
+            # Java clients give up after an error of authentication. After any other they connect again.
+            is_final = not isinstance(error, TryLaterError)
+            response.error_code = (
+                ErrorCode.SASL_AUTHENTICATION_FAILED if is_final else ErrorCode.NETWORK_EXCEPTION
+            )
+            response.error_message = str(error)
             await self._fail(error)
         return self._decided(response)
 
@@ -178,7 +187,7 @@ class Gate:
         if self._next is None:
             reply, then = await self._node.logins.begin(self._listener, self._mechanism, message)
         else:
-            reply, then = self._next(message)
+            reply, then = await self._next(message)
         if isinstance(then, LoginError):
             self._refusal = str(then)
             await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, then)
@@ -201,6 +210,18 @@ class Gate:
         self._connection.principal, self._connection.is_token_login = login.principal, login.is_token
         self._connection.limit_frames(None)
         self._node.logins.succeed(self._listener, self._mechanism, self._connection.peer_host, login)
+        if login.provisional and (transport := self._connection.transport) is not None:
+            self._is_provisional = True
+            self._node.logins.users.watch(transport, login.provisional)
+
+    def _check_provisional(self, key: int) -> None:
+        """A change could be carried out between the election of a controller and the end of a wrong session."""
+        users, transport, route = self._node.logins.users, self._connection.transport, self._served.get(key)
+        if transport is None or transport.is_closing():
+            raise PeerError("its login was provisional, and the connection has ended")
+        if not users.is_current and route and (route.api.is_change or key == ApiKey.ENVELOPE):
+            raise PeerError(f"it asks for a change, but {STARTING}")
+        self._is_provisional = not users.are_known
 
     async def _fail(self, error: LoginError) -> None:
         self._state = _State.ENDED

@@ -21,7 +21,7 @@ from odradek.node.config import ConfigError
 from odradek.node.config.security import ListenerSecurity
 from odradek.node.security.oauth import invalid, login_of, unverified
 from odradek.node.security.provider import Endpoint
-from odradek.node.security.sasl import OAUTHBEARER, Login, Recent
+from odradek.node.security.sasl import OAUTHBEARER, Login, Recent, TryLaterError
 from odradek.proto import text_files
 from odradek.storage.repeats import Repeats
 
@@ -60,6 +60,8 @@ class SignedTokens:
         self._refresh_s = int(str(value("sasl.oauthbearer.jwks.endpoint.refresh.ms"))) / 1000
         self._verified: Recent[bytes, dict[str, Any]] = Recent()
         self._is_wanted, self._is_fetched = asyncio.Event(), asyncio.Event()
+        self._has_failed = False
+        """The last fetch."""
         try:
             self._keys = self._fetch() if self._endpoint.is_file else []
         except OSError as error:
@@ -75,8 +77,11 @@ class SignedTokens:
             header, _ = unverified(token)
             if not self._keys or ("kid" in header and all(header["kid"] != kid for kid, *_ in self._keys)):
                 self._is_wanted.set()
+                fetched = self._is_fetched
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._is_fetched.wait(), _FETCH_WAIT_S)
+                    await asyncio.wait_for(fetched.wait(), _FETCH_WAIT_S)
+                if self._has_failed or not fetched.is_set():
+                    raise TryLaterError("the key of the token is unknown, and its provider does not answer")
             claims = self._verify(token, header)
             self._verified.add(digest, claims)
         return login_of(claims, self._principal_claim, now_ms, self._skew_ms, trims=True)
@@ -85,14 +90,15 @@ class SignedTokens:
         """Runs until it is cancelled. While the provider cannot be reached, the last keys count."""
         failures = Repeats(log)
         while True:
-            wait_s = self._refresh_s
+            wait_s, has_failed = self._refresh_s, False
             try:
                 self._keys, self._verified = await asyncio.to_thread(self._fetch), Recent()
                 if not self._keys:
                     failures.warn("empty", "no OAUTHBEARER token is accepted: %s", self._without_keys())
             except OSError as error:
                 failures.warn("", "the keys for OAUTHBEARER are not renewed: %s", error)
-                wait_s = min(wait_s, _RETRY_S)
+                wait_s, has_failed = min(wait_s, _RETRY_S), True
+            self._has_failed = has_failed
             self._is_fetched.set()
             self._is_wanted, self._is_fetched = asyncio.Event(), asyncio.Event()
             await asyncio.sleep(FETCH_PAUSE_S)

@@ -72,7 +72,7 @@ class OwnLogin:
         else:
             self._user, self._password = own
         if mechanism in scram.MECHANISMS:
-            self.settings += ", odradek.scram.users"
+            self.settings += ", odradek.scram.users, odradek.scram.recovery.users"
             self._stretch = lru_cache(8)(partial(scram.MECHANISMS[mechanism].stretch, self._password))
 
     async def exchange(self, send: Callable[[bytes], Awaitable[bytes]]) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-from collections.abc import Callable, Mapping
-from typing import Final, NamedTuple, TypeVar
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, NamedTuple, TypeVar
 
 PLAIN: Final = "PLAIN"
 OAUTHBEARER: Final = "OAUTHBEARER"
@@ -21,6 +21,8 @@ class Login(NamedTuple):
     principal: str
     is_token: bool = False
     expires_ms: int | None = None
+    provisional: Any = None
+    """For `ScramUsers.watch`, if the node did not know its users yet."""
 
 
 class LoginError(Exception):
@@ -32,11 +34,15 @@ class LoginError(Exception):
         self.user = user
 
 
+class TryLaterError(LoginError):
+    """The node cannot tell now whether the login is right. Clients get an error that they retry."""
+
+
 class Step(NamedTuple):
     """What a server makes of one message of the client."""
 
     reply: bytes
-    then: Login | LoginError | Callable[[bytes], Step]
+    then: Login | LoginError | Callable[[bytes], Awaitable[Step]]
     """The result, or what takes the next message. A failure ends the login when the client has acknowledged it."""
 
 

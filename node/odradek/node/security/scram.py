@@ -11,7 +11,8 @@ import hmac
 import os
 import re
 from base64 import b64decode, b64encode
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from odradek.node.security.sasl import Login, LoginError, Step, check_identity, text_of
@@ -39,6 +40,8 @@ class Credential:
     salt: bytes
     stored_key: bytes
     server_key: bytes
+    password: str = field(default="", compare=False)
+    """Only where the settings have it."""
 
 
 class Mechanism(NamedTuple):
@@ -100,8 +103,10 @@ class Server:
         self.is_token = re.search(r",tokenauth=(?ai:true)(?:,|\Z)", more) is not None
         check_identity(_unescaped(authorization_id), self.user)
 
-    def challenge(self, credential: Credential, login: Login, own_nonce: str) -> Step:
-        """`login` is the result if the client proves that it has the password of `credential`."""
+    def challenge(
+        self, credential: Credential, login: Login, own_nonce: str
+    ) -> tuple[bytes, Callable[[bytes], Step]]:
+        """And what checks the client's proof. `login` is the result if the client has the password of `credential`."""
         mechanism, nonce = self._mechanism, self._client_nonce + own_nonce
         first = f"r={nonce},s={b64encode(credential.salt).decode()},i={credential.iterations}"
 
@@ -120,7 +125,7 @@ class Server:
                 )
             return Step(b"v=" + b64encode(mechanism.sign(credential.server_key, signed)), login)
 
-        return Step(first.encode(), verify)
+        return first.encode(), verify
 
 
 class Client:
@@ -174,7 +179,7 @@ def _credential_of(mechanism: Mechanism, given: dict[str, str]) -> Credential:
     iterations, salt = int(count) if count.isdecimal() else 0, b64decode(given.get("salt", ""), validate=True)
     if "saltedpassword" in given:
         return mechanism.credential(b64decode(given["saltedpassword"], validate=True), salt, iterations)
-    return mechanism.derive(given["password"], salt, iterations)
+    return replace(mechanism.derive(given["password"], salt, iterations), password=given["password"])
 
 
 def _all(pattern: str, text: str) -> list[tuple[str, ...]]:

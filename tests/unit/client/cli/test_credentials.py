@@ -10,7 +10,7 @@ from tests.pki import Authority
 from tests.secured import secured, token
 from tests.unit.client.cli.conftest import running_node
 
-from odradek.client.cli import exits
+from odradek.client.cli import confirming, exits
 from odradek.client.cli.credentials import settings_of
 
 
@@ -124,3 +124,33 @@ def test_quotas(root):
     (row,) = json.loads(root("quota", "list", "-o", "json").out)
     assert (row["name"], row["value"]) == ("producer_byte_rate", 2**20)
     assert root("quota", "set", "--user", "", "producer_byte_rate=1").code == exits.USAGE
+
+
+def test_the_last_super_user_is_not_deleted_without_a_question(alone, tmp_path, monkeypatch):
+    users = ",".join(f"SCRAM-SHA-512=[name={name},password=secret]" for name in ("admin", "second", "bob"))
+    settings = (
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,GRPC:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        f"odradek.scram.users={users}",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:admin; User:second;User:CN=node",
+    )
+    monkeypatch.setenv("ODRADEK_PASSWORD", "secret")
+    monkeypatch.setattr(os, "isatty", lambda _: False)
+    with running_node(tmp_path / "node", *settings) as address:
+
+        def delete(user, *words):
+            return alone("user", "delete", *words, "-s", address, "--no-tls", "--username", user)
+
+        refused = delete("admin", "second", "admin")
+        assert refused.code == exits.FAILED and "Without admin, second no super user" in refused.err
+        assert delete("second", "second").err == ""
+        assert delete("admin", "admin").code == exits.FAILED
+        with monkeypatch.context() as terminal:
+            asked = []
+            terminal.setattr(os, "isatty", lambda _: True)
+            terminal.setattr(confirming, "_agrees", asked.append)
+            assert [delete("admin", name).code for name in ("admin", "bob")] == [exits.FAILED] * 2
+        assert ["no super user" in question for question in asked] == [True, False]
+        done = delete("admin", "admin", "--yes")
+        assert (done.out, "odradek.scram.recovery.users" in done.err) == ("admin: deleted\n", True)

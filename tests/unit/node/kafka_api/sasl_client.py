@@ -60,7 +60,9 @@ class Client:
     async def scram(self, user, password, mechanism=SHA256, more=""):
         client = scram.Client(mechanism, user, f"nonce{more}")
         client._nonce = "nonce"
-        self.challenge = challenge = bytes((await self.begin(mechanism.name, client.first)).auth_bytes)
+        if (first := await self.begin(mechanism.name, client.first)).error_code:
+            return first
+        self.challenge = challenge = bytes(first.auth_bytes)
         proof, _ = client.final(challenge, mechanism.stretch(password, *client.salt_of(challenge)))
         return await self.send(proof)
 

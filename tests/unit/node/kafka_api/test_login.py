@@ -5,15 +5,13 @@ import contextlib
 import json
 import time
 from base64 import b64encode
-from types import SimpleNamespace
 
 import pytest
 from tests.logins import MECHANISMS, OAUTH, PASSWORDS, PLAIN, SCRAM, Provider, basic, every_mechanism
 from tests.unit.node.kafka_api.sasl_client import Client, frame, plain
 
-from odradek.node.app.scram_users import ScramUsers
 from odradek.node.config import NodeConfig
-from odradek.node.controller.image import EMPTY_IMAGE
+from odradek.node.controller.state import MetadataState
 from odradek.node.kafka_api import login
 from odradek.node.net.peer import Dialer, PeerNotReachedError, Peers
 from odradek.node.security import oauth, scram
@@ -28,6 +26,7 @@ from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest as Alter
 from odradek.proto.kafka.messages.scram import DescribeUserScramCredentialsRequest as DescribeUsers
+from odradek.proto.slices import finish
 from odradek.testing import Broker
 
 SASL = {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT"}
@@ -47,18 +46,18 @@ async def start(provider):
     """Starts a node. Its `connect(user)` logs in with PLAIN."""
     async with contextlib.AsyncExitStack() as stack:
 
-        async def start(settings=None):
+        async def start(settings=None, grpc=False):
             usual = (
                 SASL
                 | every_mechanism("plaintext", provider)
                 | {"connection.failed.authentication.delay.ms": 1}
             )
-            broker = await stack.enter_async_context(Broker(settings=usual | (settings or {}), grpc=False))
+            broker = await stack.enter_async_context(Broker(settings=usual | (settings or {}), grpc=grpc))
             node = broker._node._services
             node.address, node.test_broker = ("127.0.0.1", broker._port), broker
 
-            async def connect(user=None):
-                client = Client(*await asyncio.open_connection(*node.address))
+            async def connect(user=None, address=node.address):
+                client = Client(*await asyncio.open_connection(*address))
                 stack.callback(client.writer.close)
                 assert user is None or (await client.begin("PLAIN", plain(user))).error_code == E.NONE
                 return client
@@ -280,33 +279,24 @@ async def test_a_denied_change_has_a_result_for_each_user(start):
     ]
 
 
-async def test_before_the_metadata_is_read_only_the_controller_listener_has_users():
-    settings = {
-        "process.roles": "broker,controller",
-        "node.id": "1",
-        "controller.quorum.voters": "1@localhost:9093",
-        "controller.listener.names": "C",
-        "inter.broker.listener.name": "B",
-        "listeners": "B://:9092,C://:9093",
-        "listener.security.protocol.map": "B:SASL_PLAINTEXT,C:SASL_PLAINTEXT",
-        **dict.fromkeys(("sasl.mechanism.controller.protocol", "sasl.enabled.mechanisms"), SHA256.name),
-        "sasl.mechanism.inter.broker.protocol": SHA256.name,
-        "listener.name.c.scram-sha-256.sasl.jaas.config": f'{SCRAM} username="one" password="new";',
-        "odradek.scram.users": "SCRAM-SHA-256=[name=one,password=old] SCRAM-SHA-256=[name=two,password=two]",
-    }
-    controller = SimpleNamespace(image=EMPTY_IMAGE, subscribe=lambda _: None, is_active=False)
-    users = ScramUsers(NodeConfig(settings), controller, None)
+async def test_a_deleted_first_user_stays_away_after_a_restart_and_in_a_snapshot(node):
+    await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 1)]), 0)
+    await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 2)]), 0)
+    loaded = MetadataState(lambda *_: None)
+    finish(loaded.restore(b"".join(node.controller.machine.snapshot())))
+    assert loaded.image.has_had_scram_users and not loaded.image.scram
+    await node.test_broker.restart()
+    refused = await (await node.connect()).scram("alice", PASSWORDS[SHA256.name])
+    assert refused.error_code == E.SASL_AUTHENTICATION_FAILED
+    assert not (await (await node.connect("bob")).ask(DescribeUsers(users=None), 0)).results
 
-    def accepted(listener):
-        users.prepare(listener)
-        tried = ("one", "new"), ("one", "old"), ("two", "two")
-        return [
-            word for name, word in tried if SHA256.matches(word, users.credential(listener, name, SHA256))
-        ]
 
-    assert (accepted("C"), accepted("B")) == (["new", "two"], [])
-    users.on_current()
-    assert accepted("C") == accepted("B") == ["old", "two"]
+async def test_a_proof_of_a_password_that_has_changed_meanwhile_is_not_accepted(node):
+    client, login = await node.connect(), scram.Client(SHA256, "alice", "nonce")
+    challenge = bytes((await client.begin(SHA256.name, login.first)).auth_bytes)
+    await (await node.connect("bob")).ask(Alter(upsertions=[upsertion("alice")]), 0)
+    proof, _ = login.final(challenge, SHA256.stretch(PASSWORDS[SHA256.name], *login.salt_of(challenge)))
+    assert (await client.send(proof)).error_code == E.NETWORK_EXCEPTION
 
 
 # -- delegation tokens

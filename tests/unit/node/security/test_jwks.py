@@ -15,7 +15,7 @@ from tests.pki import PASSWORD, Authority
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security import jwks, oauth
 from odradek.node.security.provider import Endpoint
-from odradek.node.security.sasl import Login, LoginError
+from odradek.node.security.sasl import Login, LoginError, TryLaterError
 
 URL = "sasl.oauthbearer.jwks.endpoint.url"
 
@@ -115,9 +115,11 @@ async def test_unknown_keys_share_one_fetch_and_an_outage_keeps_the_last_keys(to
     provider.keys = {"second": ec.generate_private_key(ec.SECP256R1())}
     names = await asyncio.gather(*(check(tokens, provider.token("second", sub=f"{n}")) for n in range(20)))
     assert (names, provider.fetches) == ([f"User:{n}" for n in range(20)], 2)
-    provider.is_down = True
     assert "key id" in await check(tokens, old)
-    assert (await check(tokens, provider.token("second")), provider.fetches) == ("User:alice", 3)
+    provider.is_down = True
+    with pytest.raises(TryLaterError, match="does not answer"):
+        await tokens.check(old, 0)
+    assert (await check(tokens, provider.token("second")), provider.fetches) == ("User:alice", 4)
 
 
 async def test_rsa_keys_from_a_file_and_another_claim_for_the_name(provider, tmp_path):

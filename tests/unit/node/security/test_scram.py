@@ -3,7 +3,7 @@ from base64 import b64decode, b64encode
 import pytest
 
 from odradek.node.security import scram
-from odradek.node.security.sasl import Login, LoginError
+from odradek.node.security.sasl import Login, LoginError, Step
 
 SHA256, SHA512 = scram.MECHANISMS.values()
 # The example of RFC 7677.
@@ -18,7 +18,7 @@ LOGIN = Login("User:user")
 
 
 def challenged():
-    return scram.Server(SHA256, FIRST).challenge(CREDENTIAL, LOGIN, THEIRS)
+    return Step(*scram.Server(SHA256, FIRST).challenge(CREDENTIAL, LOGIN, THEIRS))
 
 
 def test_both_sides_write_the_example_of_the_rfc():

@@ -6,12 +6,15 @@ Source: KIP-554; the errors of Kafka 4.4.0's ScramControlManager and ScramImage.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from contextlib import suppress
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
+from odradek.node.app.scram_users import stored
+from odradek.node.controller.controller import ControllerError
 from odradek.node.controller.image import MetadataImage
 from odradek.node.controller.metadata_records import Result
-from odradek.node.controller.tables import ScramRecord
+from odradek.node.controller.tables import NO_SCRAM_USER, ScramRecord
 from odradek.node.security import scram
 from odradek.node.services import Services
 from odradek.proto.kafka.error_responses import error_response
@@ -66,7 +69,13 @@ async def alter(
 ) -> AlterUserScramCredentialsResponse:
     await node.data_format.require_tables()
     await node.logins.users.write_first()
-    return await node.controller.run(lambda image: _alter(image, request))
+    response = await node.controller.run(lambda image: _alter(image, request))
+    if not all(one.error_code for one in response.results):
+        # A voter stores that an entry is committed only with the next one. Without that it would accept the old
+        # password after a restart, until it has a quorum.
+        with suppress(ControllerError):
+            await node.controller.run(lambda _: Result([NO_SCRAM_USER], None))
+    return response
 
 
 def _alter(
@@ -113,5 +122,5 @@ def _apply(
         )
     except ValueError as error:
         return ErrorCode.UNACCEPTABLE_CREDENTIAL, str(error)
-    credentials[change.mechanism] = ScramRecord.Credential(mechanism=mechanism.number, **vars(credential))
+    credentials[change.mechanism] = stored(mechanism, credential)
     return ErrorCode.NONE, None

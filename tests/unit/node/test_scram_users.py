@@ -1,0 +1,133 @@
+"""Which passwords count at a controller that starts, on controllers in the test's process that log in with SCRAM."""
+
+import asyncio
+import shutil
+
+import pytest
+from tests.compat.servers import HOST
+from tests.logins import SCRAM
+from tests.unit.node import test_controller_listener
+from tests.unit.node.kafka_api.sasl_client import Client
+from tests.unit.node.kafka_api.test_login import Alter, deletion, upsertion
+from tests.unit.node.test_controller_listener import until
+
+from odradek.node.config import ConfigError
+from odradek.node.quorum import Quorum
+from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest
+
+controllers = test_controller_listener.controllers
+FIRST = ",".join(f"SCRAM-SHA-256=[name={name},password=first]" for name in ("node", "admin", "gone", "same"))
+
+
+@pytest.fixture
+async def cluster(controllers):
+    clients = []
+
+    def start(*numbers, voters=(1, 2, 3), password="first", more=None):
+        settings = controllers.voters(*voters) | {
+            "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+            "sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
+            "listener.name.controller.scram-sha-256.sasl.jaas.config": (
+                f'{SCRAM} username=node password="{password}";'
+            ),
+            "odradek.scram.users": FIRST,
+            "connection.failed.authentication.delay.ms": 0,
+            "controller.quorum.fetch.timeout.ms": 500,
+        }
+        return [controllers.launch(number, settings | (more or {}), "SASL_PLAINTEXT") for number in numbers]
+
+    async def login(number, user, password):
+        """The error code, and the connection."""
+        clients.append(Client(*await asyncio.open_connection(HOST, controllers.ports[number])))
+        return (await clients[-1].scram(user, password)).error_code, clients[-1]
+
+    async def alter(**changes):
+        """As the user `same`, at the active controller."""
+        nodes = controllers.nodes
+        await until(lambda: all(node._services.image.scram for node in nodes.values()))
+        active = next(number for number, node in nodes.items() if node._services.controller.is_active)
+        _, client = await login(active, "same", "first")
+        assert not any(one.error_code for one in (await client.ask(Alter(**changes), 0)).results)
+
+    controllers.start, controllers.login, controllers.alter = start, login, alter
+    yield controllers
+    for client in clients:
+        client.writer.close()
+
+
+async def test_a_controller_without_a_quorum_refuses_the_passwords_that_it_has_seen_replaced(cluster):
+    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    for number in 1, 2:
+        if number == 2:
+            await cluster.stop(1)
+        (second,) = cluster.start(number, voters=(1, 2), password="new")
+        await until(lambda number=number: cluster.nodes[number]._quorum.groups)
+        tried = ("admin", "first"), ("gone", "first"), ("node", "first"), ("admin", "new"), ("node", "new")
+        assert [(await cluster.login(number, *one))[0] for one in tried] == [
+            *[E.NETWORK_EXCEPTION] * 3,
+            *[E.NONE] * 2,
+        ]
+    await asyncio.gather(second, *cluster.start(1, voters=(1, 2), password="new"))
+    assert (await cluster.login(2, "admin", "first"))[0] == E.SASL_AUTHENTICATION_FAILED
+
+
+async def test_no_password_counts_before_the_controller_has_read_its_log(cluster, monkeypatch):
+    is_reading = asyncio.Event()
+
+    async def read_for_ever(*_):
+        is_reading.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Quorum, "start", read_for_ever)
+    cluster.start(1)
+    await is_reading.wait()
+    assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
+
+
+@pytest.mark.parametrize("disk", ["outdated", "empty"])
+async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_quorum(cluster, disk):
+    await asyncio.gather(*cluster.start(1, 2, 3))
+    await until(lambda: cluster.nodes[3]._services.image.scram)
+    await cluster.stop(3)
+    await until(lambda: any(node._services.controller.is_active for node in cluster.nodes.values()))
+    await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    if disk == "empty":
+        shutil.rmtree(cluster.folder / "metadata3")
+        shutil.rmtree(cluster.folder / "3", ignore_errors=True)
+    (third,) = cluster.start(3, password="new")
+    await until(lambda: cluster.nodes[3]._quorum.groups)
+    sessions = [await cluster.login(3, user, "first") for user in ("admin", "gone", "admin", "admin", "same")]
+    assert {error for error, _ in sessions} == {E.NONE}
+    changed, deleted, raft, changing, same = (client for _, client in sessions)
+    assert (await raft.ask(OpenRaftStreamRequest(), 0)).error_code == E.NONE
+    assert await changing.ask(Alter(upsertions=[upsertion("mine")]), 0) is None
+    await asyncio.gather(third, *cluster.start(1, 2, password="new"))
+    async with asyncio.timeout(5):  # a silent connection of Raft would be closed after 10 s anyway
+        assert [await client.read() for client in (changed, deleted, raft)] == [None] * 3
+    assert (await same.ask(ApiVersionsRequest())).error_code == E.NONE
+
+
+async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other(cluster):
+    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await cluster.alter(deletions=[deletion("node")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    recovery = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=node,password=first]"}
+    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2), more=recovery))
+    assert all("node" in node._services.image.scram for node in cluster.nodes.values())
+    await cluster.alter(upsertions=[upsertion("node")])
+    await until(lambda: len({node._services.image.applied_index for node in cluster.nodes.values()}) == 1)
+    for number in 1, 2:
+        assert (await cluster.login(number, "node", "new"))[0] == E.NONE
+
+
+async def test_recovery_needs_the_password_itself(cluster):
+    recovery = {
+        "odradek.scram.recovery.users": "SCRAM-SHA-256=[name=a,salt=c2FsdA==,saltedpassword=c2FsdA==]"
+    }
+    with pytest.raises(ConfigError, match=r"recovery\.users: expected password"):
+        cluster.start(1, more=recovery)
