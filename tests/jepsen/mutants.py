@@ -167,6 +167,7 @@ MUTANTS = [
     Mutant(
         "compaction-drops-what-it-kept-before", "compaction", "none", frozenset({"compaction-lost-value"}), 10
     ),
+    Mutant("acls-ignored-by-produce", "access", "none", frozenset({"access-granted"}), 10, more="--secure"),
 ]
 
 

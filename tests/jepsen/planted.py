@@ -18,6 +18,8 @@ from tests.sim.cluster import Patches, everywhere
 
 from odradek.node import cli
 from odradek.node.app import named_producers
+from odradek.node.app.access import Access
+from odradek.node.app.api import Operation
 from odradek.node.app.fetch import Fetch
 from odradek.node.app.fetch_reader import FetchReader
 from odradek.node.app.markers import Markers
@@ -287,6 +289,16 @@ def compaction_drops_what_it_kept_before(patch: Patches) -> None:
     patch.setattr(KeyMap, "drop_replaced", drop_all)
 
 
+def acls_ignored_by_produce(patch: Patches) -> None:
+    """Everybody who has logged in may write."""
+    allows = Access.allows
+
+    def lax(self, context, operation, *resource):
+        return operation is Operation.WRITE or allows(self, context, operation, *resource)
+
+    patch.setattr(Access, "allows", lax)
+
+
 #: Faults of real disks and real requests.
 OWN: tuple[Plant, ...] = (
     segments_not_synced,
@@ -307,6 +319,7 @@ OWN: tuple[Plant, ...] = (
     some_commit_markers_say_abort,
     producers_of_one_id_do_not_fence_each_other,
     compaction_drops_what_it_kept_before,
+    acls_ignored_by_produce,
 )
 
 

@@ -120,6 +120,11 @@ def _add_run(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
     add("--quiet", 0.25, "P", "share of periods without faults, 0 to 1")
     add("--command", "", "COMMAND", "starts a node, in place of odradek")
     add("--image-mib", 256, "N", "size of each node's disk in MiB")
+    run.add_argument(
+        "--secure",
+        action="store_true",
+        help="TLS, SCRAM and ACLs on all listeners; adds the workload access, which tries who gets in",
+    )
     for name, text in (
         ("--set", "a line for server.properties"),
         ("--topic-config", "a setting of every topic"),
@@ -271,7 +276,7 @@ def options_of(given: argparse.Namespace) -> Options:
         folder=folder,
         nodes=given.nodes,
         controllers=given.controllers,
-        workloads=_workloads(given.workload),
+        workloads=_workloads(given.workload, given.secure),
         nemeses=tuple(_split(given.nemesis)),
         seconds=given.seconds,
         flavour=given.cluster,
@@ -285,6 +290,7 @@ def options_of(given: argparse.Namespace) -> Options:
         properties=pairs("--set", given.set, str),
         topic_configs=pairs("--topic-config", given.topic_config, str),
         image_mib=given.image_mib,
+        secure=given.secure,
     )
 
 
@@ -293,10 +299,12 @@ def _folder_of(name: str, seed: int) -> Path:
     return RESULTS / f"{moment:%Y%m%d-%H%M%S}-{name}-{seed}"
 
 
-def _workloads(given: str) -> tuple[str, ...]:
-    from odradek.jepsen.workloads.spec import topics_for, workloads
+def _workloads(given: str, secure: bool) -> tuple[str, ...]:
+    from odradek.jepsen.workloads.spec import ACCESS, topics_for, workloads
 
-    names = workloads() if given == "all" else _split(given)
+    names = [name for name in workloads() if name != ACCESS] if given == "all" else _split(given)
+    if secure and ACCESS not in names:
+        names.append(ACCESS)
     for name in names:
         topics_for(name)
     return tuple(names)

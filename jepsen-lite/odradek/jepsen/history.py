@@ -31,6 +31,7 @@ integer that is sent once in a run):
     commit           {"group": g, "member": m, "offsets": {key: offset}}
     committed        {"group": g, "offsets": {key: offset or null}} told, {"group": g} asked
     watermarks       {key: [log start offset, high watermark]} told
+    access           see checkers.access
     put, scan        see checkers.compaction
     topic-create, topic-delete, topic-config, topic-describe: see workloads.metadata
     fault            by process "nemesis", type info: {"fault": number, "name": "kill", "phase": "start" | "stop",

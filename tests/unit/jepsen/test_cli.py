@@ -36,6 +36,7 @@ def test_a_run_is_what_was_asked_for(tmp_path):
 def test_all_workloads_can_be_asked_for_at_once(tmp_path):
     options = options_of(_parser().parse_args(["run", "--workload", "all", "--folder", str(tmp_path / "r")]))
     assert {"queue", "groups", "idempotent", "metadata"} <= set(options.workloads)
+    assert _options("--workload", "all", "--secure").workloads == (*options.workloads, "access")
 
 
 @pytest.mark.parametrize(
@@ -46,6 +47,8 @@ def test_all_workloads_can_be_asked_for_at_once(tmp_path):
         (["--at-least", "kill=many"], "--at-least kill=many"),
         (["--interval", "soon"], "LO-HI"),
         (["--nodes", "0"], "1 to 7"),
+        (["--workload", "access"], "needs --secure"),
+        (["--secure", "--cluster", "kafka"], "--secure cannot"),
         (["--set", "=3"], "--set =3"),
         (["--cluster", "zookeeper"], "odradek, kafka"),
         (["--command", "python 'x"], "--command python 'x"),

@@ -242,7 +242,9 @@ class Verdict:
             return f"{', '.join(f'{count:,} {kind}' for kind, count in kinds.most_common())}; {through}"
         if self.valid == "unknown":
             return f"{'; '.join(self.reasons)}; {through}"
-        return f"{through}: nothing lost, doubled or reordered"
+        attempts = facts.operations.get("access", {}).get("ok", 0)
+        access = f"; {counted(attempts, 'attempt')} to get in, all answered rightly" if attempts else ""
+        return f"{through}: nothing lost, doubled or reordered{access}"
 
     def _details(self) -> Iterator[str]:
         facts = self.facts

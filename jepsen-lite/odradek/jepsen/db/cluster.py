@@ -56,6 +56,8 @@ class ServerCluster:
         self._network = net
         self._nodes = MappingProxyType(dict(nodes))
         self.roles = Roles.of(list(nodes), controllers)
+        self.ca = ""
+        """The file with the certificate of the nodes if they are secured: see `run.secured`."""
 
     @property
     def nodes(self) -> Mapping[int, ServerNode]:
@@ -147,9 +149,12 @@ class ServerCluster:
         timeout_s: float = _ANSWER_S,
     ) -> requests.M:
         """Any Kafka request to one node. Raises OSError when there is no answer in time."""
-        asked = self.nodes[node]
-        address = (asked.address, self.ports[CLIENT if node in self.roles.brokers else CONTROLLER])
-        return requests.ask(asked.namespace, address, message, version, expected, max(timeout_s, 0.001))
+        namespace, address = self.nodes[node].namespace, self.address_of(node)
+        return requests.ask(namespace, address, message, version, expected, timeout_s, self.ca)
+
+    def address_of(self, node: int) -> tuple[str, int]:
+        """Where an operator asks that node."""
+        return self.nodes[node].address, self.ports[CLIENT if node in self.roles.brokers else CONTROLLER]
 
     def ask_all(
         self,

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from odradek.jepsen.db.roles import Roles
 
-CLIENT, INTERNAL, CONTROLLER, GRPC = "CLIENT", "INTERNAL", "CONTROLLER", "GRPC"
+CLIENT, INTERNAL, CONTROLLER, GRPC, HTTP = "CLIENT", "INTERNAL", "CONTROLLER", "GRPC", "HTTP"
 KAFKA_PORTS: Mapping[str, int] = {CLIENT: 9092, INTERNAL: 9093, CONTROLLER: 9094}
 
 

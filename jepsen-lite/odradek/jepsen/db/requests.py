@@ -6,24 +6,18 @@ decide: whom to ask and how often (`cluster`).
 
 from __future__ import annotations
 
-import socket
-import struct
-import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
 from odradek.jepsen.db.network import sockets_in
-from odradek.proto.kafka.api import response_class
-from odradek.proto.kafka.codec import DecodeError, decode
-from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
+from odradek.jepsen.logins import ADMIN
+from odradek.jepsen.wire import Wire
 from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.proto.kafka.messages.raft import DescribeQuorumRequest, DescribeQuorumResponse
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 from odradek.proto.kafka.schema import Message
 
-CLIENT_ID = "jepsen"
 METADATA_TOPIC = "__cluster_metadata"
-_FRAME_BYTES_MAX = 64 << 20
 M = TypeVar("M", bound=Message)
 
 
@@ -43,45 +37,15 @@ def ask(
     version: int,
     expected: type[M],
     timeout_s: float,
+    ca: str = "",
 ) -> M:
-    """The answer, asked from that namespace. Raises OSError (TimeoutError included) when there is none, and when it
-    cannot be read."""
-    key = message.INFO.key
-    assert key is not None and expected is response_class(key), (
-        f"{expected.__name__} is no answer to {message}"
-    )
-    deadline = time.monotonic() + timeout_s
+    """The answer, asked from that namespace, and as the administrator if there is a certificate `ca`. Raises OSError
+    (TimeoutError included) when there is none, and when it cannot be read."""
     with sockets_in(namespace):
-        connection = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-    with connection:
-        connection.settimeout(timeout_s)
-        connection.connect(address)
-        connection.sendall(b"".join(encode_request_frame(RequestHeader(key, version, 1, CLIENT_ID), message)))
-        (size,) = struct.unpack(">i", _exactly(connection, 4, deadline))
-        if not 4 <= size <= _FRAME_BYTES_MAX:
-            raise ConnectionError(f"{address}: a frame of {size} bytes")
-        frame = _exactly(connection, size, deadline)
-    try:
-        correlation_id, position = decode_response_header(frame, key, version)
-        if correlation_id != 1:
-            raise ConnectionError(f"{address}: the answer to request {correlation_id}")
-        return decode(expected, version, frame, position)
-    except DecodeError as error:
-        raise ConnectionError(f"{address}: {error}") from None
-
-
-def _exactly(connection: socket.socket, size: int, deadline: float) -> bytes:
-    received = bytearray()
-    while len(received) < size:
-        left = deadline - time.monotonic()
-        if left <= 0:
-            raise TimeoutError(f"{len(received)} of {size} bytes in time")
-        connection.settimeout(left)
-        chunk = connection.recv(size - len(received))
-        if not chunk:
-            raise ConnectionError(f"closed after {len(received)} of {size} bytes")
-        received += chunk
-    return bytes(received)
+        wire = Wire(timeout_s)
+    with wire:
+        wire.connect(address, ca, ADMIN)
+        return wire.ask(message, version, expected)
 
 
 def metadata_request(topics: Sequence[str]) -> MetadataRequest:

@@ -186,7 +186,9 @@ class Administration:
                 continue
             address = (node.address, self._cluster.ports["CLIENT"])
             try:
-                return requests.ask(node.namespace, address, message, version, expected, self._answer_s)
+                return requests.ask(
+                    node.namespace, address, message, version, expected, self._answer_s, self._cluster.ca
+                )
             except OSError as error:
                 failed.append(f"node {node.id}: {error}")
         raise ConnectionError(f"no node answers {type(message).__name__}: {'; '.join(failed) or 'none runs'}")

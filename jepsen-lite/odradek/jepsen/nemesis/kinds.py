@@ -30,6 +30,7 @@ class Kind(NamedTuple):
     that are lost, so that nothing else runs from there to the full recovery.
     `alone`: nothing else runs while it runs.
     `only`: it has an effect only on nodes with this role.
+    `reads_frames`: the proxy must understand Kafka's requests, which it cannot through TLS.
     """
 
     name: str
@@ -42,6 +43,7 @@ class Kind(NamedTuple):
     empties: bool = False
     alone: bool = False
     only: Literal["brokers", "controllers"] | None = None
+    reads_frames: bool = False
 
 
 class UnknownKindError(ValueError):
@@ -78,8 +80,10 @@ KINDS: Final[dict[str, Kind]] = {
         Kind("link-slow", ("link",), ("some", "leader"), (3, 15), _PROXY),
         Kind("link-lossy", ("link",), ("some", "leader"), (3, 15), _PROXY),
         Kind("link-silent", ("link",), ("some", "leader"), (3, 15), _PROXY),
-        Kind("acks-dropped", ("link",), ("some", "leader"), (3, 15), _PROXY, only="brokers"),
-        Kind("request-delayed", ("link",), ("all",), (3, 15), _PROXY),
+        Kind(
+            "acks-dropped", ("link",), ("some", "leader"), (3, 15), _PROXY, only="brokers", reads_frames=True
+        ),
+        Kind("request-delayed", ("link",), ("all",), (3, 15), _PROXY, reads_frames=True),
         Kind("connection-reset", ("link",), ("some", "leader"), (2, 10), _PROXY),
         Kind("power-one", ("power",), _ONE_OR_FOUND, (0.2, 5), _LOOP, takes=True),
         Kind("power-all", ("power",), ("all",), (0.2, 3), _LOOP, takes=True),

@@ -159,13 +159,17 @@ class LinkSilent(_Fault):
 
 
 class ConnectionReset(_Fault):
-    """Connections of some links to the struck nodes are reset in the middle of a frame, again and again."""
+    """Connections of some links to the struck nodes are reset in the middle of a frame, again and again. With
+    TLS they are reset in the middle of whatever bytes arrive together."""
 
     name = "connection-reset"
 
     def _wanted(self, struck: Sequence[int]) -> Mapping[Link, Behaviour]:
         links = self._some(links_to(self._cluster, struck), 4)
-        return {link: framed(resetting(self._random), link) for link in links}
+        return {
+            link: resetting(self._random) if self._cluster.ca else framed(resetting(self._random), link)
+            for link in links
+        }
 
 
 class AcksDropped(_Fault):

@@ -68,6 +68,8 @@ MEANINGS: Final = {
     "topic-id-reused": "Two topics were created with the same id.",
     "stale-metadata-read-from-the-future": "A node described a state of a topic that no request had asked for yet.",
     "nonmonotonic-metadata-read": "A node described an older state of a topic than it had described before.",
+    "access-granted": "A wrong or old password logged in, or a user without ACLs was served.",
+    "access-refused": "A right password was called wrong, or a request that the ACLs permit was denied.",
     "unrecovered": "A partition acknowledged nothing more after a fault was healed.",
     "no-convergence": "Replicas were not in sync, or had no leader, long after the faults were healed.",
     "no-final-reads": "A reader could not read all partitions to their end after the faults were healed.",

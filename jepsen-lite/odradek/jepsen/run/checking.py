@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from odradek.jepsen.checkers import (
+    access,
     compaction,
     cycles,
     exactly_once,
@@ -32,7 +33,7 @@ from odradek.jepsen.history import Event
 from odradek.jepsen.nemesis.kinds import GROUPS
 from odradek.jepsen.run import facts
 from odradek.jepsen.run.record import Recorded
-from odradek.jepsen.workloads.spec import COMPACTION
+from odradek.jepsen.workloads.spec import ACCESS, COMPACTION
 
 #: What servers say when a disk was taken from them on purpose: the last line of a traceback, for the operator.
 _EXPECTED = (
@@ -162,6 +163,9 @@ def check_again(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[An
 
 
 def check_servers(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[Anomaly]]:
-    """What servers said, and what went wrong with the run itself."""
+    """What servers said, whom they let in, and what went wrong with the run itself."""
     logs = guarded("server-log", lambda: check_logs(recorded.logs, nodes_with_struck_disks(analysis.events)))
-    return {"server-log": logs, "run": recorded.troubles}
+    results = {"server-log": logs, "run": recorded.troubles}
+    if ACCESS in recorded.topics:
+        results["access"] = guarded("access", lambda: access.check(analysis.operations, recorded.logs))
+    return results

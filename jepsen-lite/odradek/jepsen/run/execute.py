@@ -25,6 +25,7 @@ from odradek.jepsen.history import NEMESIS
 from odradek.jepsen.nemesis import clocks
 from odradek.jepsen.nemesis.schedule import Step
 from odradek.jepsen.readback import read_node
+from odradek.jepsen.run import secured
 from odradek.jepsen.run.ends import await_stable
 from odradek.jepsen.run.facts import acknowledged_keys
 from odradek.jepsen.run.faults import Faults, RunClock
@@ -34,6 +35,7 @@ from odradek.jepsen.run.prepare import Build, prepared
 from odradek.jepsen.run.record import FinalReader, Recorded
 from odradek.jepsen.workloads.processes import WorkerFailed, Workers, worker_in
 from odradek.jepsen.workloads.spec import (
+    ACCESS,
     COMPACTED_CONFIGS,
     COMPACTED_TOPICS,
     COMPACTION,
@@ -126,6 +128,8 @@ class Run:
     # -- before
 
     def _set_up(self, nodes: ServerCluster) -> None:
+        if self._options.secure:
+            secured.configure(nodes, self._options.folder)
         for node in nodes.nodes.values():
             for name, value in self._options.properties.items():
                 node.set_property(name, value)
@@ -140,6 +144,8 @@ class Run:
                 topic, partitions, replication, {**COMPACTED_CONFIGS, **self._options.topic_configs}
             )
         self._await_in_sync(nodes, 30.0)
+        if self._options.secure:
+            secured.admit(nodes, self.workers_on(nodes))
 
     def _await_in_sync(self, nodes: ServerCluster, timeout_s: float) -> None:
         everything = {
@@ -172,19 +178,20 @@ class Run:
         specs: list[WorkerSpec] = []
         share = self._options.rate / max(1, sum(map(bool, self.recorded.topics.values())))
         for workload, topics in self.recorded.topics.items():
+            own: dict[str, object] = {"rate": share} if topics else {}
+            if workload == ACCESS:
+                own["listeners"] = secured.listeners(nodes)
             made = workers_for(
-                workload,
-                nodes.bootstrap,
-                nodes.grpc,
-                topics,
-                self._options.seed,
-                self._histories,
-                {"rate": share} if topics else {},
+                workload, nodes.bootstrap, nodes.grpc, topics, self._options.seed, self._histories, own
             )
             for spec in made:
                 process = f"{workload}-{spec.process}"
                 history = str(self._histories / f"{process}.jsonl")
-                specs.append(dataclasses.replace(spec, process=process, number=len(specs), history=history))
+                specs.append(
+                    dataclasses.replace(
+                        spec, process=process, number=len(specs), history=history, ca=nodes.ca
+                    )
+                )
         return specs
 
     def _break(self, nodes: ServerCluster, workers: Workers, build: Build, journal: Journal) -> None:
@@ -284,7 +291,7 @@ class Run:
                     process = f"{workload}-{spec.process}"
                     history = str(self._histories / f"{process}.jsonl")
                     self.recorded.readers.append(FinalReader(process, spec.api, sorted(until)))
-                    readers.start([dataclasses.replace(spec, process=process, history=history)])
+                    readers.start([dataclasses.replace(spec, process=process, history=history, ca=nodes.ca)])
             readers.await_end(_FINAL_READS_S + 30.0)
         except WorkerFailed as failure:
             self._trouble("no-final-reads", f"{failure}")

@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from odradek.jepsen.checkers import verdict
 from odradek.jepsen.db.capabilities import Capabilities
-from odradek.jepsen.nemesis.kinds import Kind, resolve
+from odradek.jepsen.nemesis.kinds import KINDS, Kind, resolve
 from odradek.jepsen.nemesis.registry import lacking
-from odradek.jepsen.run.options import Options
+from odradek.jepsen.run.options import Options, OptionsError
 
 
 class CannotRun(OSError):
@@ -40,23 +40,30 @@ _NEEDS_NODES = {
 }
 _ODRADEK_ALONE = frozenset({"membership"})
 _WITH_LOST_ANSWERS = "idempotent"
+_LOST_ANSWERS = "lost answers of idempotent producers"
 
 
 def survey(options: Options, found: Capabilities) -> Survey:
-    """Raises CannotRun, UnknownKindError."""
+    """Raises CannotRun, OptionsError, UnknownKindError."""
     reason = found.unable()
     if reason is not None:
         raise CannotRun(f"this machine cannot run a cluster: {reason}")
     if options.flavour == "kafka" and "kafka" not in found.names:
         raise CannotRun(f"this machine cannot run Apache Kafka: {found.detail('kafka')}")
-    kinds = resolve(options.nemeses)
+    unreadable = _unreadable(options)
+    kinds = [kind for kind in resolve(options.nemeses) if kind.name not in unreadable]
     lacks = lacking(kinds, found.names)
     able = [kind.name for kind in kinds if kind.name not in lacks and _has_place(kind, options)]
     loses_answers = _WITH_LOST_ANSWERS in options.workloads
+    if loses_answers and options.secure:
+        loses_answers = False
+        unreadable.append(_LOST_ANSWERS)
     if loses_answers and (missing := lacking(resolve(["acks-dropped"]), found.names)):
         loses_answers = False
-        lacks = {**lacks, "lost answers of idempotent producers": missing["acks-dropped"]}
+        lacks = {**lacks, _LOST_ANSWERS: missing["acks-dropped"]}
     lines = found.lines(lacks)
+    if unreadable:
+        lines.append(f"the proxy cannot read TLS, SKIPPED: {', '.join(unreadable)}")
     left_out = [kind.name for kind in kinds if kind.name not in able and kind.name not in lacks]
     if left_out:
         lines.append(
@@ -64,6 +71,19 @@ def survey(options: Options, found: Capabilities) -> Survey:
         )
     told = [verdict.Capability(one.name, one.present, f"{one.use}: {one.detail}") for one in found.found]
     return Survey(able, told, lines, loses_answers)
+
+
+def _unreadable(options: Options) -> list[str]:
+    """The kinds that TLS rules out. Raises OptionsError for one that is asked for by its name."""
+    if not options.secure:
+        return []
+    for name in (*options.nemeses, *options.at_least):
+        if name in KINDS and KINDS[name].reads_frames:
+            raise OptionsError(
+                f"the fault {name} cannot be used with --secure: the proxy must read Kafka's requests for it, and TLS"
+                " hides them"
+            )
+    return [kind.name for kind in resolve(options.nemeses) if kind.reads_frames]
 
 
 def _has_place(kind: Kind, options: Options) -> bool:

@@ -10,6 +10,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from odradek.jepsen.workloads.spec import ACCESS
+
 MOST_NODES = 7
 FLAVOURS = ("odradek", "kafka")
 
@@ -26,7 +28,7 @@ class Options:
     `at_least` counts faults that the plan must hold, by kind or group of kinds. `acknowledged` is the number of
     acknowledged records below which a run says "unknown": a history of nothing is no proof. `command` replaces the
     command that starts a node (a planted fault, another build); `properties` are lines for every server.properties,
-    `topic_configs` settings of every topic.
+    `topic_configs` settings of every topic. `secure`: with TLS, logins and ACLs (`secured`).
     """
 
     seed: int
@@ -47,6 +49,7 @@ class Options:
     properties: Mapping[str, str] = field(default_factory=dict)
     topic_configs: Mapping[str, str] = field(default_factory=dict)
     image_mib: int = 256
+    secure: bool = False
 
     def __post_init__(self) -> None:
         if self.flavour not in FLAVOURS:
@@ -69,3 +72,7 @@ class Options:
             )
         if self.command and self.flavour != "odradek":
             raise OptionsError("--command cannot be used with --cluster kafka")
+        if self.secure and self.flavour != "odradek":
+            raise OptionsError("--secure cannot be used with --cluster kafka")
+        if ACCESS in self.workloads and not self.secure:
+            raise OptionsError(f"--workload {ACCESS} needs --secure")

@@ -17,6 +17,7 @@ from odradek.client.consumer import Consumer
 from odradek.client.errors import OdradekError
 from odradek.client.records import Position, TopicPartition
 from odradek.jepsen.history import Writer
+from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.workloads.grpc_client import error_name, sleep, within
 from odradek.jepsen.workloads.grpc_reader import collect
 from odradek.jepsen.workloads.polled import end_status
@@ -65,7 +66,13 @@ def _opened(spec: WorkerSpec, starts: Mapping[str, int]) -> Consumer:
     partitions: dict[TopicPartition, Position | int | None] = {
         TopicPartition(*split_key(key)): offset for key, offset in starts.items()
     }
-    consumer = Consumer(spec.grpc, partitions=partitions, credit=_CREDIT, client_id=spec.name)
+    consumer = Consumer(
+        spec.grpc,
+        partitions=partitions,
+        credit=_CREDIT,
+        client_id=spec.name,
+        security=WORKLOAD.of_grpc(spec.ca),
+    )
     consumer.start()
     return consumer
 

@@ -16,6 +16,7 @@ from odradek.client.consumer import Consumer
 from odradek.client.errors import CommitFailedError, OdradekError
 from odradek.client.records import TopicPartition
 from odradek.jepsen.history import Type, Writer
+from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.outcomes import outcome
 from odradek.jepsen.workloads.generator import Lives
 from odradek.jepsen.workloads.grpc_client import error_name, sleep, within
@@ -47,6 +48,7 @@ class GrpcMember:
             auto_commit=False,
             session_timeout_ms=6_000,
             client_id=recorder.process,
+            security=WORKLOAD.of_grpc(spec.ca),
             on_assigned=self._on_assigned,
             on_revoked=self._on_revoked,
         )

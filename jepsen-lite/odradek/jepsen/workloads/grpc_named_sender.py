@@ -17,6 +17,7 @@ from odradek.client.connection import Connection, Method, parse_addresses
 from odradek.client.errors import OdradekError
 from odradek.jepsen import payload
 from odradek.jepsen.history import Type, Writer
+from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.workloads.generator import Sends
 from odradek.jepsen.workloads.grpc_client import error_name, sleep
 from odradek.jepsen.workloads.named import NamedRequest, Sent
@@ -56,7 +57,9 @@ class NamedSender:
         self._name = recorder.process
         self._random = random
         self._addresses = parse_addresses(spec.grpc)
-        self._connection = Connection(spec.grpc, client_id=recorder.process)
+        self._connection = Connection(
+            spec.grpc, client_id=recorder.process, security=WORKLOAD.of_grpc(spec.ca)
+        )
         self._answer_ms = float(spec.options.get("answer_timeout_ms", 300))
         self._sequence = 0
 

@@ -19,6 +19,7 @@ from odradek.client.errors import OdradekError
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
 from odradek.jepsen import payload
 from odradek.jepsen.history import Writer
+from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.workloads.generator import Assign, Crash, Habits, Reads, Subscribe
 from odradek.jepsen.workloads.grpc_client import error_name, sleep, within
 from odradek.jepsen.workloads.pace import Pace
@@ -71,7 +72,14 @@ class GrpcReader:
             TopicPartition(*split_key(key)): Position.latest() if start is None else start
             for key, start in operation.starts.items()
         }
-        await self._open(Consumer(self._spec.grpc, partitions=starts, client_id=self._recorder.process))
+        await self._open(
+            Consumer(
+                self._spec.grpc,
+                partitions=starts,
+                client_id=self._recorder.process,
+                security=WORKLOAD.of_grpc(self._spec.ca),
+            )
+        )
         self._recorder.complete(op, "ok", "assign", listed, more=more)
 
     async def subscribe(self, operation: Subscribe, group: str) -> None:
@@ -83,6 +91,7 @@ class GrpcReader:
             group_id=group,
             session_timeout_ms=6_000,
             client_id=self._recorder.process,
+            security=WORKLOAD.of_grpc(self._spec.ca),
             on_assigned=self._on_moved,
             on_revoked=self._on_moved,
         )

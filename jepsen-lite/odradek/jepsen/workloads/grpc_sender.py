@@ -18,6 +18,7 @@ from odradek.client.producer import Producer
 from odradek.client.records import RecordMetadata
 from odradek.jepsen import payload
 from odradek.jepsen.history import Writer
+from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.outcomes import outcome
 from odradek.jepsen.workloads.generator import Crashes, Sends
 from odradek.jepsen.workloads.grpc_client import error_name, within
@@ -39,6 +40,7 @@ class GrpcSender:
         self._producer = Producer(
             spec.grpc,
             client_id=recorder.process,
+            security=WORKLOAD.of_grpc(spec.ca),
             delivery_timeout_ms=int(spec.options.get("delivery_timeout_ms", 10_000)),
         )
         self._producer.start()

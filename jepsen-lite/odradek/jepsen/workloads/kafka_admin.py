@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from odradek.jepsen.history import Type, Writer
 from odradek.jepsen.outcomes import outcome
-from odradek.jepsen.workloads.kafka_wire import NoAnswer, NotSent, ask
+from odradek.jepsen.workloads.kafka_wire import Address, NoAnswer, NotSent, ask
 from odradek.jepsen.workloads.metadata import TopicOperation, TopicOperations
 from odradek.jepsen.workloads.pace import Pace
 from odradek.jepsen.workloads.recorder import Recorder
@@ -38,7 +38,6 @@ _TIMEOUT_MS: Final = 5_000
 _TOPIC, _SET, _RETENTION = 2, 0, "retention.ms"
 _DYNAMIC_TOPIC_CONFIG: Final = 1
 _NAMES: Final = {int(code): code.name for code in ErrorCode}
-Address = tuple[str, int]
 
 
 def create(address: Address, topic: str, partitions: int, replication: int) -> tuple[int, bytes]:
@@ -145,15 +144,15 @@ def judge(f: str, code: int, found: Mapping[str, Any]) -> tuple[Type, str | None
     return outcome("kafka", "admin", error), error, {}
 
 
-def addresses_of(bootstrap: str) -> list[Address]:
+def addresses_of(bootstrap: str, ca: str = "") -> list[Address]:
     """HOST:PORT,... in its order."""
     pairs = [address.rpartition(":") for address in bootstrap.split(",")]
-    return [(host, int(port)) for host, _, port in pairs]
+    return [Address(host, int(port), ca) for host, _, port in pairs]
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
     """One operation after another at the rate of the spec."""
-    addresses = addresses_of(spec.bootstrap)
+    addresses = addresses_of(spec.bootstrap, spec.ca)
     operations = TopicOperations(Random(spec.seed + spec.incarnation), len(addresses), spec.first_value)
     admin = KafkaAdmin(addresses, Recorder(writer, spec.name))
     pace = Pace(spec.rate, monotonic_ns())

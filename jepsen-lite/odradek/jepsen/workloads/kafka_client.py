@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from odradek.jepsen.logins import WORKLOAD
 from odradek.jepsen.workloads.spec import WorkerSpec
 
 _QUICK: Final[dict[str, Any]] = {
@@ -21,11 +22,21 @@ _QUICK: Final[dict[str, Any]] = {
     "topic.metadata.refresh.fast.interval.ms": 100,
     "log_level": 2,
 }
+_SECURED: Final[dict[str, Any]] = {
+    # TLS and SCRAM take six round trips. Clients that give up too early only add to the load of a busy node.
+    "socket.connection.setup.timeout.ms": 6_000,
+}
 
 
 def common(spec: WorkerSpec) -> dict[str, Any]:
     """Properties of every client of a worker."""
-    return {"bootstrap.servers": spec.bootstrap, "client.id": spec.name, **_QUICK}
+    return {
+        "bootstrap.servers": spec.bootstrap,
+        "client.id": spec.name,
+        **_QUICK,
+        **(_SECURED if spec.ca else {}),
+        **WORKLOAD.of_librdkafka(spec.ca),
+    }
 
 
 def producer(spec: WorkerSpec) -> dict[str, Any]:

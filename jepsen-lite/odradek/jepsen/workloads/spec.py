@@ -21,6 +21,9 @@ TRANSACTIONS: Final = "transactions"
 _TRANSACTIONAL_IDS: Final = {"first": 1, "second": 1, "shared": 2}
 """With the number of workers that use each. Each is also the name of a group."""
 
+ACCESS: Final = "access"
+"""Every secured run has this workload, and no other run."""
+
 COMPACTION: Final = "compaction"
 COMPACTED_TOPICS: Final = {"c0": 2}
 """Not among `topics_for`: their records are not those of `payload`, and each replica is compacted by itself."""
@@ -36,7 +39,8 @@ class WorkerSpec:
     """One operating system process. `process` is its first name in the history; `number` is its own in the run.
 
     `topics` maps names to numbers of partitions; `history` is a file of this incarnation alone; `rate` is the
-    target in operations a second over all its Jepsen processes. `options` by role, all with defaults.
+    target in operations a second over all its Jepsen processes. `options` by role, all with defaults. `ca` is the
+    file with the certificate of a secured cluster, and empty for an open one.
     """
 
     workload: str
@@ -51,6 +55,7 @@ class WorkerSpec:
     rate: float
     incarnation: int = 0
     options: Mapping[str, Any] = field(default_factory=dict)
+    ca: str = ""
 
     @property
     def name(self) -> str:
@@ -126,13 +131,12 @@ def _queue(place: _Place) -> _Lines:
     rate = float(place.options.get("rate", 1_400))
     share = rate / 3 if place.grpc else rate / 2
     lines = place.worker("kafka-send", 2, share)
-    lines += place.worker("kafka-read", 1, 12, mode="assign") + place.worker(
-        "kafka-read", 1, 8, mode="subscribe"
-    )
+    lines += place.worker("kafka-read", 1, 12, mode="assign")
+    lines += place.worker("kafka-read", 1, 8, mode="subscribe", group="queue")
     if place.grpc:
         lines += place.worker("grpc-send", 1, share)
         lines += place.worker("grpc-read", 1, 8, mode="assign")
-        lines += place.worker("grpc-read", 1, 5, mode="subscribe")
+        lines += place.worker("grpc-read", 1, 5, mode="subscribe", group="queue")
     return lines + place.worker("kafka-watermarks", 1, 8)
 
 
@@ -182,6 +186,12 @@ def _metadata(place: _Place) -> _Lines:
     return place.worker("kafka-admin", 3, float(place.options.get("rate", 12)) / 3)
 
 
+def _access(place: _Place) -> _Lines:
+    """A sender that may write to the topic, and the attempts of other users at every listener."""
+    lines = place.worker("kafka-send", 1, float(place.options.get("rate", 100)))
+    return lines + place.worker("access", 1, 1, listeners=place.options.get("listeners", []))
+
+
 _WORKLOADS: Final[dict[str, Callable[[_Place], _Lines]]] = {
     "queue": _queue,
     "idempotent": _idempotent,
@@ -189,6 +199,7 @@ _WORKLOADS: Final[dict[str, Callable[[_Place], _Lines]]] = {
     TRANSACTIONS: _transactions,
     COMPACTION: _compaction,
     "metadata": _metadata,
+    ACCESS: _access,
 }
 _TOPICS: Final[dict[str, dict[str, int]]] = {
     "queue": {"q0": 2, "q1": 2, "q2": 2, "q3": 2},
@@ -197,6 +208,7 @@ _TOPICS: Final[dict[str, dict[str, int]]] = {
     TRANSACTIONS: {"t0": 3, "t1": 2},
     COMPACTION: {},
     "metadata": {},  # its clients create their own
+    ACCESS: {"a0": 3},
 }
 
 
@@ -223,7 +235,7 @@ def workers_for(
 ) -> list[WorkerSpec]:
     """The workers of the main phase. Without `grpc` those of the gRPC API are left out. UnknownWorkload.
 
-    `options`: "rate", records a second over all senders.
+    `options`: "rate", records a second over all senders; "listeners", those that `access` tries.
     """
     topics_for(workload)
     if workload == COMPACTION:

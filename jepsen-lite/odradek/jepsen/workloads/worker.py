@@ -40,6 +40,7 @@ _ROLES: Final = {
     "grpc-send": "grpc_sender",
     "grpc-read": "grpc_reader",
     "grpc-final": "grpc_final",
+    "access": "access",
 }
 
 

@@ -58,6 +58,7 @@ class FakeCluster:
     proxy = FakeHost("proxy", "10.77.0.200")
     bootstrap = ""
     grpc = ""
+    ca = ""
 
     def __init__(self, size=3, leads=None, folder=Path("/nowhere")):
         self.notes = []

@@ -20,6 +20,7 @@ class NamedCluster:
 
     def __init__(self, ports=PORTS):
         self.ports = dict(ports)
+        self.ca = ""
         self.nodes = {node: Host(node, f"n{node}", f"10.77.0.{10 + node}") for node in (1, 2, 3)}
         self.roles = Roles.of(list(self.nodes))
         self.clients = Host(0, "clients", "10.77.0.100")

@@ -26,7 +26,7 @@ class Answers:
         self._silent = silent
         self.asked = []
 
-    def __call__(self, namespace, address, message, version, expected, timeout_s):
+    def __call__(self, namespace, address, message, version, expected, timeout_s, ca):
         self.asked.append((namespace, message))
         if namespace in self._silent:
             raise TimeoutError("silent")

@@ -6,6 +6,7 @@ from random import Random
 import pytest
 from tests.unit.jepsen.nemesis.link_fakes import NotedNamespaces, NotedProxy, named_cluster
 
+from odradek.jepsen.nemesis import kinds
 from odradek.jepsen.nemesis.diversions import Diversions
 from odradek.jepsen.nemesis.links import (
     DELAYED,
@@ -67,6 +68,15 @@ def test_grpc_is_never_taken_for_kafka(kind):
         world.fault(kind, seed, aim="all", nodes=(1, 2, 3)).start()
         framed = {name for name, behaviour in world.proxy.links.items() if behaviour.framed}
         assert not any(name.endswith(("GRPC", "CONTROLLER")) for name in framed)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_only_faults_that_say_so_need_to_read_frames(kind):
+    world = _World()
+    world.cluster.ca = "ca.pem"
+    for seed in range(1, 6):
+        world.fault(kind, seed, seed, aim="all", nodes=(1, 2, 3)).start()
+    assert any(one.framed for one in world.proxy.links.values()) == kinds.KINDS[kind.name].reads_frames
 
 
 def test_two_faults_take_different_links_until_there_are_none():

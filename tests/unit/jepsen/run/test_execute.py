@@ -17,14 +17,14 @@ def _run(**more):
 
 def test_workers_of_several_workloads_have_names_values_and_files_of_their_own():
     run = _run(workloads=("queue", "idempotent", "groups", "metadata"))
-    specs = run.workers_on(SimpleNamespace(bootstrap="n1:9092", grpc="n1:50051"))
+    specs = run.workers_on(SimpleNamespace(bootstrap="n1:9092", grpc="n1:50051", ca=""))
     assert len({spec.process for spec in specs}) == len({spec.history for spec in specs}) == len(specs)
     assert len({spec.first_value for spec in specs}) == len(specs)
     assert {spec.workload for spec in specs} == {"queue", "idempotent", "groups", "metadata"}
 
 
 def test_the_rate_is_shared_by_the_workloads_that_send():
-    nodes = SimpleNamespace(bootstrap="n1:9092", grpc="n1:50051")
+    nodes = SimpleNamespace(bootstrap="n1:9092", grpc="n1:50051", ca="")
 
     def rate(*workloads):
         specs = _run(workloads=workloads, rate=1200).workers_on(nodes)

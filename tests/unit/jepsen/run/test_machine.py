@@ -7,7 +7,7 @@ import pytest
 from odradek.jepsen.db.capabilities import ESSENTIAL, Capabilities, Capability
 from odradek.jepsen.nemesis.kinds import KINDS
 from odradek.jepsen.run.machine import CannotRun, survey
-from odradek.jepsen.run.options import Options
+from odradek.jepsen.run.options import Options, OptionsError
 
 
 def _machine(missing=()):
@@ -43,6 +43,20 @@ def test_faults_that_need_more_nodes_or_another_cluster_are_left_out():
     assert alone.able == ["kill"] and "not possible with 1 nodes" in alone.lines[-1]
     kafka = survey(_options(flavour="kafka", nemeses=("kill", "membership")), _machine())
     assert kafka.able == ["kill"]
+
+
+def test_a_secured_run_leaves_out_what_must_read_frames():
+    told = survey(_options(secure=True, workloads=("idempotent",), nemeses=("all",)), _machine())
+    assert set(KINDS) - set(told.able) == {"acks-dropped", "request-delayed"} and not told.loses_answers
+    assert told.lines[-1].endswith(
+        "SKIPPED: acks-dropped, request-delayed, lost answers of idempotent producers"
+    )
+
+
+@pytest.mark.parametrize("asked", [{"nemeses": ("acks-dropped",)}, {"at_least": {"request-delayed": 1}}])
+def test_a_secured_run_refuses_such_a_fault_by_name(asked):
+    with pytest.raises(OptionsError, match="cannot be used with --secure"):
+        survey(_options(secure=True, **asked), _machine())
 
 
 def test_without_its_jars_there_is_no_apache_kafka():

@@ -98,4 +98,4 @@ def test_a_worker_asks_for_everything(bench):
     spec = bench.spec("kafka-admin", {}, 500.0)
     events = bench.run(spec, at_least(3, "topic-describe"))
     assert all(event.process == spec.name for event in events)
-    assert addresses_of("a:1,b:2") == [("a", 1), ("b", 2)]
+    assert addresses_of("a:1,b:2") == [("a", 1, ""), ("b", 2, "")]

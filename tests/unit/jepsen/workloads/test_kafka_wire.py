@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from odradek.jepsen.workloads.kafka_wire import NoAnswer, NotSent, ask
+from odradek.jepsen.workloads.kafka_wire import Address, NoAnswer, NotSent, ask
 from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
 
 REQUEST = MetadataRequest(topics=[], allow_auto_topic_creation=False)
@@ -30,7 +30,7 @@ def _answering(listening, answer):
 
 
 def test_where_nobody_listens_nothing_is_sent(listener):
-    address = listener.getsockname()
+    address = Address(*listener.getsockname())
     listener.close()
     with pytest.raises(NotSent):
         ask(address, REQUEST, 12, MetadataResponse, 1.0)
@@ -42,10 +42,10 @@ def test_where_nobody_listens_nothing_is_sent(listener):
 def test_a_connection_that_breaks_or_talks_nonsense_gives_no_answer(listener, answer):
     thread = _answering(listener, answer)
     with pytest.raises(NoAnswer):
-        ask(listener.getsockname(), REQUEST, 12, MetadataResponse, 10.0)
+        ask(Address(*listener.getsockname()), REQUEST, 12, MetadataResponse, 10.0)
     thread.join()
 
 
 def test_silence_gives_no_answer(listener):
     with pytest.raises(NoAnswer):
-        ask(listener.getsockname(), REQUEST, 12, MetadataResponse, 0.05)
+        ask(Address(*listener.getsockname()), REQUEST, 12, MetadataResponse, 0.05)

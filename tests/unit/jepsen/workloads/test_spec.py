@@ -32,7 +32,7 @@ def test_names_numbers_and_files_are_unique_and_roles_are_known(workload):
 
 @pytest.mark.parametrize("workload", workloads())
 def test_without_grpc_nobody_goes_through_its_door(workload):
-    assert all(spec.api == "kafka" for spec in _workers(workload, grpc=""))
+    assert all(spec.api != "grpc" for spec in _workers(workload, grpc=""))
     assert all(spec.api == "kafka" for spec in final_workers(workload, "h:1", "", {}, Path("/h"), {}))
 
 

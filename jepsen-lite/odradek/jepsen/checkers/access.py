@@ -1,0 +1,58 @@
+"""Checks that only those got in who should, and that nobody was refused who should not be.
+
+An operation `access` is one attempt of `workloads.access`. Its value is {"who", "listener", "host", "request",
+"expected"}, and an ok adds "got". Both are one of `RESULTS`. An attempt without a definite answer is an info.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from odradek.jepsen import logins
+from odradek.jepsen.checkers.anomaly import Anomaly
+from odradek.jepsen.checkers.findings import Findings
+from odradek.jepsen.checkers.verdict import GAVE_UP
+from odradek.jepsen.history import Operation
+
+REFUSED, DENIED, SERVED = "login refused", "denied", "served"
+RESULTS: Final = (REFUSED, DENIED, SERVED)
+"""In the order of how far a client got."""
+#: In the errors of the other workloads. Not librdkafka's _AUTHENTICATION, which is also a login that lost its
+#: connection.
+_REFUSALS: Final = ("AUTHORIZATION_FAILED", "AUTHENTICATION_FAILED", "UNAUTHENTICATED", "PERMISSION_DENIED")
+_DENIALS: Final = [f"denied 'User:{login.user}'" for login in (logins.WORKLOAD, logins.READER, logins.NODE)]
+
+
+def check(operations: Iterable[Operation], logs: Mapping[int, Path]) -> list[Anomaly]:
+    """`access-granted` and `access-refused`. Gives up unless every user got an answer from every kind of listener.
+
+    The `logs` of the nodes have the denials that a client library has kept to itself.
+    """
+    findings = Findings()
+    for node, path in sorted(logs.items()):
+        for line in path.read_text(errors="replace").splitlines():
+            if any(denial in line for denial in _DENIALS):
+                findings.add("access-refused", f"node {node}: {line}")
+    tried: set[tuple[str, str]] = set()
+    answered: set[tuple[str, str]] = set()
+    for operation in operations:
+        asked, told = operation
+        if asked.f != "access":
+            if told.error and any(refusal in told.error for refusal in _REFUSALS):
+                findings.add("access-refused", f"{asked.f} of {asked.process} got {told.error}", [operation])
+            continue
+        value = told.value
+        tried.add((value["who"], value["listener"]))
+        if told.type != "ok":
+            continue
+        answered.add((value["who"], value["listener"]))
+        if further := RESULTS.index(value["got"]) - RESULTS.index(value["expected"]):
+            detail = "{who}, {request} on {listener} of {host}: {got}, expected: {expected}".format_map(value)
+            findings.add("access-granted" if further > 0 else "access-refused", detail, [operation], value)
+    if not tried:
+        findings.add(GAVE_UP, "nobody tried to get in")
+    for who, listener in sorted(tried - answered):
+        findings.add(GAVE_UP, f"{who} got no definite answer on any listener {listener}")
+    return findings.anomalies()
