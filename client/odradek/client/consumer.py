@@ -165,7 +165,7 @@ class Consumer(Generic[V, K]):
         if self._stream is None:
             check_process()
             self._loop = asyncio.get_running_loop()
-            self._stream = StreamKeeper(self._connection, self._state, self._plan.topics, self._on_change)
+            self._stream = StreamKeeper(self._connection, self._state, self._plan, self._on_change)
 
     def stop(self) -> None:
         """End the iteration after the record in progress, which can still be acknowledged. For signal handlers."""

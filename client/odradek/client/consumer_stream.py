@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import grpc.aio
 
 from odradek.client.connection import Connection, Method, unavailable
+from odradek.client.consumer_plan import Plan
 from odradek.client.consumer_state import ConsumerState
 from odradek.client.errors import OdradekError
 from odradek.client.event_loop import steady_ms
@@ -35,8 +36,6 @@ FEW: Final = 5
 CREATION_S: Final = 2.0
 """A topic that does not exist for so long is reported: the producer that creates it often starts a moment later."""
 _LOOK_UP_TIMEOUT_MS: Final = 5_000
-_ANY_TOPIC: Final = "-"
-"""Asked for where only the nodes matter: without a name, the answer has all topics."""
 _EXPIRED: Final = "the login has expired"
 """A node says so when it ends a stream whose login it had accepted."""
 _EXPIRIES_MAX: Final = 8
@@ -54,12 +53,12 @@ class StreamKeeper:
         self,
         connection: Connection,
         state: ConsumerState,
-        topics: Sequence[str],
+        plan: Plan,
         on_change: Callable[[], None],
     ) -> None:
         self._connection = connection
         self._state = state
-        self._topics = topics
+        self._plan = plan
         self._on_change = on_change
         self._awake = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
@@ -200,9 +199,11 @@ class StreamKeeper:
 
     async def _learn_addresses(self) -> None:
         """Of the nodes; and report topics that do not exist."""
+        # Another name than these would be a denial in the audit log. A pattern has none, and gets a listing.
+        named = self._plan.topics or sorted({topic for topic, _ in self._plan.partitions or ()})
         try:
-            missing = await self._find(self._topics or [_ANY_TOPIC])
-            if self._topics and missing:
+            missing = await self._find(named)
+            if self._plan.topics and missing:
                 await asyncio.sleep(CREATION_S)
                 for name in await self._find(missing):
                     log.warning("topic %s does not exist; the consumer waits until it is created", name)

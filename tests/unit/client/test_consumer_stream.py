@@ -36,7 +36,7 @@ class Keeping:
         self.state = ConsumerState(plan)
         self.connection = Learning(address)
         self._changed = asyncio.Event()
-        self.keeper = StreamKeeper(self.connection, self.state, ["t"], self._changed.set)
+        self.keeper = StreamKeeper(self.connection, self.state, plan, self._changed.set)
 
     async def changed(self):
         await self._changed.wait()
