@@ -92,6 +92,14 @@ class Wire:
         except DecodeError as error:
             raise ConnectionError(str(error)) from None
 
+    def is_closed_within(self, seconds: float) -> bool:
+        """Whether the node ends the connection by itself."""
+        self._socket.settimeout(seconds)
+        try:
+            return not self._socket.recv(1)
+        except OSError as error:
+            return not isinstance(error, TimeoutError)
+
     def _log_in(self, login: Login) -> None:
         """SCRAM (RFC 5802). The certificate proves who the node is, so its signature is not checked."""
         self.ask(SaslHandshakeRequest(mechanism=MECHANISM), 1, SaslHandshakeResponse)

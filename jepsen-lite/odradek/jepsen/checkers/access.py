@@ -1,12 +1,12 @@
 """Checks that only those got in who should, and that nobody was refused who should not be.
 
-An operation `access` is one attempt of `workloads.access`. Its value is {"who", "listener", "host", "request",
+An operation `access` is one attempt of `workloads.access`. Its value is {"who", "listener", "node", "request",
 "expected"}, and an ok adds "got". Both are one of `RESULTS`. An attempt without a definite answer is an info.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -14,10 +14,15 @@ from odradek.jepsen import logins
 from odradek.jepsen.checkers.anomaly import Anomaly
 from odradek.jepsen.checkers.findings import Findings
 from odradek.jepsen.checkers.verdict import GAVE_UP
-from odradek.jepsen.history import Operation
+from odradek.jepsen.history import NEVER, Operation
 
-REFUSED, DENIED, SERVED = "login refused", "denied", "served"
-RESULTS: Final = (REFUSED, DENIED, SERVED)
+REFUSED, ENDED, DENIED, SERVED = (
+    "login refused",
+    "logged in until the node closed the connection",
+    "denied",
+    "served",
+)
+RESULTS: Final = (REFUSED, ENDED, DENIED, SERVED)
 """In the order of how far a client got."""
 #: In the errors of the other workloads. Not librdkafka's _AUTHENTICATION, which is also a login that lost its
 #: connection.
@@ -25,11 +30,15 @@ _REFUSALS: Final = ("AUTHORIZATION_FAILED", "AUTHENTICATION_FAILED", "UNAUTHENTI
 _DENIALS: Final = [f"denied 'User:{login.user}'" for login in (logins.WORKLOAD, logins.READER, logins.NODE)]
 
 
-def check(operations: Iterable[Operation], logs: Mapping[int, Path]) -> list[Anomaly]:
+def check(
+    operations: Sequence[Operation], logs: Mapping[int, Path], emptied: Iterable[tuple[int, int]] = ()
+) -> list[Anomaly]:
     """`access-granted` and `access-refused`. Gives up unless every user got an answer from every kind of listener.
 
-    The `logs` of the nodes have the denials that a client library has kept to itself.
+    The `logs` of the nodes have the denials that a client library has kept to itself. `emptied` has node and time of
+    each fault after which the node may lack its metadata.
     """
+    unknowing = [(node, time, _first_refusal(operations, node, time)) for node, time in emptied]
     findings = Findings()
     for node, path in sorted(logs.items()):
         for line in path.read_text(errors="replace").splitlines():
@@ -48,11 +57,32 @@ def check(operations: Iterable[Operation], logs: Mapping[int, Path]) -> list[Ano
         if told.type != "ok":
             continue
         answered.add((value["who"], value["listener"]))
+        if value["got"] == ENDED and any(
+            node == value["node"] and begin < told.time and asked.time < end for node, begin, end in unknowing
+        ):
+            continue
         if further := RESULTS.index(value["got"]) - RESULTS.index(value["expected"]):
-            detail = "{who}, {request} on {listener} of {host}: {got}, expected: {expected}".format_map(value)
+            detail = "{who}, {request} on {listener} of node {node}: {got}, expected: {expected}".format_map(
+                value
+            )
             findings.add("access-granted" if further > 0 else "access-refused", detail, [operation], value)
     if not tried:
         findings.add(GAVE_UP, "nobody tried to get in")
     for who, listener in sorted(tried - answered):
         findings.add(GAVE_UP, f"{who} got no definite answer on any listener {listener}")
     return findings.anomalies()
+
+
+def _first_refusal(operations: Sequence[Operation], node: int, since: int) -> int:
+    """When the node showed that it knows the users again.
+
+    Until then a controller with an empty disk has only `odradek.scram.users`, and needs others to log in to learn more.
+    """
+    refusals = (
+        told.time
+        for asked, told in operations
+        if asked.f == "access"
+        and asked.time > since
+        and (told.value["node"], told.value.get("got")) == (node, REFUSED)
+    )
+    return min(refusals, default=NEVER)

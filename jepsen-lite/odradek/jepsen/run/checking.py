@@ -30,7 +30,7 @@ from odradek.jepsen.checkers.anomaly import Anomaly
 from odradek.jepsen.checkers.observed import acknowledged, finder_of_sends
 from odradek.jepsen.checkers.verdict import GAVE_UP
 from odradek.jepsen.history import Event
-from odradek.jepsen.nemesis.kinds import GROUPS
+from odradek.jepsen.nemesis.kinds import GROUPS, KINDS
 from odradek.jepsen.run import facts
 from odradek.jepsen.run.record import Recorded
 from odradek.jepsen.workloads.spec import ACCESS, COMPACTION
@@ -108,6 +108,19 @@ def check_compaction(analysis: Analysis) -> list[Anomaly]:
     return found
 
 
+def check_access(analysis: Analysis, logs: Mapping[int, Path]) -> list[Anomaly]:
+    """Who got in, beside the faults that may take the stored users from a node."""
+    emptied = [
+        (node, event.time)
+        for event in analysis.events
+        if event.f == "fault"
+        for fault in facts.started_faults([event])
+        if KINDS[fault["name"]].empties
+        for node in fault.get("nodes") or ()
+    ]
+    return access.check(analysis.operations, logs, emptied)
+
+
 def check_replicas(analysis: Analysis, recorded: Recorded) -> list[Anomaly]:
     """What the nodes hold, beside what was acknowledged, and who had to hold it.
 
@@ -167,5 +180,5 @@ def check_servers(analysis: Analysis, recorded: Recorded) -> dict[str, Sequence[
     logs = guarded("server-log", lambda: check_logs(recorded.logs, nodes_with_struck_disks(analysis.events)))
     results = {"server-log": logs, "run": recorded.troubles}
     if ACCESS in recorded.topics:
-        results["access"] = guarded("access", lambda: access.check(analysis.operations, recorded.logs))
+        results["access"] = guarded("access", lambda: check_access(analysis, recorded.logs))
     return results

@@ -178,10 +178,10 @@ def _needs(spec: WorkerSpec) -> Iterator[tuple[logins.Login, int, int, str]]:
         yield from ((logins.READER, _READ, _TOPIC, topic) for topic in spec.topics)
 
 
-def listeners(cluster: ServerCluster) -> list[tuple[str, str, int]]:
-    """Name, host and port of every listener of every node."""
+def listeners(cluster: ServerCluster) -> list[tuple[int, str, str, int]]:
+    """Node, name, host and port of every listener of every node."""
     return [
-        (name, node.address, port)
+        (node.id, name, node.address, port)
         for node in cluster.nodes.values()
         for name, port in {**cluster.ports, HTTP: _HTTP_PORT}.items()
         if name == HTTP or has_listener(cluster.roles, node.id, name)

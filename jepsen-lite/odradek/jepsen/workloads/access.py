@@ -21,7 +21,7 @@ import grpc
 
 from odradek.client.connection import CHANNEL_OPTIONS, Method
 from odradek.jepsen import logins, payload
-from odradek.jepsen.checkers.access import DENIED, REFUSED, SERVED
+from odradek.jepsen.checkers.access import DENIED, ENDED, REFUSED, SERVED
 from odradek.jepsen.db.odradek import CONTROLLER, GRPC, HTTP
 from odradek.jepsen.db.requests import quorum_request
 from odradek.jepsen.history import Writer
@@ -48,6 +48,8 @@ USERS: Final = (
     ("a first user that was deleted", logins.DELETED_USER, REFUSED),
 )
 _ANSWER_S: Final = 3.0
+_LEARNS_S: Final = 30.0
+"""How long a controller with an empty disk may need to learn that a password is old."""
 _GET_TOPIC: Final = Method("TopicService/GetTopic", GetTopicRequest, GetTopicResponse)
 _OF_GRPC: Final = {grpc.StatusCode.UNAUTHENTICATED: REFUSED, grpc.StatusCode.PERMISSION_DENIED: DENIED}
 _OF_HTTP: Final = {401: REFUSED, 403: DENIED, 200: SERVED}
@@ -73,7 +75,7 @@ class Attempts:
             except LoginRefused:
                 return REFUSED
             if expected == REFUSED:  # the session is the fault, also if the node cannot serve it yet
-                return SERVED
+                return ENDED if self._listener == CONTROLLER and wire.is_closed_within(_LEARNS_S) else SERVED
             if self._listener == CONTROLLER:
                 answer = wire.ask(quorum_request(), 0, DescribeQuorumResponse)
                 codes = [part.error_code for topic in answer.topics for part in topic.partitions]
@@ -138,18 +140,18 @@ def _result(error_codes: Iterable[int]) -> str:
 
 
 def run(spec: WorkerSpec, writer: Writer, stopping: threading.Event) -> None:
-    """`rate` attempts a second at each listener. Options: "listeners" ([name, host, port], ...)."""
+    """`rate` attempts a second at each listener. Options: "listeners" ([node, name, host, port], ...)."""
     records = count(spec.first_value)
 
-    def try_at(listener: str, host: str, port: int) -> None:
+    def try_at(node: int, listener: str, host: str, port: int) -> None:
         attempts = Attempts(spec, listener, host, port)
-        recorder = Recorder(writer, f"{spec.name}-{listener}-{host}")
+        recorder = Recorder(writer, f"{spec.name}-{listener}-{node}")
         random = Random(f"{spec.seed + spec.incarnation} {recorder.process}")
         for who, login, expected in cycle(random.sample(USERS, len(USERS))):
             if stopping.wait(random.uniform(0, 2 / spec.rate)):
                 return
             writes = expected != SERVED and listener not in (HTTP, CONTROLLER) and random.random() < 0.5
-            value = {"who": who, "listener": listener, "host": host, "expected": expected}
+            value = {"who": who, "listener": listener, "node": node, "expected": expected}
             value["request"] = "write" if writes else "read"
             op = recorder.invoke("access", value)
             try:

@@ -25,7 +25,7 @@ class Secured(Bench):
         self.ca = ca
         (kafka,), (grpc,) = addresses_of(broker.bootstrap_servers), addresses_of(broker.grpc_servers)
         self._kafka = kafka[:2]
-        listeners = [("CLIENT", *kafka[:2]), ("GRPC", *grpc[:2]), ("HTTP", "127.0.0.1", http_port)]
+        listeners = [(1, "CLIENT", *kafka[:2]), (1, "GRPC", *grpc[:2]), (1, "HTTP", "127.0.0.1", http_port)]
         spec = self.spec("access", self.topic("a0"), listeners=listeners)
         self.attempts = replace(spec, workload="access", ca=ca)
 
