@@ -96,7 +96,8 @@ class Api(NamedTuple):
     lane: Callable[[Any, Any], Any] | None = None
     """`lane(node, route)` makes a connection's short cut past `Calls` and the handler: see `kafka_api/replies`."""
     precheck: Callable[[Any, RequestContext, Any], Any] | None = None
-    """`await precheck(node, context, request)` runs on the node that the client asked. It returns a refusal or None."""
+    """`await precheck(node, context, request)` runs on the node that the client asked, and on the one that it meant
+    (`received_by`). It returns a refusal or None."""
 
     @property
     def is_inter_broker(self) -> bool:

@@ -90,6 +90,10 @@ class NoAnswerError(ConnectionError):
         self.error = error
 
 
+class RejectedError(NoAnswerError):
+    """The node was reached, but is not the active controller."""
+
+
 def after(seconds: float) -> float:
     """A deadline."""
     return asyncio.get_running_loop().time() + seconds
@@ -223,9 +227,11 @@ class Calls:
         is_broker = target in self._controller.image.brokers
         if api.owner is Owner.COORDINATOR and not (is_broker or context.is_node):
             target = self._node_id  # as its front
-        is_direct = api.owner is not Owner.CONTROLLER and self._is_broker and is_broker
+        is_direct = (api.owner is not Owner.CONTROLLER or to is not None) and self._is_broker and is_broker
         is_wrapped = not api.is_inter_broker and (
-            not is_direct or self._needs_client(api, context, request, version)
+            not is_direct
+            or api.owner is Owner.CONTROLLER
+            or self._needs_client(api, context, request, version)
         )
         try:
             if target == self._node_id:
@@ -404,7 +410,7 @@ def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
             _MOVED[api.owner][0], f"the {api.owner.value} rejected the request: {error.name}"
         )
     if error in _WITHOUT_CONTROLLER:
-        return NoAnswerError(error, "the controllers are electing a leader")
+        return RejectedError(error, "the controllers are electing a leader")
     log.error("the active controller rejected a forwarded %s request: %s", api.key.name, error.name)
     if error is ErrorCode.UNSUPPORTED_VERSION:
         reason = f"the active controller runs a release that does not support this version of {api.key.name}"

@@ -10,7 +10,7 @@ Source: KIP-133, KIP-226, KIP-339; Kafka 4.3 ConfigAdminManager and Configuratio
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -146,6 +146,22 @@ def _judge(
         is_own_error = entry.resource_type in (ResourceType.TOPIC, ResourceType.GROUP)
         raise _Refused(ErrorCode.INVALID_CONFIG if is_own_error else ErrorCode.INVALID_REQUEST, message)
     return changes
+
+
+def changed(
+    before: Mapping[str, str],
+    changes: Iterable[ConfigChange],
+    definition: Callable[[str], ConfigDefinition | None],
+) -> dict[str, str] | None:
+    """The configs after the changes. None if the controller will refuse one of them."""
+    after, entry = dict(before), ConfigAlteration(0, "", list(changes))
+    try:
+        _check_shape(entry)
+        for change in entry.changes:
+            _change(after, change, definition(change.name))
+    except _Refused:
+        return None
+    return after
 
 
 def _check_shape(entry: ConfigAlteration) -> None:

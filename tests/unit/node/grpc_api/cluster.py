@@ -90,13 +90,18 @@ class Client:
 
 
 class Cluster:
+    def __init__(self, settings=None):
+        self._settings = SETTINGS | (settings or {})
+
     async def __aenter__(self):
         ports = dict(enumerate(quiet_ports(3), 1))
         voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in ports.items())
         transport = system_ports(asyncio.get_running_loop()).raft_transport
         self.brokers = [
             Broker(
-                NodeConfig({k: v.format(node=node, port=port, voters=voters) for k, v in SETTINGS.items()}),
+                NodeConfig(
+                    {k: v.format(node=node, port=port, voters=voters) for k, v in self._settings.items()}
+                ),
                 replace(memory_ports(VolatileDisk()), raft_transport=transport, is_threaded=False),
             )
             for node, port in ports.items()

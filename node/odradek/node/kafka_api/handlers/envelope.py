@@ -66,7 +66,10 @@ async def _carry_out(node: Services, context: RequestContext, request: EnvelopeR
     )
     if stamp and order.may_be_late(stamp, subjects):
         return EnvelopeResponse(error_code=MAY_BE_LATE)
-    response = await settled(node.calls.here(client, inner, header.api_version))
+    response = None
+    if api.precheck and client.received_by == node.node_id:
+        response = await api.precheck(node, client, inner)
+    response = response or await settled(node.calls.here(client, inner, header.api_version))
     if not isinstance(response, Message):  # a Produce with acks=0
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
     if (
