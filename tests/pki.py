@@ -15,7 +15,7 @@ from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat, pkcs12
 
 PASSWORD = "store-secret"
@@ -85,9 +85,19 @@ class Identity:
 
 
 class Authority:
-    """Writes its files to `folder`. With a `parent` it is an intermediate authority."""
+    """Writes its files to `folder`. With a `parent` it is an intermediate authority.
 
-    def __init__(self, folder: Path, subject: str = "CN=Test CA", parent: Authority | None = None) -> None:
+    Without `names_keys` its certificates have no key identifiers, like those of `openssl x509 -req` before version 3.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        subject: str = "CN=Test CA",
+        parent: Authority | None = None,
+        names_keys: bool = True,
+    ) -> None:
+        self._names_keys = names_keys
         folder.mkdir(parents=True, exist_ok=True)
         self.folder = folder
         self._parent = parent
@@ -145,10 +155,40 @@ class Authority:
             .not_valid_after(now + timedelta(days=days))
             .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
             .add_extension(usage, critical=True)
-            .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-            .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), False)
         )
+        if self._names_keys:
+            builder = builder.add_extension(
+                x509.SubjectKeyIdentifier.from_public_key(key.public_key()), False
+            )
+            named = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
+            builder = builder.add_extension(named, critical=False)
         if hosts:
             names = x509.SubjectAlternativeName([_alternative_name(host) for host in hosts])
             builder = builder.add_extension(names, critical=False)
         return Identity(key, [builder.sign(signer, hashes.SHA256())], self.folder)
+
+
+def renewed(folder: Path) -> tuple[Authority, Authority, str]:
+    """Two authorities that only a signature tells apart, and a trust store with both."""
+    old, new = (Authority(folder, names_keys=False) for _ in range(2))
+    return old, new, old.own._write("both.pem", (old.pem + new.pem).encode())
+
+
+def weak(folder: Path, *, bits: int = 2048, has_sha1: bool = False) -> tuple[str, str]:
+    """A key store for CN=weak, and the trust store of its issuer, which has the same RSA key."""
+    key, now = rsa.generate_private_key(65537, bits), datetime.now(UTC)
+    root, name = map(x509.Name.from_rfc4514_string, ("CN=root", "CN=weak"))
+    issuer, own = (
+        x509.CertificateBuilder(root, subject, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now - timedelta(1))
+        .not_valid_after(now + timedelta(1))
+        .add_extension(x509.BasicConstraints(subject is root, None), critical=True)
+        .sign(key, hashes.SHA256())
+        for subject in (root, name)
+    )
+    if has_sha1:  # `cryptography` signs no such certificate
+        oids = bytes.fromhex("2a864886f70d01010b"), bytes.fromhex("2a864886f70d010105")
+        signature = key.sign(own.tbs_certificate_bytes.replace(*oids), padding.PKCS1v15(), hashes.SHA1())
+        encoded = own.public_bytes(Encoding.DER).replace(*oids).replace(own.signature, signature)
+        own = x509.load_der_x509_certificate(encoded)
+    return Identity(key, [own], folder).pem_file(), Identity(key, [issuer], folder).chain_file()

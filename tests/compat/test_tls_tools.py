@@ -18,6 +18,14 @@ pytestmark = pytest.mark.clients
 IMPORT = f"keytool -importkeystore -srckeystore {{p12}} -srcstorepass {PASSWORD} -destkeystore {{out}} -deststorepass"
 EXPORT = "openssl pkcs12 -export -out {out} -passout"
 TRUST = "keytool -importcert -noprompt -file {ca} -keystore {out}"
+ENCRYPT = "openssl pkcs8 -topk8 -provider legacy -provider default -in {pem} -out {out} -passout pass:secret"
+CIPHERS = [
+    *(
+        f"-v1 PBE-{name}"
+        for name in ("MD5-DES", "SHA1-3DES", "SHA1-RC2-40", "SHA1-RC2-128", "SHA1-RC4-40", "SHA1-RC4-128")
+    ),
+    *("-v2 aes128 -v2prf hmacWithSHA1", "-v2 aes256 -v2prf hmacWithSHA512", "-v2 des3", "-v2 rc2", "-scrypt"),
+]
 UNPROTECTED = "-J-Dkeystore.pkcs12.certProtectionAlgorithm=NONE -J-Dkeystore.pkcs12.macAlgorithm=NONE"
 
 
@@ -43,7 +51,7 @@ def loaded(ca, **settings):
         (f"{EXPORT} pass:secret -in {{pem}} -legacy", "secret"),
         (f"{EXPORT} pass: -in {{pem}}", ""),
         ("openssl ec -in {pem} -out {out}", None),
-        ("openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in {pem} -out {out} -passout pass:secret", None),
+        *((f"{ENCRYPT} {cipher}", None) for cipher in CIPHERS),
     ],
 )
 def test_key_stores(tmp_path, command, password):
@@ -73,6 +81,18 @@ def test_trust_stores(tmp_path, command, password):
     ca = Authority(tmp_path)
     tls = loaded(ca, truststore_location=written(command, ca, ca.issue()), truststore_password=password)
     assert tls.trusted_pem.decode() == ca.pem
+
+
+@pytest.mark.parametrize("kind", ["JKS", "PKCS12"])
+def test_a_key_store_as_a_trust_store_has_the_issuer_only_if_it_was_imported(tmp_path, kind):
+    ca = Authority(tmp_path, "CN=Intermediate", Authority(tmp_path))
+    own = ca.issue()
+    for command, expected in [
+        (f"{IMPORT} secret -deststoretype {kind} -srcalias key -destkeypass secret", {own.der}),
+        (f"{TRUST} -storepass secret", {own.der, ca.own.der}),
+    ]:
+        tls = loaded(ca, truststore_location=written(command, ca, own), truststore_password="secret")
+        assert {one.encoded for one in tls.trusted} == expected
 
 
 def test_an_rsa_key_in_jks_with_a_password_of_its_own(tmp_path):

@@ -46,8 +46,9 @@ SILENCE_S: Final = 3.0
 """A new channel that has neither connected nor failed by then is reported. A name lookup can take much longer."""
 
 _CLOSED_AT_ONCE: Final = re.compile(
-    "failed to connect.*(closed|reset|broken pipe|handshake|verification)", re.IGNORECASE
+    "failed to connect.*(closed|reset|broken pipe|handshake|verification|unwrap)", re.IGNORECASE
 )
+_NOT_VERIFIED: Final = re.compile("failed to connect.*certificate", re.IGNORECASE)
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
 
@@ -137,6 +138,8 @@ class Connection:
         self._timers: list[asyncio.TimerHandle] = []
         self._unreachable: dict[str, str] = {}
         self._answered: set[str] = set()
+        self._authorities: dict[str, str | None] = {}
+        self._replaced: set[grpc.aio.Channel] = set()
 
     async def __aenter__(self) -> Connection:
         return self
@@ -147,7 +150,7 @@ class Connection:
     async def close(self) -> None:
         """Close all channels. Calls under way fail."""
         self._closed = True
-        channels, self._channels = list(self._channels.values()), {}
+        channels, self._channels, self._replaced = [*self._channels.values(), *self._replaced], {}, set()
         self._callables.clear()
         for timer in self._timers:
             timer.cancel()
@@ -189,12 +192,17 @@ class Connection:
         """The error for a call or stream to `address` that ended with a status."""
         error = from_rpc(failed)
         is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(failed.details() or "")
-        if is_suspect and (why := await self._security.why_refused(address)):
+        authority = None
+        if is_suspect and _NOT_VERIFIED.match(failed.details() or ""):
+            self._trust(address, authority := await self._security.authority_of(address))
+        if is_suspect and (why := await self._security.why_refused(address, self._authorities.get(address))):
             error.message = f"{address}: {why}"
             # Where TLS has worked, the fault may pass: a proxy has lost its node, or a certificate is being renewed.
             if address not in self._answered:
                 self.avoid(address)
                 return AuthenticationError("TLS_FAILED", error.message, status="UNAUTHENTICATED")
+        elif authority:
+            return error  # the next call will pass, so there is nothing to report
         # These reasons are gRPC's own. A node gives one of Kafka's.
         if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
             # A deadline says less than an earlier reason, and may be only the last millisecond of a caller's.
@@ -203,6 +211,20 @@ class Connection:
             if address not in error.message:
                 error.message = f"{address}: {error.message}"
         return error
+
+    def _trust(self, address: str, authority: str | None) -> None:
+        """Further calls get a channel that trusts only `authority`. The calls of the old one get time to fail."""
+        if authority not in (None, self._authorities.get(address)) and address in self._channels:
+            self._authorities[address] = authority
+            self._replaced.add(old := self._channels.pop(address))
+            self._timers.append(asyncio.get_running_loop().call_later(SILENCE_S, self._retire, old))
+            self._callables = {key: one for key, one in self._callables.items() if key[0] != address}
+            self._channel(address)
+
+    def _retire(self, channel: grpc.aio.Channel) -> None:
+        """Else it would go on connecting."""
+        closing = asyncio.get_running_loop().create_task(channel.close())
+        closing.add_done_callback(lambda _: self._replaced.discard(channel))
 
     def _report(self, address: str, why: str) -> None:
         if address not in self._unreachable and not self._closed:
@@ -291,6 +313,8 @@ class Connection:
             response: ResponseT = await callable_(request, timeout=timeout_ms / 1000, metadata=metadata)
         except grpc.aio.AioRpcError as failed:
             error = await self.on_failure(address, failed)
+            if _NOT_VERIFIED.match(failed.details() or "") and self._callables.get(key) is not callable_:
+                return await self.call_at(address, method, request, timeout_ms=timeout_ms)  # it was not sent
         except grpc.aio.UsageError as failed:
             raise self._closed_error() from failed
         except asyncio.CancelledError:
@@ -320,7 +344,7 @@ class Connection:
             raise self._closed_error()
         channel = self._channels.get(address)
         if channel is None:
-            channel = self._security.open_channel(address, CHANNEL_OPTIONS)
+            channel = self._security.open_channel(address, CHANNEL_OPTIONS, self._authorities.get(address))
             self._channels[address] = channel
             self._loop = asyncio.get_running_loop()
             self._timers.append(self._loop.call_later(SILENCE_S, self._on_silence, address))

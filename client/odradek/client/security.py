@@ -8,7 +8,7 @@ import re
 import ssl
 from base64 import b64encode
 from collections.abc import Callable
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
@@ -20,6 +20,12 @@ if TYPE_CHECKING:
     import grpc
 
 PROBE_TIMEOUT_S: Final = 2.0
+_CERTIFICATE: Final = re.compile(r"(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----")
+_WEAK: Final = {
+    "CA_MD_TOO_WEAK": "a certificate is signed with SHA-1 or MD5, and needs SHA-256",
+    "EE_KEY_TOO_SMALL": "its key is too short: RSA needs 2048 bits, and EC 224",
+    "CA_KEY_TOO_SMALL": "the key of an issuer is too short: RSA needs 2048 bits, and EC 224",
+}
 _TOKEN: Final = re.compile(r"[!-~]+")
 
 
@@ -76,27 +82,47 @@ class Security:
             message = f"the token function failed with {type(error).__name__}"
             raise AuthenticationError("UNAUTHENTICATED", message, status="UNAUTHENTICATED") from error
 
-    def open_channel(self, address: str, options: tuple[tuple[str, Any], ...]) -> grpc.aio.Channel:
+    def open_channel(
+        self, address: str, options: tuple[tuple[str, Any], ...], authority: str | None = None
+    ) -> grpc.aio.Channel:
+        """`authority`: see `authority_of`."""
         import grpc.aio
 
         if not self.tls:
             return grpc.aio.insecure_channel(address, options=options)
         if self.tls_server_name:
             options += (("grpc.ssl_target_name_override", self.tls_server_name),)
-        return grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(*self._pems), options=options)
+        trusted, key, chain = self._pems
+        credentials = grpc.ssl_channel_credentials(authority.encode() if authority else trusted, key, chain)
+        return grpc.aio.secure_channel(address, credentials, options=options)
 
-    async def why_refused(self, address: str) -> str | None:
+    async def authority_of(self, address: str) -> str | None:
+        """The certificate of `tls_ca` that alone verifies the node, in PEM. None if there is none, or no choice.
+
+        Of several authorities with one name, gRPC and Python try only the first, unless a certificate names its
+        issuer's key. So each gets a handshake of its own.
+        """
+        trusted = _CERTIFICATE.findall((self._pems[0] or b"").decode()) if self.tls_ca else []
+        with suppress(OSError, ValueError):
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
+                for one in reversed(trusted) if len(trusted) > 1 else ():
+                    with suppress(ssl.SSLCertVerificationError):
+                        _, writer = await self._open(address, self._trusting(one))
+                        writer.close()
+                        return str(one)
+        return None
+
+    async def why_refused(self, address: str, authority: str | None = None) -> str | None:
         """What is wrong with TLS between this client and a node. None: nothing, or the node does not answer.
 
         gRPC reports most of these faults as a closed socket, like a node that has stopped. So this makes a handshake
         of its own, and sends nothing else.
         """
-        host, _, port = address.rpartition(":")
-        host, context = host.strip("[]"), self._context if self.tls else _new_context(verifies=False)
+        context = self._context if self.tls else _new_context(verifies=False)
         try:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
-                reader, writer = await asyncio.open_connection(
-                    host, int(port), ssl=context, server_hostname=self.tls_server_name or host
+                reader, writer = await self._open(
+                    address, self._trusting(authority) if authority else context
                 )
                 with closing(writer):
                     if not self.tls:
@@ -110,9 +136,20 @@ class Security:
                 return None
             if error.reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
                 return "the node expects plain text, but this client uses TLS (see tls)"
+            if re.search("UNKNOWN_CA|CERTIFICATE|DECRYPT_ERROR", str(error.reason)):  # alerts in TLS 1.2
+                return self._certificate_refused()
             return f"the TLS handshake failed: {error.reason}"
         except (OSError, ValueError):
             return None
+
+    async def _open(
+        self, address: str, context: ssl.SSLContext
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        host, _, port = address.rpartition(":")
+        host = host.strip("[]")
+        return await asyncio.open_connection(
+            host, int(port), ssl=context, server_hostname=self.tls_server_name or host
+        )
 
     def _certificate_refused(self) -> str:
         if self.tls_cert:
@@ -122,10 +159,13 @@ class Security:
     @cached_property
     def _context(self) -> ssl.SSLContext:
         """Python checks the files. gRPC would take any, and fail at each connection."""
+        return self._trusting(None)
+
+    def _trusting(self, authority: str | None) -> ssl.SSLContext:
         context = _new_context(verifies=True)
         try:
             if self.tls_ca:
-                context.load_verify_locations(cadata=_read_pem(self.tls_ca).decode())
+                context.load_verify_locations(cadata=authority or _read_pem(self.tls_ca).decode())
             else:
                 context.load_default_certs()
         except (ssl.SSLError, ValueError):
@@ -136,10 +176,15 @@ class Security:
                 with ExitStack() as stack:
                     paths = [_for_openssl(file, stack) for file in files]
                     context.load_cert_chain(paths[0], paths[-1], self.tls_key_password or "")
-            except ssl.SSLError:
+            except ssl.SSLError as error:
+                if error.reason in _WEAK:
+                    raise ValueError(
+                        f"tls_cert: {self.tls_cert} cannot be used: {_WEAK[error.reason]}"
+                    ) from None
                 raise ValueError(
                     f"tls_cert: found no certificate with its key in {' and '.join(map(str, files))}."
                     " Both must be in PEM format, and an encrypted key needs the right tls_key_password"
+                    " and a current cipher such as AES (openssl pkcs8 -topk8)"
                 ) from None
         return context
 

@@ -1,9 +1,11 @@
 """`Security` against real nodes. A client that retried a refusal would run into the timeout of its test."""
 
 import asyncio
+import os
+import sys
 
 import pytest
-from tests.pki import Authority
+from tests.pki import Authority, renewed, weak
 from tests.secured import login, secured, token
 
 from odradek.client import (
@@ -91,6 +93,32 @@ async def test_client_certificates(ca, tmp_path):
         await refused(broker, Security(tls_ca=ca.file, tls_cert=stranger.pem_file()), "does not accept")
 
 
+@pytest.mark.skipif(
+    sys.platform != "linux", reason="elsewhere the node's gRPC tries only one authority of a name"
+)
+async def test_an_authority_that_was_renewed_under_its_name(tmp_path, caplog):
+    old, new, both = renewed(tmp_path)
+    settings = secured(new, "SSL") | {"ssl.client.auth": "required", "super.users": "User:CN=root"}
+    settings["ssl.truststore.location"] = both
+    async with Broker(settings=settings) as broker:
+        of_old, of_new, stranger = (
+            Security(tls_ca=both, tls_cert=one.issue("CN=root").pem_file())
+            for one in (old, new, Authority(tmp_path, names_keys=False))
+        )
+        port = int(broker.grpc_servers.rpartition(":")[2])
+        await create(broker.grpc_servers, of_new)
+        await write(broker.grpc_servers, of_old)
+        assert "no answer" not in caplog.text
+        with pytest.raises(AuthenticationError, match="does not accept"):
+            await write(broker.grpc_servers, stranger)
+        async with Admin(broker.grpc_servers, security=of_old) as admin:
+            await admin.get_cluster()
+            await broker.stop()
+            os.replace(old.issue("CN=node").pem_file(), settings["ssl.keystore.location"])
+            async with Broker(settings=settings, grpc_port=port):
+                await admin.get_cluster()
+
+
 async def test_a_password_crosses_as_plain_text_only_on_request(ca):
     async with Broker(settings=secured(ca, "SASL_PLAINTEXT")) as broker:
         await refused(broker, login(ca, "root"), "the node expects plain text")
@@ -155,6 +183,7 @@ def test_wrong_arguments_are_named_and_secrets_are_not(ca):
         ({"token": "a secret"}, "one word"),
         ({"tls": False, "tls_ca": ca.file}, "need TLS"),
         ({"tls_ca": ca.pkcs12_file()}, "tls_ca: .* no certificate in PEM"),
+        ({"tls_cert": weak(ca.folder, bits=1024)[0]}, r"\.pem cannot be used: its key is too short"),
         ({"tls_key": one.key_file()}, "give tls_cert"),
         ({"tls_cert": one.chain_file(), "tls_key": other.key_file()}, "no certificate with its key"),
         (

@@ -1,13 +1,14 @@
 """TLS of the gRPC listener, and who makes a call.
 
-gRPC does the handshakes itself, and its Python API has few options. Where it cannot follow a setting, the listener
-becomes stricter, or the node says so at its start.
+gRPC does the handshakes itself, unless `grpc_api/relay` does, and its Python API has few options. Where it cannot
+follow a setting, the listener becomes stricter, or the node says so at its start.
 """
 
 from __future__ import annotations
 
 import logging
 import ssl
+import sys
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
@@ -18,6 +19,7 @@ from odradek.node.app.logins import Login, LoginError, TryLaterError
 from odradek.node.config import ConfigError
 from odradek.node.config.security import GRPC_LISTENER
 from odradek.node.grpc_api.refusal import RefusalError, refused
+from odradek.node.grpc_api.relay import Caller, TlsRelay
 from odradek.node.services import Services
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -38,15 +40,20 @@ class GrpcSecurity:
         self._node = node
         self._security = node.config.security_of(GRPC_LISTENER)
         self._requires_certificate = False
+        self.relay: TlsRelay | None = None
         self.needs_login = self._security.uses_sasl
         self.credentials = self._credentials() if self._security.uses_tls else None
         if self.needs_login:
             node.logins.prepare(GRPC_LISTENER)
 
+    def peer(self, context: Any) -> str:
+        """The client's address, as gRPC writes it. Raises RefusalError."""
+        return str(context.peer()) if self.relay is None else _caller(self.relay, context).peer
+
     async def identify(self, context: Any, metadata: Mapping[str, Any], client_host: str) -> Login:
         """`context` is gRPC's. Raises RefusalError."""
         try:
-            login = _ANONYMOUS if self.credentials is None else self._by_handshake(context.auth_context())
+            login = self._by_handshake(context) if self._security.uses_tls else _ANONYMOUS
             if self.needs_login:
                 header = metadata.get(AUTHORIZATION_KEY)
                 return await self._node.logins.by_header(GRPC_LISTENER, header, client_host)
@@ -67,25 +74,27 @@ class GrpcSecurity:
             message = "the login has expired, or holds no longer: open a new stream"
             return refused(ErrorCode.SASL_AUTHENTICATION_FAILED, message)
 
-    def _by_handshake(self, facts: Mapping[str, list[bytes]]) -> Login:
+    def _by_handshake(self, context: Any) -> Login:
         tls = self._node.certificates.of(GRPC_LISTENER)
-        least, most = tls.server_context.minimum_version, tls.server_context.maximum_version
-        if least == most and facts.get("ssl_tls_version") != [least.name.replace("_", ".").encode()]:
-            raise LoginError(f"this listener accepts only {least.name.replace('_', '.')}")
-        pem = facts.get("x509_pem_cert")
-        if not pem and (self._requires_certificate or tls.client_auth == "required"):
+        if self.relay is None:
+            facts = context.auth_context()
+            least, most = tls.server_context.minimum_version, tls.server_context.maximum_version
+            if least == most and facts.get("ssl_tls_version") != [least.name.replace("_", ".").encode()]:
+                raise LoginError(f"this listener accepts only {least.name.replace('_', '.')}")
+            pem = facts.get("x509_pem_cert")
+            certificate = ssl.PEM_cert_to_DER_cert(pem[0].decode()) if pem else None
+        else:
+            certificate = _caller(self.relay, context).certificate
+        if not certificate and (
+            tls.client_auth == "required" or (self._requires_certificate and not self.relay)
+        ):
             raise LoginError("this listener requires a client certificate")
-        return _by_certificate(tls, pem[0]) if pem and not self.needs_login else _ANONYMOUS
+        return _by_certificate(tls, certificate) if certificate and not self.needs_login else _ANONYMOUS
 
-    def _credentials(self) -> grpc.ServerCredentials:
+    def _credentials(self) -> grpc.ServerCredentials | None:
+        """None if the relay does the handshakes."""
         certificates = self._node.certificates
         tls = certificates.of(GRPC_LISTENER)
-        if self._security.value("ssl.cipher.suites"):
-            name = self._security.name_of("ssl.cipher.suites")
-            text = f"gRPC cannot follow {name}, and has its own suites: AES-GCM and ChaCha20, with ECDHE"
-            if name.startswith(_OWN):
-                raise ConfigError(text)
-            log.warning("%s", text)  # the setting was written for Kafka's listeners
         # With a login, an optional certificate decides nothing.
         is_optional = tls.client_auth == "requested" and not self.needs_login
         if is_optional:
@@ -95,6 +104,15 @@ class GrpcSecurity:
                 _OWN,
             )
         self._requires_certificate = is_optional or tls.client_auth == "required"
+        if self._requires_certificate and sys.platform == "linux":
+            self.relay = TlsRelay(certificates)
+            return None
+        if self._security.value("ssl.cipher.suites"):
+            name = self._security.name_of("ssl.cipher.suites")
+            text = f"gRPC cannot follow {name}, and has its own suites: AES-GCM and ChaCha20, with ECDHE"
+            if name.startswith(_OWN):
+                raise ConfigError(text)
+            log.warning("%s", text)  # the setting was written for Kafka's listeners
 
         def if_replaced() -> Any:
             """A thread of gRPC calls this before each handshake. None keeps the certificates."""
@@ -107,13 +125,19 @@ class GrpcSecurity:
         )
 
 
+def _caller(relay: TlsRelay, context: Any) -> Caller:
+    if (caller := relay.callers.get(context.peer())) is None:
+        raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, "calls must come through the gRPC listener")
+    return caller
+
+
 def _configuration(tls: Tls) -> grpc.ServerCertificateConfiguration:
     return grpc.ssl_server_certificate_configuration([(tls.key_pem, tls.chain_pem)], tls.trusted_pem or None)
 
 
 @lru_cache(maxsize=1024)
-def _by_certificate(tls: Tls, pem: bytes) -> Login:
+def _by_certificate(tls: Tls, certificate: bytes) -> Login:
     try:
-        return Login(tls.principal(ssl.PEM_cert_to_DER_cert(pem.decode())))
+        return Login(tls.principal(certificate))
     except ValueError as error:
         raise LoginError(f"the client certificate gives no principal: {error}") from None

@@ -88,7 +88,10 @@ class GrpcServer:
         server.add_generic_rpc_handlers(served)
         address, credentials = format_address(host or "::", port), self._security.credentials
         try:
-            if credentials is None:
+            if relay := self._security.relay:
+                server.add_insecure_port(relay.address)
+                bound = relay.bind(host, port)
+            elif credentials is None:
                 bound = server.add_insecure_port(address)
             else:
                 bound = server.add_secure_port(address, credentials)
@@ -102,6 +105,8 @@ class GrpcServer:
     async def start(self) -> None:
         assert self._server is not None, "bind comes first"
         await self._server.start()
+        if self._security.relay:
+            await self._security.relay.start()
         for name in ("", *(servicer.service for servicer in self._servicers)):
             await self._health.set(name, health_pb2.HealthCheckResponse.SERVING)
 
@@ -110,6 +115,8 @@ class GrpcServer:
         server, self._server = self._server, None
         if server is None:
             return
+        if self._security.relay:
+            self._security.relay.stop_accepting()
         await self._health.enter_graceful_shutdown()
         ending = asyncio.get_running_loop().create_task(server.stop(2 * STOP_GRACE_S))
         await asyncio.wait((ending,), timeout=STOP_GRACE_S)
@@ -117,6 +124,8 @@ class GrpcServer:
         for call in self._calls:  # those that wait for something that may be long in coming
             call.cancel()
         await ending
+        if self._security.relay:
+            self._security.relay.close()
 
     # -- calls
 
@@ -129,7 +138,9 @@ class GrpcServer:
 
     async def _check_health(self, _requests: Any, context: Any) -> Any:
         """Needs no login. Where strangers are not served, their request is not read: they get the node's status."""
-        request = grpc.aio.EOF if self._security.needs_login else await context.read()
+        relay = self._security.relay
+        is_guarded = self._security.needs_login or (relay is not None and context.peer() not in relay.callers)
+        request = grpc.aio.EOF if is_guarded else await context.read()
         return await self._health.Check(request or health_pb2.HealthCheckRequest(), context)
 
     async def _serve(self, service: str, method: Method, _requests: Any, context: Any) -> Any:
@@ -161,7 +172,7 @@ class GrpcServer:
 
     async def _call(self, context: Any) -> Call:
         metadata = dict(context.invocation_metadata() or ())
-        peer = context.peer()
+        peer = self._security.peer(context)
         client_host = _host_of(peer)
         login = await self._security.identify(context, metadata, client_host)
         host, port = self._own_address()

@@ -44,11 +44,12 @@ _received = _PerThread()
 
 
 def serve(certificates: Certificates, listener: str, connection: Connection) -> asyncio.BaseProtocol:
-    """The protocol for an accepted socket. It sets `connection.principal` before the first bytes arrive."""
+    """The protocol for an accepted socket. Without SASL it sets `connection.principal` before bytes arrive."""
     tls = certificates.of(listener)
 
     def on_handshake(certificate: bytes | None) -> None:
-        connection.principal = tls.principal(certificate)
+        if not tls.uses_sasl:
+            connection.principal = tls.principal(certificate)
 
     def on_failure(reason: str) -> None:
         certificates.on_failed_handshake(listener, f"{connection.peer_host}:{connection.peer_port}", reason)
@@ -75,15 +76,6 @@ async def connect(
     except BaseException:
         transport.abort()
         raise
-
-
-def _reason(error: BaseException) -> str:
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is refused: {error.verify_message}"
-    code = getattr(error, "reason", None)
-    if code == "PEER_DID_NOT_RETURN_A_CERTIFICATE":
-        return "it has sent no certificate, and ssl.client.auth is required"
-    return code.lower().replace("_", " ") if code else str(error)
 
 
 class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
@@ -284,7 +276,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             self._end_handshake()
             self._is_established = True
         elif not isinstance(error, ssl.SSLWantReadError):
-            self._fail(_reason(error))
+            self._fail(self._tls.reason(error))
             return
         if not self._is_paused:
             self.resume_reading()
@@ -337,7 +329,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             except ssl.SSLWantReadError:
                 pass
             except ssl.SSLError as error:
-                self._error = ConnectionError(f"TLS: {_reason(error)}")
+                self._error = ConnectionError(f"TLS: {self._tls.reason(error)}")
                 self.abort()
                 return
             if filled and isinstance(self._protocol, asyncio.BufferedProtocol):

@@ -2,30 +2,48 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import secrets
 import ssl
 import tempfile
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
-from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.security import ListenerSecurity
-from odradek.node.security.stores import Identity, read_identity, read_trusted
+from odradek.node.config.security import GRPC_LISTENER, ListenerSecurity
+from odradek.node.security.certificate import Certificate, pem_of
+from odradek.node.security.namesakes import trusting
+from odradek.node.security.stores import (
+    Identity,
+    key_store_name,
+    read_identity,
+    read_trusted,
+    trust_store_name,
+)
 from odradek.node.security.subjects import MappingRules, subject_of
 
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 _VERIFY_MODES: Final = {"required": ssl.CERT_REQUIRED, "requested": ssl.CERT_OPTIONAL, "none": ssl.CERT_NONE}
 _DEFAULT_CIPHERS: Final = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA256:ECDHE+AES+SHA384"
 """For TLS 1.2. AES-128 costs the least."""
+_WEAK: Final = {
+    66: "its key is too short: RSA needs 2048 bits, and EC 224",
+    67: "the key of an issuer, in its chain or in {}, is too short: RSA needs 2048 bits, and EC 224",
+    68: "it, or an issuer in its chain, is signed with SHA-1 or MD5, and needs SHA-256",
+}
+"""By OpenSSL's code of the failed verification."""
+
+log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Tls:
     """What one listener uses, until its certificates are replaced."""
 
@@ -33,9 +51,11 @@ class Tls:
     server_context: ssl.SSLContext
     client_context: ssl.SSLContext
     key_pem: bytes = field(repr=False)
-    chain_pem: bytes
+    chain: list[Certificate]
     """Empty, like the key, if the node only connects to this listener and has no key store for it."""
-    trusted_pem: bytes
+    trusted: list[Certificate]
+    trust_store: str
+    """Its setting and file, for messages."""
     client_auth: str
     """required, requested or none."""
     expires_ms: int
@@ -43,6 +63,31 @@ class Tls:
     cipher_suites: frozenset[str]
     """OpenSSL's names. A handshake must be checked against them: Python cannot turn off those of TLS 1.3."""
     rules: MappingRules
+    uses_sasl: bool
+    """Then the login names the user, and no rule needs to match a client's certificate."""
+
+    @property
+    def chain_pem(self) -> bytes:
+        return pem_of(self.chain)
+
+    @property
+    def trusted_pem(self) -> bytes:
+        return pem_of(self.trusted)
+
+    def reason(self, error: BaseException) -> str:
+        """Why a handshake has failed."""
+        code = getattr(error, "reason", None)
+        text = getattr(error, "verify_message", None) or (
+            code.lower().replace("_", " ") if code else str(error)
+        )
+        if code == "PEER_DID_NOT_RETURN_A_CERTIFICATE":
+            return "it has sent no certificate, and ssl.client.auth is required"
+        if isinstance(error, ssl.SSLCertVerificationError):
+            cause = _WEAK.get(error.verify_code, "").format(self.trust_store) or text
+            return f"its certificate is refused: {cause}"
+        if code in ("CA_MD_TOO_WEAK", "CA_KEY_TOO_SMALL"):  # OpenSSL has completed the node's own chain
+            return f"an issuer of this node's certificate in {self.trust_store} has a short key or is signed with SHA-1"
+        return text
 
     def principal(self, certificate: bytes | None) -> str:
         """Of a client, from its certificate in DER. Raises ValueError if no mapping rule applies."""
@@ -58,38 +103,56 @@ def load(config: NodeConfig, listener: str) -> Tls:
             f"the listener {listener} uses {security.protocol} and has no key: set ssl.keystore.location,"
             " or ssl.keystore.key and ssl.keystore.certificate.chain"
         )
-    server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    server.verify_mode = _VERIFY_MODES[client_auth]
-    server.num_tickets = 0  # connections last long, and a resumed session would outlive its certificate
-    client.check_hostname = _checks_host(security)
-    trusted_pem = _pem(read_trusted(security))
-    for context in server, client:
-        context.options |= ssl.OP_NO_RENEGOTIATION
-        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Java trusts each entry, not only roots
-        suites = _set_versions_and_ciphers(context, security)
-        if trusted_pem:
-            context.load_verify_locations(cadata=trusted_pem.decode())
-        elif context.verify_mode != ssl.CERT_NONE:
-            context.set_default_verify_paths()
-        if identity is not None:
-            _set_identity(context, identity, listener)
+    chain, trusted = identity.chain if identity else [], read_trusted(security)
+    server = trusting(trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_SERVER))
+    client = trusting(trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_CLIENT))
+    suites = _set_versions_and_ciphers(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), security)
     try:
         rules = MappingRules(security.text("ssl.principal.mapping.rules"))
     except ValueError as error:
         raise ConfigError(f"{security.name_of('ssl.principal.mapping.rules')}: {error}") from None
-    trusted_pem = trusted_pem or "".join(map(ssl.DER_cert_to_PEM_cert, client.get_ca_certs(True))).encode()
-    key_pem, chain_pem, expires_ms = b"", b"", 0
+    trust_store = trust_store_name(security)
+    if weak := [text for one in trusted if (text := one.weakness(is_trusted=True))]:
+        log.warning("%s has entries that no handshake accepts: %s", trust_store, "; ".join(weak))
+    trusted = trusted or [*map(Certificate.of, client.get_ca_certs(True))]
+    key_pem, expires_ms = b"", 0
     if identity is not None:
         key_pem = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, serialization.NoEncryption())
-        chain_pem = _pem(identity.chain)
-        expires_ms = int(identity.chain[0].not_valid_after_utc.timestamp() * 1000)
+        expires_ms = int(chain[0].details.not_valid_after_utc.timestamp() * 1000)
     return Tls(
-        listener, server, client, key_pem, chain_pem, trusted_pem, client_auth, expires_ms, suites, rules
-    )
+        listener, server, client, key_pem, chain, trusted, trust_store, client_auth, expires_ms, suites, rules,
+        security.uses_sasl,
+    )  # fmt: skip
 
 
-def _pem(certificates: list[x509.Certificate]) -> bytes:
-    return b"".join(one.public_bytes(Encoding.PEM) for one in certificates)
+def _context(
+    security: ListenerSecurity, identity: Identity | None, side: int, trusted: Sequence[Certificate]
+) -> ssl.SSLContext:
+    context = ssl.SSLContext(side)
+    if side == ssl.PROTOCOL_TLS_SERVER:
+        context.verify_mode = _VERIFY_MODES[_client_auth(security)]
+        if security.name == GRPC_LISTENER:
+            context.set_alpn_protocols(["h2"])
+        context.num_tickets = 0  # connections last long, and a resumed session would outlive its certificate
+    else:
+        context.check_hostname = _checks_host(security)
+    context.options |= ssl.OP_NO_RENEGOTIATION
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # Java trusts each entry, not only roots
+    _set_versions_and_ciphers(context, security)
+    try:
+        if trusted:
+            context.load_verify_locations(cadata=pem_of(trusted).decode())
+        elif context.verify_mode != ssl.CERT_NONE:
+            context.set_default_verify_paths()
+    except ssl.SSLError:
+        raise ConfigError(f"{trust_store_name(security)} cannot be used: a certificate is damaged") from None
+    if identity is not None:
+        try:
+            _set_identity(context, identity)
+        except OSError as error:
+            cause = "; ".join(filter(None, (one.weakness() for one in identity.chain))) or error
+            raise ConfigError(f"{key_store_name(security)} cannot be used: {cause}") from None
+    return context
 
 
 def _client_auth(security: ListenerSecurity) -> str:
@@ -156,17 +219,14 @@ def _openssl_name(iana: str) -> str:
     return name.replace("_", "-")
 
 
-def _set_identity(context: ssl.SSLContext, identity: Identity, listener: str) -> None:
+def _set_identity(context: ssl.SSLContext, identity: Identity) -> None:
     """Python takes a key only from a file. That file is encrypted, and on Linux it is in memory."""
     password = secrets.token_hex().encode()
     encryption = serialization.BestAvailableEncryption(password)
-    data = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption) + _pem(identity.chain)
+    data = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption) + pem_of(identity.chain)
     in_memory = hasattr(os, "memfd_create")
-    try:
-        with open(os.memfd_create("key"), "wb") if in_memory else tempfile.NamedTemporaryFile() as file:
-            file.write(data)
-            file.flush()
-            path = f"/proc/self/fd/{file.fileno()}" if in_memory else file.name
-            context.load_cert_chain(path, password=password)
-    except OSError as error:
-        raise ConfigError(f"OpenSSL refuses the key store of the listener {listener}: {error}") from None
+    with open(os.memfd_create("key"), "wb") if in_memory else tempfile.NamedTemporaryFile() as file:
+        file.write(data)
+        file.flush()
+        path = f"/proc/self/fd/{file.fileno()}" if in_memory else file.name
+        context.load_cert_chain(path, password=password)

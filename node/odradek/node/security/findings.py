@@ -9,6 +9,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -118,16 +119,11 @@ def _certificates(certificates: Mapping[str, Tls], now: datetime) -> Iterator[Fi
 
 def _expiries(tls: Tls) -> Iterator[tuple[datetime, str]]:
     """Of a listener's own certificate, of the rest of its chain, and of the trusted authority above that."""
-    from cryptography.x509 import load_pem_x509_certificates
-
-    if not tls.chain_pem:
-        return
-    chain = load_pem_x509_certificates(tls.chain_pem)
-    if tls.trusted_pem and chain[-1].issuer != chain[-1].subject:
-        issuers = [
-            one for one in load_pem_x509_certificates(tls.trusted_pem) if one.subject == chain[-1].issuer
-        ]
-        chain += sorted(issuers, key=lambda one: one.not_valid_after_utc)[-1:]
+    chain = [one.details for one in tls.chain]
+    if chain and chain[-1].issuer != chain[-1].subject:
+        with suppress(ValueError):  # OpenSSL reads more certificates than `cryptography`
+            issuers = [one.details for one in tls.trusted if tls.chain[-1].is_issued_by(one)]
+            chain += sorted(issuers, key=lambda one: one.not_valid_after_utc)[-1:]
     for one in chain:
         yield one.not_valid_after_utc, one.subject.rfc4514_string()
 

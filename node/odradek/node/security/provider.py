@@ -9,10 +9,9 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import urlsplit
 
-from cryptography.hazmat.primitives.serialization import Encoding
-
 from odradek.node.config import ConfigError, NodeConfig, jvm
 from odradek.node.config.security import ListenerSecurity
+from odradek.node.security.namesakes import trusting
 from odradek.node.security.sasl import OAUTHBEARER
 from odradek.node.security.stores import read_trusted
 from odradek.proto.kafka.config_types import split_list
@@ -65,6 +64,8 @@ def _trust(options: Mapping[str, str], properties: Mapping[str, str]) -> ssl.SSL
         trusted = read_trusted(store.security_of("PLAINTEXT"))
     except ConfigError as error:
         raise ConfigError(f"the trust store for the OAuth provider: {error}") from None
-    return ssl.create_default_context(
-        cadata=b"".join(one.public_bytes(Encoding.DER) for one in trusted) or None
+    return trusting(
+        trusted,
+        [],
+        lambda some: ssl.create_default_context(cadata=b"".join(one.encoded for one in some) or None),
     )

@@ -12,13 +12,16 @@ from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.contexts import Tls
 
 
-def check_replacement(config: NodeConfig, old: Tls, new: Tls) -> None:
+def check_replacement(config: NodeConfig, old: Tls, new: Tls, *, compares_names: bool = True) -> None:
     """Raises ConfigError."""
     listener = new.listener
-    if old.chain_pem and old.chain_pem != new.chain_pem:
-        if not new.chain_pem:
+    if old.chain and old.chain != new.chain:
+        if not new.chain:
             raise ConfigError(f"the key store of the listener {listener} cannot be removed")
-        _check_certificate(config, *(x509.load_pem_x509_certificate(one.chain_pem) for one in (old, new)))
+        if (end := new.chain[0].details.not_valid_after_utc) < datetime.now(UTC):
+            raise ConfigError(f"the new certificate expired on {end:%Y-%m-%d}")
+        if compares_names:
+            _check_names(config, old.chain[0].details, new.chain[0].details)
     is_between_nodes = listener in (config.inter_broker_listener_name, *config.controller_listener_names)
     if is_between_nodes and not _handshake_failure(old) and (failure := _handshake_failure(new)):
         raise ConfigError(
@@ -27,9 +30,7 @@ def check_replacement(config: NodeConfig, old: Tls, new: Tls) -> None:
         )
 
 
-def _check_certificate(config: NodeConfig, old: x509.Certificate, new: x509.Certificate) -> None:
-    if new.not_valid_after_utc < datetime.now(UTC):
-        raise ConfigError(f"the new certificate expired on {new.not_valid_after_utc:%Y-%m-%d}")
+def _check_names(config: NodeConfig, old: x509.Certificate, new: x509.Certificate) -> None:
     before, after = old.subject.rfc4514_string(), new.subject.rfc4514_string()
     if before.lower() != after.lower() and not config.value("ssl.allow.dn.changes"):
         raise ConfigError(
@@ -58,5 +59,5 @@ def _handshake_failure(tls: Tls) -> str:
             with suppress(ssl.SSLWantReadError):
                 side.do_handshake()
     except ssl.SSLError as error:
-        return getattr(error, "verify_message", None) or str(error.reason)
+        return tls.reason(error).removeprefix("its certificate is refused: ")
     return ""

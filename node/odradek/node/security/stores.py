@@ -13,11 +13,11 @@ from cryptography.exceptions import InternalError, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
-from cryptography.hazmat.primitives.serialization import pkcs12
 
 from odradek.node.config import ConfigError
 from odradek.node.config.security import ListenerSecurity
-from odradek.node.security import der, jks
+from odradek.node.security import der, jks, pbe, pkcs12
+from odradek.node.security.certificate import Certificate
 from odradek.proto import text_files
 
 _TYPES: Final = ("JKS", "PKCS12", "PEM")
@@ -29,7 +29,6 @@ _KEYS: Final = (
 )
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 _PEM_BLOCK: Final = r"(?s)-----BEGIN\s*([A-Z0-9 ]+)-----(.*?)-----END"
-_PKCS12_START: Final = rb"(?s)\x30.{1,5}\x02\x01\x03\x30"
 
 
 class _Store(NamedTuple):
@@ -46,7 +45,7 @@ _TRUST_STORE: Final = _Store("ssl.truststore.type", "ssl.truststore.location", "
 
 class Identity(NamedTuple):
     key: PrivateKeyTypes
-    chain: list[x509.Certificate]
+    chain: list[Certificate]
     """The key's certificate, then its issuers."""
 
 
@@ -65,13 +64,15 @@ def read_identity(security: ListenerSecurity) -> Identity | None:
         data = _read(security, _KEY_STORE)
         if data.startswith(jks.MAGIC):
             return _jks_identity(security, data)
-        if re.match(_PKCS12_START, data):
-            return _identity(*_open_pkcs12(security, _KEY_STORE, data))
+        if re.match(pkcs12.START, data):
+            store = _open_pkcs12(security, _KEY_STORE, data)
+            key = _key(security, store.key) if store.key else None
+            return _identity(key, [*map(Certificate.of, store.certificates)])
         text = _pem_text(data)
         return _identity(_pem_key(security, text), _pem_certificates(text))
 
 
-def read_trusted(security: ListenerSecurity) -> list[x509.Certificate]:
+def read_trusted(security: ListenerSecurity) -> list[Certificate]:
     """Empty if no trust store is set. Raises ConfigError."""
     if text := security.text("ssl.truststore.certificates"):
         _refuse_file_beside(security, "ssl.truststore.certificates", "ssl.truststore.location")
@@ -83,9 +84,9 @@ def read_trusted(security: ListenerSecurity) -> list[x509.Certificate]:
         data = _read(security, _TRUST_STORE)
         if data.startswith(jks.MAGIC):
             entries = _open_jks(security, _TRUST_STORE, data)
-            trusted = [x509.load_der_x509_certificate(one) for entry in entries for one in entry.chain[:1]]
-        elif re.match(_PKCS12_START, data):
-            _, trusted = _open_pkcs12(security, _TRUST_STORE, data)
+            trusted = [Certificate.of(one) for entry in entries for one in entry.chain[:1]]
+        elif re.match(pkcs12.START, data):
+            trusted = [*map(Certificate.of, _open_pkcs12(security, _TRUST_STORE, data).trusted)]
         else:
             trusted = _pem_certificates(_pem_text(data))
         if not trusted:
@@ -98,11 +99,25 @@ def _refuse_file_beside(security: ListenerSecurity, inline: str, location: str) 
         raise ConfigError(f"{security.name_of(inline)} and {security.name_of(location)} cannot both be set")
 
 
+def key_store_name(security: ListenerSecurity) -> str:
+    """The setting with the node's certificates, and its file, for messages."""
+    return _name(security, "ssl.keystore.location") or security.name_of("ssl.keystore.certificate.chain")
+
+
+def trust_store_name(security: ListenerSecurity) -> str:
+    """The same for the trusted certificates."""
+    if security.text("ssl.truststore.certificates"):
+        return security.name_of("ssl.truststore.certificates")
+    return _name(security, "ssl.truststore.location") or "the system's trust store"
+
+
+def _name(security: ListenerSecurity, location: str) -> str:
+    return security.text(location) and f"{security.name_of(location)}={security.text(location)}"
+
+
 @contextmanager
 def _reading(security: ListenerSecurity, setting: str) -> Iterator[None]:
-    name = security.name_of(setting)
-    if setting.endswith(".location"):
-        name += f"={security.text(setting)}"
+    name = _name(security, setting) if setting.endswith(".location") else security.name_of(setting)
     try:
         yield
     except OSError as error:
@@ -123,27 +138,32 @@ def _read(security: ListenerSecurity, store: _Store) -> bytes:
 
 def _wrong_password(security: ListenerSecurity, setting: str, of: str) -> ValueError:
     if not security.text(setting):
-        return ValueError(f"{of} needs a password, and {security.name_of(setting)} is not set")
+        own = " of its own" if of == "the key" and security.text("ssl.keystore.password") else ""
+        return ValueError(f"{of} needs a password{own}, and {security.name_of(setting)} is not set")
     return ValueError(f"{security.name_of(setting)} is wrong, or {of} is damaged")
 
 
-def _key_password_setting(security: ListenerSecurity) -> str:
-    falls_back = security.text("ssl.keystore.password") and not security.text("ssl.key.password")
-    return "ssl.keystore.password" if falls_back else "ssl.key.password"
-
-
-def _identity(key: PrivateKeyTypes | None, certificates: list[x509.Certificate]) -> Identity:
+def _identity(key: PrivateKeyTypes | None, certificates: list[Certificate]) -> Identity:
     """Stores have the chain in any order, and other certificates beside it."""
     if key is None:
         raise ValueError("it has no private key")
     if not isinstance(key, _KEYS):
         raise ValueError("its key is not for RSA, EC or EdDSA (keytool -keyalg)")
-    chain = [one for one in certificates if one.public_key() == key.public_key()][:1]
+    chain = [one for one in certificates if _has_key(one, key)][:1]
     if not chain:
         raise ValueError("the private key does not match any of the certificates")
-    while issuers := [one for one in certificates if one.subject == chain[-1].issuer and one not in chain]:
+    while issuers := [one for one in certificates if one not in chain and chain[-1].is_issued_by(one)]:
         chain += dict.fromkeys(issuers)
+    for one in chain:
+        _ = one.details  # so that a damaged one is reported with its file
     return Identity(key, chain)
+
+
+def _has_key(certificate: Certificate, key: PrivateKeyTypes) -> bool:
+    try:
+        return serialization.load_der_public_key(certificate.key) == key.public_key()
+    except (ValueError, UnsupportedAlgorithm):
+        return False
 
 
 def _open_jks(security: ListenerSecurity, store: _Store, data: bytes) -> list[jks.Entry]:
@@ -157,24 +177,37 @@ def _jks_identity(security: ListenerSecurity, data: bytes) -> Identity:
     entry = next((one for one in _open_jks(security, _KEY_STORE, data) if one.protected_key), None)
     if entry is None:
         raise ValueError("it has no private key")
-    setting = _key_password_setting(security)
-    key = jks.decrypt_key(entry.protected_key, security.text(setting))
+    password = security.text("ssl.key.password") or security.text("ssl.keystore.password")
+    key = jks.decrypt_key(entry.protected_key, password)
     if key is None:
         raise _wrong_password(security, "ssl.key.password", "the key")
-    chain = [x509.load_der_x509_certificate(one) for one in entry.chain]
+    chain = [Certificate.of(one) for one in entry.chain]
     return _identity(serialization.load_der_private_key(key, None), chain)
 
 
-def _open_pkcs12(
-    security: ListenerSecurity, store: _Store, data: bytes
-) -> tuple[PrivateKeyTypes | None, list[x509.Certificate]]:
+def _open_pkcs12(security: ListenerSecurity, store: _Store, data: bytes) -> pkcs12.Store:
     try:
-        key, own, others = pkcs12.load_key_and_certificates(
-            data, security.text(store.password).encode() or None
-        )
-    except ValueError:
+        return pkcs12.read(data, security.text(store.password))
+    except pkcs12.WrongPasswordError:
         raise _wrong_password(security, store.password, "the file") from None
-    return key, [own, *others] if own else others
+    except ValueError:
+        raise ValueError("the PKCS12 file is cut off or damaged") from None
+
+
+def _key(security: ListenerSecurity, encoded: bytes) -> PrivateKeyTypes:
+    """Of DER, which may be encrypted PKCS#8."""
+    try:
+        scheme, *rest = der.children(encoded)
+        if scheme.tag != der.INTEGER:  # else it is the version of a plain key
+            (data,) = map(der.octets, rest)
+            # keytool gives the key of a PKCS12 file the store's password, whatever -keypass says.
+            passwords = dict.fromkeys(map(security.text, ("ssl.key.password", "ssl.keystore.password")))
+            encoded = next(filter(None, (pbe.decrypt(scheme, data, one) for one in passwords)), b"")
+    except ValueError:
+        raise ValueError("its private key is damaged") from None
+    if not encoded:
+        raise _wrong_password(security, "ssl.key.password", "the key")
+    return serialization.load_der_private_key(encoded, None)
 
 
 def _pem_text(data: bytes) -> str:
@@ -195,14 +228,12 @@ def _pem_blocks(text: str, label: str) -> list[bytes]:
         raise ValueError(f"the Base64 of a {label} is damaged") from None
 
 
-def _pem_certificates(text: str) -> list[x509.Certificate]:
+def _pem_certificates(text: str) -> list[Certificate]:
     blocks = _pem_blocks(text, "CERTIFICATE")
     if not blocks:
         raise ValueError("it has no certificate (-----BEGIN CERTIFICATE-----)")
     # A TRUSTED CERTIFICATE of OpenSSL has a second element.
-    return [
-        x509.load_der_x509_certificate(one.encoded) for block in blocks for one in der.elements(block)[:1]
-    ]
+    return [Certificate.of(one.encoded) for block in blocks for one in der.elements(block)[:1]]
 
 
 def _pem_key(security: ListenerSecurity, text: str) -> PrivateKeyTypes:
@@ -211,10 +242,4 @@ def _pem_key(security: ListenerSecurity, text: str) -> PrivateKeyTypes:
         raise ValueError(
             f"it has {len(blocks) or 'no'} private keys (-----BEGIN PRIVATE KEY-----), and needs one"
         )
-    if "ENCRYPTED PRIVATE KEY" not in text:
-        return serialization.load_der_private_key(blocks[0], None)
-    setting = _key_password_setting(security)
-    try:
-        return serialization.load_der_private_key(blocks[0], security.text(setting).encode())
-    except (ValueError, TypeError):
-        raise _wrong_password(security, setting, "the key") from None
+    return _key(security, blocks[0])

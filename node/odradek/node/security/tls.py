@@ -129,8 +129,9 @@ class Certificates:
             return
         self._refused[listener] = source, time.monotonic() + _RETRY_S
         new = load(config, listener)
-        if source.settings == before.settings:  # other settings have passed `check`, perhaps before a restart
-            check_replacement(config, self.loaded[listener], new)
+        # `check` has compared the names for other settings, perhaps before a restart and with another ssl.allow.*.
+        is_same = source.settings == before.settings
+        check_replacement(config, self.loaded[listener], new, compares_names=is_same)
         del self._refused[listener]
         self.loaded[listener], self._sources[listener] = new, source
         log.info("the listener %s has loaded its certificates again", listener)

@@ -1,6 +1,7 @@
 """The secured gRPC listener, as plain grpcio sees it."""
 
 import os
+import sys
 from contextlib import asynccontextmanager
 
 import grpc.aio
@@ -12,6 +13,8 @@ from tests.pki import Authority
 from tests.secured import basic, secured, token
 from tests.unit.node.grpc_api.cluster import until
 
+from odradek.client import Admin, Security
+from odradek.client.descriptions import Acl
 from odradek.node.grpc_api.services import servicers
 from odradek.testing import Broker
 from odradek.v1 import record_service_pb2 as pb
@@ -127,6 +130,23 @@ async def test_a_certificate_gives_the_principal(ca, tmp_path, client_auth, capl
             async with channel_to(broker, ca, identity) as channel:
                 assert (await publish(channel)).startswith(said)
     assert ("gRPC cannot make a client certificate optional" in caplog.text) == (client_auth == "requested")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere gRPC does the handshakes")
+async def test_the_relay_keeps_the_client_s_address_and_nobody_gets_past_it(ca):
+    settings = secured(ca, "SSL") | {"ssl.client.auth": "required", "super.users": "User:CN=root"}
+    async with Broker(settings=settings) as broker, channel_to(broker, ca, ca.issue("CN=a")) as channel:
+        acl = Acl("User:CN=a", "all", "topic", "t", host="127.0.0.1")
+        assert (await publish(channel)).startswith("PERMISSION_DENIED")
+        root = Security(tls_ca=ca.file, tls_cert=ca.issue("CN=root").pem_file())
+        async with Admin(broker.grpc_servers, security=root) as admin:
+            await admin.create_acls([acl])
+        assert await publish(channel) == "OK"
+        relay = broker._node._grpc._security.relay
+        async with grpc.aio.insecure_channel(relay.address) as inner:
+            assert "must come through the gRPC listener" in await publish(inner)
+        await channel.close()
+        await until(lambda: not relay.callers)
 
 
 async def test_certificates_are_replaced_while_connections_go_on(ca, tmp_path):

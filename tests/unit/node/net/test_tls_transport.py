@@ -261,3 +261,17 @@ def test_a_suite_of_tls_13_that_is_not_listed_is_refused_after_the_handshake(run
         assert "TLS_AES_256_GCM_SHA384 is not in ssl.cipher.suites" in caplog.text
 
     run(scenario)
+
+
+def test_beside_a_login_no_rule_needs_to_match_the_certificate(run):
+    async def scenario(node):
+        settings = {
+            "listener.name.ssl.ssl.client.auth": "required",
+            "ssl.principal.mapping.rules": "RULE:x/y/",
+        }
+        await node.listen(settings | {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SASL_SSL"})
+        client = await node.client(node.ca.client_context(node.ca.issue("CN=laptop")))
+        client.sendall(b"login")
+        await until(lambda: node.receiver.data == b"login")
+
+    run(scenario)

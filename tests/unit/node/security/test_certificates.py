@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 from tests.compat.clusters import until
-from tests.pki import Authority
+from tests.pki import Authority, renewed
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security import tls
@@ -75,6 +75,23 @@ def test_a_changed_setting_is_loaded(start):
     node.config = node.config.with_dynamic({}, {LOCATION: new.pem_file()})
     node.certificates.on_config()
     node.await_serving(new)
+
+
+def test_a_stored_setting_that_would_lock_other_nodes_out_is_not_loaded(start, tmp_path, caplog):
+    node = start()
+    node.config = node.config.with_dynamic({}, {LOCATION: Authority(tmp_path, "CN=Other").issue().pem_file()})
+    node.certificates.on_config()
+    until(lambda: "would refuse its own certificate" in caplog.text, 20, "the refusal")
+    assert node.certificates.of("SSL") is node.first
+
+
+async def test_a_key_store_may_change_to_a_renewed_authority(start, tmp_path):
+    old, new, both = renewed(tmp_path)
+    stores = {"ssl_truststore_location": both, "ssl_keystore_location": old.issue().pem_file()}
+    node = start(**stores, ssl_client_auth="required")
+    await node.check(new.issue().pem_file())
+    with pytest.raises(ConfigError, match="would refuse its own certificate"):
+        await node.check(Authority(tmp_path, names_keys=False).issue().pem_file())
 
 
 async def test_a_replacement_that_would_lock_others_out_is_refused(start, tmp_path):

@@ -2,7 +2,7 @@ import ssl
 from contextlib import suppress
 
 import pytest
-from tests.pki import Authority
+from tests.pki import Authority, renewed, weak
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.contexts import load
@@ -142,3 +142,49 @@ def test_a_broker_needs_no_key_to_connect_to_controllers(ca):
     tls = loaded(ca, settings, "SSL")
     assert not tls.chain_pem
     assert handshake(loaded(ca, {}).server_context, tls.client_context).version()
+
+
+@pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
+def test_both_authorities_of_one_name_are_trusted_between_nodes(tmp_path, version):
+    old, new, both = renewed(tmp_path)
+    below = Authority(tmp_path, "CN=Intermediate", new, names_keys=False)
+    settings = {
+        "ssl.client.auth": "required",
+        "ssl.truststore.location": both,
+        "ssl.enabled.protocols": version,
+    }
+    nodes = [loaded(one, settings) for one in (old, new, below)]
+    for server in nodes:
+        for client in nodes:
+            shown = handshake(server.server_context, client.client_context).getpeercert(True)
+            assert shown == client.chain[0].encoded
+    stranger = loaded(Authority(tmp_path, names_keys=False), settings)
+    expired = loaded(new, settings | {"ssl.keystore.location": new.issue(days=-1).pem_file()})
+    for wrong in stranger, expired:
+        for server, client in (nodes[0], wrong), (wrong, nodes[0]):
+            with pytest.raises(ssl.SSLCertVerificationError):
+                handshake(server.server_context, client.client_context)
+    with pytest.raises(ssl.SSLCertVerificationError, match="Hostname mismatch"):
+        handshake(nodes[1].server_context, nodes[0].client_context, "other")
+
+
+@pytest.mark.parametrize(
+    ("flaw", "of_own", "of_peer"),
+    [
+        ({"has_sha1": True}, "CN=weak is signed with SHA-1", "is signed with SHA-1"),
+        ({"bits": 1024}, "RSA key of CN=weak has 1024 bits", "key is too short: RSA needs 2048"),
+    ],
+)
+def test_a_weak_certificate_is_refused_with_its_file_and_the_cause(ca, caplog, flaw, of_own, of_peer):
+    store, issuer = weak(ca.folder, **flaw)
+    with pytest.raises(ConfigError, match=f"ssl.keystore.location={store} cannot be used: .*{of_own}"):
+        loaded(ca, {"ssl.keystore.location": store})
+    tls = loaded(ca, {"ssl.client.auth": "required", "ssl.truststore.location": issuer})
+    warning = f"{issuer} has entries that no handshake accepts: the RSA key of CN=root has 1024 bits"
+    assert (warning in caplog.text) == ("bits" in flaw)
+    client = ca.client_context()
+    client.set_ciphers("DEFAULT:@SECLEVEL=0")
+    client.load_cert_chain(store)
+    with pytest.raises(ssl.SSLError) as refusal:
+        handshake(tls.server_context, client)
+    assert of_peer in tls.reason(refusal.value)
