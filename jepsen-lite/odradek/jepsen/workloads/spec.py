@@ -143,7 +143,7 @@ def _queue(place: _Place) -> _Lines:
 def _idempotent(place: _Place) -> _Lines:
     """Senders that try again far sooner than they need to; readers as far as the checkers need them."""
     rate = float(place.options.get("rate", 1_000))
-    named = 60.0 if place.grpc else 0.0
+    named = min(60.0, rate / 2) if place.grpc else 0.0
     share = (rate - named) / 3
     lines: _Lines = []
     for timeout_ms in (150, 400, 1_000):

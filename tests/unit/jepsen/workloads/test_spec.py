@@ -56,3 +56,8 @@ def test_who_takes_a_place_has_another_name_other_values_and_another_file():
     values = [spec.first_value for spec in (first, second, third)]
     assert values == [1_000_000_000_000, 1_001_000_000_000, 1_002_000_000_000]
     assert first.number == third.number and first.seed == third.seed
+
+
+@pytest.mark.parametrize("workload", workloads())
+def test_a_low_rate_leaves_something_for_every_worker(workload):
+    assert all(spec.rate > 0 for spec in _workers(workload, rate=20))
