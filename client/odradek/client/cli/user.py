@@ -76,6 +76,7 @@ async def _lockout(admin: Admin, names: Collection[str]) -> str:
     """A warning if, without these users, no SCRAM user may set passwords. Empty also if the cluster does not say."""
     from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import OdradekError
+    from odradek.proto.kafka.config_types import trim
 
     try:
         able = {one.name async for one in admin.list_users()}
@@ -85,7 +86,7 @@ async def _lockout(admin: Admin, names: Collection[str]) -> str:
             async for one in admin.list_configs(node, ["authorizer.class.name", "super.users"])
         }
         if settings.get("authorizer.class.name"):
-            principals = {one.strip() for one in settings.get("super.users", "").split(";")} | {
+            principals = {trim(one) for one in settings.get("super.users", "").split(";")} | {
                 acl.principal
                 async for acl in admin.list_acls()
                 if acl.resource_type == "cluster" and acl.operation in ("alter", "all") and not acl.deny
