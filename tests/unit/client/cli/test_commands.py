@@ -17,7 +17,9 @@ HEAVY = (
     "rich",
     "yaml",
     "odradek.v1",
-    "odradek.proto",
+    "odradek.proto.kafka",
+    "odradek.proto.slices",
+    "odradek.proto.v1",
     "tomllib",
     "json",
 )
