@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import socket
+import ssl
 from typing import Final, NamedTuple
 from weakref import WeakSet
 
@@ -46,8 +47,11 @@ class TlsRelay:
         self._connecting: set[asyncio.Task[None]] = set()
         self._open: WeakSet[TlsTransport] = WeakSet()
 
-    def bind(self, host: str, port: int) -> int:
-        """Returns the port. Like gRPC, it needs only one of the host's addresses. Raises OSError."""
+    def bind(self, host: str, port: int, stall_ms: int) -> int:
+        """Returns the port. Like gRPC, it needs only one of the host's addresses. Raises OSError.
+
+        The kernel ends a connection whose client takes no bytes for `stall_ms`, as it does for gRPC's own sockets.
+        """
         is_dual = host in EVERYWHERE and socket.has_dualstack_ipv6()
         found = socket.getaddrinfo("::" if is_dual else host or "0.0.0.0", port, type=socket.SOCK_STREAM)
         for family, address in dict.fromkeys((one[0], one[4]) for one in found):
@@ -59,6 +63,9 @@ class TlsRelay:
                 failure = error
         if not self._sockets:
             raise failure
+        for one in self._sockets:  # the accepted sockets inherit both
+            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, stall_ms)
+            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return port
 
     async def start(self) -> None:
@@ -99,6 +106,9 @@ class TlsRelay:
             self._certificates.on_failed_handshake(GRPC_LISTENER, address(), reason)
 
         transport = TlsTransport(tls, None, outer, on_handshake, on_failure)
+        # In TLS 1.3 the refusal of a certificate comes after the client's handshake. gRPC's clients report that alert
+        # as corrupted data, which earlier Python clients retry. gRPC's own server sends none either.
+        transport.sends_alerts = tls.server_context.maximum_version < ssl.TLSVersion.TLSv1_3
         self._open.add(transport)
         return transport
 

@@ -90,7 +90,7 @@ class GrpcServer:
         try:
             if relay := self._security.relay:
                 server.add_insecure_port(relay.address)
-                bound = relay.bind(host, port)
+                bound = relay.bind(host, port, KEEPALIVE_MS)
             elif credentials is None:
                 bound = server.add_insecure_port(address)
             else:
@@ -123,9 +123,10 @@ class GrpcServer:
         self._is_stopping = True
         for call in self._calls:  # those that wait for something that may be long in coming
             call.cancel()
-        await ending
-        if self._security.relay:
+        if self._security.relay:  # gRPC waits for ever to write to a client that does not read
+            await asyncio.wait((ending,), timeout=STOP_GRACE_S)
             self._security.relay.close()
+        await ending
 
     # -- calls
 

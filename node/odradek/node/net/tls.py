@@ -86,6 +86,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     _socket: asyncio.Transport
     _ssl: ssl.SSLObject
+    sends_alerts = True
+    """Whether the peer is told why its handshake has failed."""
 
     def __init__(
         self,
@@ -263,7 +265,8 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         error = step.exception()
         if self.is_closing() or self._callbacks is None:
             return
-        self._socket.write(self._outgoing.read())
+        if error is None or isinstance(error, ssl.SSLWantReadError) or self.sends_alerts:
+            self._socket.write(self._outgoing.read())
         if error is None:
             try:
                 suite = (self._ssl.cipher() or "?")[0]

@@ -1,5 +1,6 @@
 """The secured gRPC listener, as plain grpcio sees it."""
 
+import asyncio
 import os
 import sys
 from contextlib import asynccontextmanager
@@ -15,6 +16,7 @@ from tests.unit.node.grpc_api.cluster import until
 
 from odradek.client import Admin, Security
 from odradek.client.descriptions import Acl
+from odradek.node.grpc_api import server
 from odradek.node.grpc_api.services import servicers
 from odradek.testing import Broker
 from odradek.v1 import record_service_pb2 as pb
@@ -128,7 +130,9 @@ async def test_a_certificate_gives_the_principal(ca, tmp_path, client_auth, capl
             (None, "UNAVAILABLE"),
         ]:
             async with channel_to(broker, ca, identity) as channel:
-                assert (await publish(channel)).startswith(said)
+                answer = await publish(channel)
+                assert answer.startswith(said)
+                assert "CORRUPTED" not in answer  # for an alert; clients of earlier releases would try again
     assert ("gRPC cannot make a client certificate optional" in caplog.text) == (client_auth == "requested")
 
 
@@ -146,6 +150,51 @@ async def test_the_relay_keeps_the_client_s_address_and_nobody_gets_past_it(ca):
         async with grpc.aio.insecure_channel(relay.address) as inner:
             assert "must come through the gRPC listener" in await publish(inner)
         await channel.close()
+        await until(lambda: not relay.callers)
+
+
+@asynccontextmanager
+async def stalled_reader(broker, ca):
+    """A connection that asks for more records than all buffers hold, and reads nothing."""
+
+    def frame(kind, flags, stream, content):
+        return len(content).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + content
+
+    async with channel_to(broker, ca, ca.issue()) as channel:
+        for _ in range(10):
+            assert await publish(channel, value=bytes(900_000)) == "OK"
+    relay, window = broker._node._grpc._security.relay, (2**30).to_bytes(4)
+    await until(lambda: not relay.callers)
+    headers = [":method", "POST", ":scheme", "https", ":path", "/odradek.v1.RecordService/Consume"]
+    headers += [":authority", "x", "content-type", "application/grpc", "te", "trailers"]
+    block = b"".join(b"\0" * (1 - n % 2) + bytes([len(one)]) + one.encode() for n, one in enumerate(headers))
+    assign = {"partitions": [{"topic": "t"}], "offset_reset": pb.OFFSET_RESET_EARLIEST}
+    request = pb.ConsumeRequest(assign=assign, credit=100, credit_bytes=2**28).SerializeToString()
+    host, port = broker.grpc_servers.rsplit(":", 1)
+    _, writer = await asyncio.open_connection(host, port, ssl=ca.client_context(ca.issue()))
+    writer.write(
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"\0\4" + window) + frame(8, 0, 0, window)
+    )
+    writer.write(frame(1, 4, 1, block) + frame(0, 0, 1, len(request).to_bytes(5) + request))
+    try:
+        await until(
+            lambda: any(one.get_write_buffer_size() > 2**16 for one in relay._open if not one.is_closing())
+        )
+        yield relay
+    finally:
+        writer.transport.abort()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere gRPC does the handshakes")
+@pytest.mark.parametrize("ends", ["the connection", "the node"])
+async def test_a_client_of_the_relay_that_does_not_read_is_not_waited_for(ca, monkeypatch, ends):
+    monkeypatch.setattr(server, "KEEPALIVE_MS", 500 if ends == "the connection" else 600_000)
+    monkeypatch.setattr(server, "STOP_GRACE_S", 0.05)
+    settings = secured(ca, "SSL") | {"ssl.client.auth": "required", "super.users": "User:CN=localhost"}
+    async with Broker(settings=settings) as broker, stalled_reader(broker, ca) as relay:
+        if ends == "the node":
+            stopping = asyncio.create_task(broker.stop())
+            await until(stopping.done)
         await until(lambda: not relay.callers)
 
 
