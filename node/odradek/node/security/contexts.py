@@ -8,7 +8,7 @@ import re
 import secrets
 import ssl
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -50,6 +50,8 @@ class Tls:
     listener: str
     server_context: ssl.SSLContext
     client_context: ssl.SSLContext
+    new_client_context: Callable[[], ssl.SSLContext]
+    """Makes another, which the caller may change."""
     key_pem: bytes = field(repr=False)
     chain: list[Certificate]
     """Empty, like the key, if the node only connects to this listener and has no key store for it."""
@@ -104,8 +106,13 @@ def load(config: NodeConfig, listener: str) -> Tls:
             " or ssl.keystore.key and ssl.keystore.certificate.chain"
         )
     chain, trusted = identity.chain if identity else [], read_trusted(security)
+    if cause := "; ".join(filter(None, (one.weakness() for one in chain))):  # newer OpenSSL would load some
+        raise ConfigError(f"{key_store_name(security)} cannot be used: {cause}")
     server = trusting(trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_SERVER))
-    client = trusting(trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_CLIENT))
+    new_client = partial(
+        trusting, trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_CLIENT)
+    )
+    client = new_client()
     suites = _set_versions_and_ciphers(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), security)
     try:
         rules = MappingRules(security.text("ssl.principal.mapping.rules"))
@@ -120,8 +127,8 @@ def load(config: NodeConfig, listener: str) -> Tls:
         key_pem = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, serialization.NoEncryption())
         expires_ms = int(chain[0].details.not_valid_after_utc.timestamp() * 1000)
     return Tls(
-        listener, server, client, key_pem, chain, trusted, trust_store, client_auth, expires_ms, suites, rules,
-        security.uses_sasl,
+        listener, server, client, new_client, key_pem, chain, trusted, trust_store, client_auth, expires_ms, suites,
+        rules, security.uses_sasl,
     )  # fmt: skip
 
 
@@ -150,8 +157,7 @@ def _context(
         try:
             _set_identity(context, identity)
         except OSError as error:
-            cause = "; ".join(filter(None, (one.weakness() for one in identity.chain))) or error
-            raise ConfigError(f"{key_store_name(security)} cannot be used: {cause}") from None
+            raise ConfigError(f"{key_store_name(security)} cannot be used: {error}") from None
     return context
 
 

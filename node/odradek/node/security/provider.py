@@ -5,12 +5,13 @@ from __future__ import annotations
 import http.client
 import ssl
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
 from odradek.node.config import ConfigError, NodeConfig, jvm
 from odradek.node.config.security import ListenerSecurity
+from odradek.node.security.certificate import Certificate
 from odradek.node.security.namesakes import trusting
 from odradek.node.security.sasl import OAUTHBEARER
 from odradek.node.security.stores import read_trusted
@@ -64,8 +65,11 @@ def _trust(options: Mapping[str, str], properties: Mapping[str, str]) -> ssl.SSL
         trusted = read_trusted(store.security_of("PLAINTEXT"))
     except ConfigError as error:
         raise ConfigError(f"the trust store for the OAuth provider: {error}") from None
-    return trusting(
-        trusted,
-        [],
-        lambda some: ssl.create_default_context(cadata=b"".join(one.encoded for one in some) or None),
-    )
+    return trusting(trusted, [], _context)
+
+
+def _context(trusted: Sequence[Certificate]) -> ssl.SSLContext:
+    context = ssl.create_default_context(cadata=b"".join(one.encoded for one in trusted) or None)
+    # As in Java, each entry is trusted, not only roots, and key identifiers are optional. Python's defaults vary.
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context

@@ -52,7 +52,9 @@ def _alternative_names(certificate: x509.Certificate) -> set[str]:
 def _handshake_failure(tls: Tls) -> str:
     """Of a node that connects to itself, without a check of the host name. Empty if it succeeds."""
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-    client = tls.client_context.wrap_bio(back, there)
+    context = tls.new_client_context()
+    context.check_hostname = False
+    client = context.wrap_bio(back, there)
     server = tls.server_context.wrap_bio(there, back, server_side=True)
     try:
         for side in (client, server) * 3:

@@ -246,7 +246,9 @@ def test_a_damaged_record_ends_the_connection(run):
         await node.listen()
         socket.socket.sendall(await node.client(), b"\x17\x03\x03\x00\x20" + bytes(32))
         assert await node.failures_at_the_end() == 0
-        assert "bad record mac" in str(node.receiver.error)
+        assert str(node.receiver.error).endswith(
+            ("bad record mac", "record layer failure")
+        )  # by OpenSSL's release
 
     run(scenario)
 

@@ -184,8 +184,9 @@ async def test_the_last_key_stops_counting_when_the_provider_withdraws_it(tokens
 
 
 def test_https_needs_an_authority_that_the_system_or_the_jaas_entry_trusts(tmp_path):
-    authority, provider = Authority(tmp_path), Provider()
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    """The authority is no root, and names no keys."""
+    authority = Authority(tmp_path, "CN=Intermediate", Authority(tmp_path), names_keys=False)
+    provider, context = Provider(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.issue().pem_file())
     provider.server.socket = context.wrap_socket(provider.server.socket, server_side=True)
     settings = security(provider, {URL: provider.url.replace("http", "https")})
