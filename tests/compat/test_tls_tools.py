@@ -24,6 +24,7 @@ CIPHERS = [
         f"-v1 PBE-{name}"
         for name in ("MD5-DES", "SHA1-3DES", "SHA1-RC2-40", "SHA1-RC2-128", "SHA1-RC4-40", "SHA1-RC4-128")
     ),
+    *(f"-v1 PBE-{name}" for name in ("SHA1-DES", "MD5-RC2-64", "SHA1-RC2-64")),
     *("-v2 aes128 -v2prf hmacWithSHA1", "-v2 aes256 -v2prf hmacWithSHA512", "-v2 des3", "-v2 rc2", "-scrypt"),
 ]
 UNPROTECTED = "-J-Dkeystore.pkcs12.certProtectionAlgorithm=NONE -J-Dkeystore.pkcs12.macAlgorithm=NONE"
@@ -49,6 +50,7 @@ def loaded(ca, **settings):
         (f"{IMPORT} secret -J-Dkeystore.pkcs12.legacy -destkeypass secret -srcalias key", "secret"),
         (f"{EXPORT} pass:sésame -in {{pem}}", "sésame"),
         (f"{EXPORT} pass:secret -in {{pem}} -legacy", "secret"),
+        (f"{EXPORT} pass:secret -in {{pem}} -macalg sha3-256", "secret"),
         (f"{EXPORT} pass: -in {{pem}}", ""),
         ("openssl ec -in {pem} -out {out}", None),
         *((f"{ENCRYPT} {cipher}", None) for cipher in CIPHERS),

@@ -23,12 +23,17 @@ _ITERATIONS_MAX: Final = 5_000_000
 """As in Java."""
 _SCRYPT_BYTES_MAX: Final = 256 * 1024 * 1024
 _RSA, _NIST = "1.2.840.113549.", "2.16.840.1.101.3.4."
-_MD5_DES, _PBES2, _PBMAC1 = f"{_RSA}1.5.3", f"{_RSA}1.5.13", f"{_RSA}1.5.14"
+_PBES2, _PBMAC1 = f"{_RSA}1.5.13", f"{_RSA}1.5.14"
+_PBES1: Final = {
+    f"{_RSA}1.5.{n}": scheme
+    for n, scheme in {3: ("md5", "DES"), 6: ("md5", "RC2"), 10: ("sha1", "DES"), 11: ("sha1", "RC2")}.items()
+}
 _SCRYPT: Final = "1.3.6.1.4.1.11591.4.11"
 _HASHES: Final = {
     "1.3.14.3.2.26": "sha1",
     f"{_RSA}2.5": "md5",
     **{f"{_NIST}2.{n}": f"sha{bits}" for n, bits in enumerate((256, 384, 512, 224, "512_224", "512_256"), 1)},
+    **{f"{_NIST}2.{n}": f"sha3_{bits}" for n, bits in enumerate((224, 256, 384, 512), 7)},
     **{
         f"{_RSA}2.{n}": f"sha{bits}"
         for n, bits in enumerate((1, 224, 256, 384, 512, "512_224", "512_256"), 7)
@@ -65,13 +70,13 @@ def decrypt(scheme: der.Element, data: bytes, password: str) -> bytes | None:
     if name == _PBES2:
         name, (vector,) = der.identified(second)
         cipher, size = _known(_PBES2_CIPHERS, name)
-        iv = der.elements(vector.content)[-1].content if cipher == "RC2" else vector.content
+        iv = vector.content[-8:] if cipher == "RC2" else vector.content
         return _decrypt(cipher, _derived(first, password, size), iv, data)
-    if name == _MD5_DES:
-        block = password.encode() + first.content
+    if name in _PBES1:
+        (hash_name, cipher), block = _PBES1[name], password.encode() + first.content
         for _ in range(_iterations(second)):
-            block = hashlib.md5(block).digest()
-        return _decrypt("DES", block[:8], block[8:], data)
+            block = hashlib.new(hash_name, block).digest()
+        return _decrypt(cipher, block[:8], block[8:16], data)
     cipher, size = _known(_PKCS12_CIPHERS, name)
     for secret in _secrets(password):
         key, iv = (

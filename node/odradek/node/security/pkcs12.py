@@ -43,7 +43,9 @@ def read(data: bytes, password: str) -> Store:
     certificates = [one for one in bags if one.kind == _CERTIFICATE]
     trusted = [one for one in certificates if _TRUSTED in one.attributes]
     for key in keys:
-        trusted += _certificate_of(key, certificates) or certificates[: len(keys) == 1]
+        trusted += _certificate_of(key, certificates)
+    if len(keys) == 1 and bags[0] is keys[0] and _KEY_ID not in keys[0].attributes:
+        trusted += certificates[:1]  # Java pairs them by their order
     if not keys and not trusted:  # from `openssl pkcs12 -nokeys`, in which Java finds nothing
         trusted = certificates
     return Store(
