@@ -22,11 +22,15 @@ _RULES: Final = "ssl.principal.mapping.rules"
 _ESCAPE: Final = r"\\(u[0-9a-fA-F]{4}|\r?\n[ \t\f]*|.|\Z)"
 #: What writers of properties put behind a backslash. A tab or a line end is no part of a password, name or path.
 _USUAL: Final = r"u....|[\\ :=#!]"
-#: Two backslashes and a letter in a rule's pattern. As written it matches nothing: no subject has such a pair.
-_ESCAPED_CLASS: Final = r"(?<!\\)(\\\\)+[A-Za-z](?![^/]*/[LU]?\s*(,|\Z))"
-#: What looks like an escape and is none: a backslash in a rule's replacement, and in a subject as Java writes it.
+#: What is of no use as written: `\\w` and `\\.org` match no subject, `\$1` gives all one name, `User\:` is nobody.
+_ONLY_ESCAPED: Final = {
+    _RULES: r"(?<!\\)((\\\\)+\.?[A-Za-z](?![^/]*/[LU]?\s*(,|\Z))|\\\$\d)|RULE\\:",
+    "super.users": r"User\\:|\\;\s*User:",
+}
+#: What looks like an escape and is none: a backslash in a rule's replacement, a subject's escaped sign beside a class
+#: such as [^,], and a backslash in a subject as Java writes it.
 _ONLY_WRITTEN: Final = {
-    _RULES: r"(?<!\\)\\\\(\$\d|[A-Za-z])",
+    _RULES: r"(?<!\\)\\\\(\$\d|[A-Za-z]|[.,]\|\[\^)|\[\^[^]]*\]\|\\\\[.,]",
     "super.users": r"(?<!\\)=(\\ |[^;]*(?<!\\)\\[=#])",
 }
 _BETWEEN_ELEMENTS: Final = r"[,;] *\\n"
@@ -47,8 +51,9 @@ def read_value(name: str, text: str, variable: str) -> tuple[str, Note | None]:
     setting = plain_name(name)
     if "-----BEGIN" in text:
         return escaped, None
-    if setting == _JAAS and not is_continued and _is_entry(text) != _is_entry(escaped):
-        return (text, _as_written(variable)) if _is_entry(text) else (escaped, None)
+    is_valid = {_JAAS: _is_entry, _RULES: _is_balanced}.get(setting)
+    if is_valid and not is_continued and is_valid(text) != is_valid(escaped):
+        return (text, _as_written(variable)) if is_valid(text) else (escaped, None)
     if is_continued or _is_only_escaped(setting, text):
         drops = any(re.fullmatch(r"[^\\ :=#!tnrf\"\n]", one) for one in escapes)
         return escaped, _as_escapes(variable) if drops else None
@@ -65,8 +70,14 @@ def _is_entry(text: str) -> bool:
     return True
 
 
+def _is_balanced(rules: str) -> bool:
+    """Whether the groups and character classes of its patterns end."""
+    rest = re.sub(r"\\.|\[\^?\]?(\\.|[^]\\[])*\]", "", rules)
+    return "[" not in rest and rest.count("(") == rest.count(")")
+
+
 def _is_only_escaped(setting: str, text: str) -> bool:
-    if setting == _RULES and re.search(_ESCAPED_CLASS, text):
+    if setting in _ONLY_ESCAPED and re.search(_ONLY_ESCAPED[setting], text):
         return True
     return not is_password(setting) and re.search(_BETWEEN_ELEMENTS, text) is not None
 

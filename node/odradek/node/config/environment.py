@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -21,12 +21,14 @@ from odradek.node.config import jvm
 from odradek.node.config.backslashes import read_value
 from odradek.node.config.names import Note
 from odradek.node.config.origins import Given
+from odradek.node.config.properties import unescape
 from odradek.node.config.providers import Provided, read_secret
-from odradek.proto.kafka.config_types import ConfigError
+from odradek.proto.kafka.config_types import ConfigError, Secret
 
 CLUSTER_ID: Final = "odradek.cluster.id"
 _CLUSTER_IDS: Final = ("KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "CLUSTER_ID")
 _JAAS_FILE: Final = "odradek.sasl.jaas.file"
+_STORE_PASSWORDS: Final = ("ssl.key.password", "ssl.keystore.password", "ssl.truststore.password")
 
 SECRETS_DIR: Final = "/etc/kafka/secrets"
 #: Variables that name a file there: a key store, or a file that holds a password.
@@ -80,23 +82,33 @@ def variables_by_setting(environ: Mapping[str, str]) -> dict[str, str]:
     return found | plain
 
 
-def add_environment(given: dict[str, Given], environ: Mapping[str, str]) -> list[Note]:
-    """Puts the settings of the environment over those of a file. Raises `ConfigError`."""
+def add_environment(
+    given: dict[str, Given], environ: Mapping[str, str], other_readings: dict[str, str]
+) -> list[Note]:
+    """Puts the settings of the environment over those of a file. Raises `ConfigError`.
+
+    `other_readings` gets what else the password of a store may mean, because the store can tell.
+    """
     notes = [Note(True, text) for text in jvm.warnings(environ)]
+
+    def value_of(name: str, text: str, variable: str) -> str:
+        value, note = read_value(name, text, variable)
+        if name.endswith(_STORE_PASSWORDS) and "\\" in text:
+            with suppress(ConfigError):  # it has only one reading
+                other_readings[Secret(value.strip())] = Secret(
+                    (unescape(text) if value == text else text).strip()
+                )
+        elif note is not None:
+            notes.append(note)
+        return value
+
     for name, variable in variables_by_setting(environ).items():
-        given[name] = Given(_value(name, environ[variable], variable, notes), variable)
-    _add_secret_files(given, environ, notes)
+        given[name] = Given(value_of(name, environ[variable], variable), variable)
+    _add_secret_files(given, environ, value_of)
     for voters in re.findall(r"--initial-controllers[=\s]+(\S+)", environ.get("STORAGE_FORMAT_ARGS", "")):
         without_directories = re.sub(r":[\w-]{22}(?=,|$)", "", voters.strip("\"'"))
         given.setdefault("controller.quorum.voters", Given(without_directories, "STORAGE_FORMAT_ARGS"))
     return notes
-
-
-def _value(name: str, text: str, variable: str, notes: list[Note]) -> str:
-    value, note = read_value(name, text, variable)
-    if note is not None:
-        notes.append(note)
-    return value
 
 
 def add_jaas_file(given: dict[str, Given], properties: Mapping[str, Given]) -> list[Note]:
@@ -115,7 +127,9 @@ def add_jaas_file(given: dict[str, Given], properties: Mapping[str, Given]) -> l
     return [Note(True, f"-D{jvm.JAAS_FILE} in {argument.source} has no effect beside {_JAAS_FILE}")]
 
 
-def _add_secret_files(given: dict[str, Given], environ: Mapping[str, str], notes: list[Note]) -> None:
+def _add_secret_files(
+    given: dict[str, Given], environ: Mapping[str, str], value_of: Callable[[str, str, str], str]
+) -> None:
     # The images look at these variables only for such a listener name. For others they count where nothing else does.
     is_needed = "SSL://" in environ.get("KAFKA_ADVERTISED_LISTENERS", "")
     asks_clients = "requ" in environ.get("KAFKA_SSL_CLIENT_AUTH", "")
@@ -125,7 +139,7 @@ def _add_secret_files(given: dict[str, Given], environ: Mapping[str, str], notes
         if environ.get(variable) and (wins or (name not in given and os.path.exists(path))):
             try:
                 is_store = name.endswith("location")  # the images make variables of the passwords
-                text = path if is_store else Provided(_value(name, read_secret(path), path, notes))
+                text = path if is_store else Provided(value_of(name, read_secret(path), path))
                 given[name] = Given(text, variable)
             except ConfigError as error:
                 raise ConfigError(f"{variable}: {error}") from None

@@ -61,7 +61,8 @@ def load_config(
     notes: list[Note] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
-    notes += add_environment(given, environ)
+    other_readings: dict[str, str] = {}
+    notes += add_environment(given, environ, other_readings)
     properties = jvm.read_arguments(environ)
     assigned = parse_assignments(assignments)
     given |= {name: Given(text, "--set") for name, text in assigned.items()}
@@ -87,7 +88,8 @@ def load_config(
             settings[GRPC_LISTENER] = _beside(NodeConfig(settings).client_listeners)
             # The default port may be taken: a second node on this machine starts all the same.
             settings.setdefault("odradek.grpc.required", "false")
-        config = NodeConfig(settings, jvm={name: one.text for name, one in properties.items()})
+        of_jvm = {name: one.text for name, one in properties.items()}
+        config = NodeConfig(settings, jvm=of_jvm, other_readings=other_readings)
         if any(protocol.endswith("SSL") for protocol in _protocols_in_use(config)):
             jvm.refuse_revocation(properties)
         _check_locale(config)

@@ -174,14 +174,16 @@ class NodeConfig:
         cluster_wide: Mapping[str, str] = _NOTHING,
         per_broker: Mapping[str, str] = _NOTHING,
         jvm: Mapping[str, str] = _NOTHING,
+        other_readings: Mapping[str, str] = _NOTHING,
     ) -> None:
         """`static`: text by name, from file, environment and the command line; unknown ones are ignored.
         `cluster_wide`, `per_broker`: what was changed while running, the last the strongest.
         `jvm`: the system properties that Kafka's JVM would have.
+        `other_readings`: what else a store's password with backslashes may mean, by the password.
 
         Raises `ConfigError` for a value or a combination that is not allowed.
         """
-        self.jvm = jvm
+        self.jvm, self.other_readings = jvm, other_readings
         self._layers = (
             (ConfigSource.DYNAMIC_BROKER_CONFIG, per_broker),
             (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, cluster_wide),
@@ -363,7 +365,13 @@ class NodeConfig:
 
     def with_dynamic(self, cluster_wide: Mapping[str, str], per_broker: Mapping[str, str]) -> NodeConfig:
         """The same node with other values changed while running. Raises `ConfigError`."""
-        return NodeConfig(self._layers[2][1], cluster_wide=cluster_wide, per_broker=per_broker, jvm=self.jvm)
+        return NodeConfig(
+            self._layers[2][1],
+            cluster_wide=cluster_wide,
+            per_broker=per_broker,
+            jvm=self.jvm,
+            other_readings=self.other_readings,
+        )
 
     def _directories(self, name: str) -> tuple[str, ...]:
         return tuple(dict.fromkeys(map(_without_last_slash, self.elements(name))))

@@ -79,6 +79,11 @@ class ListenerSecurity:
             return self._config.jvm.get(name[2:]) or self._config.default_text(setting)
         return self._config.value(name)
 
+    def readings(self, setting: str) -> list[str]:
+        """The password of a store, then the other reading of its backslashes if it comes from a variable."""
+        text = self.text(setting)
+        return [text, *filter(None, [self._config.other_readings.get(text)])]
+
     def text(self, setting: str, mechanism: str = "") -> str:
         """Empty if it has no value. A password stays a `Secret`."""
         value = self.value(setting, mechanism)

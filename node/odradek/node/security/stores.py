@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import base64
+import logging
 import re
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from cryptography import x509
@@ -29,6 +30,8 @@ _KEYS: Final = (
 )
 _FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 _PEM_BLOCK: Final = r"(?s)-----BEGIN\s*([A-Z0-9 ]+)-----(.*?)-----END"
+
+log = logging.getLogger(__name__)
 
 
 class _Store(NamedTuple):
@@ -86,12 +89,25 @@ def read_trusted(security: ListenerSecurity) -> list[Certificate]:
             entries = _open_jks(security, _TRUST_STORE, data)
             trusted = [Certificate.of(one) for entry in entries for one in entry.chain[:1]]
         elif re.match(pkcs12.START, data):
-            trusted = [*map(Certificate.of, _open_pkcs12(security, _TRUST_STORE, data).trusted)]
+            trusted = _trusted_in_pkcs12(security, data)
         else:
             trusted = _pem_certificates(_pem_text(data))
         if not trusted:
             raise ValueError("it has no certificate")
         return trusted
+
+
+def _trusted_in_pkcs12(security: ListenerSecurity, data: bytes) -> list[Certificate]:
+    store = _open_pkcs12(security, _TRUST_STORE, data)
+    if others := [Certificate.of(one).name for one in store.certificates if one not in store.trusted]:
+        text = (
+            f"as in Java, only imported certificates and those of keys are trusted, and not {'; '.join(others)}."
+            " To trust an issuer, add it with keytool -importcert, or use it in PEM as the trust store"
+        )
+        if not store.trusted:
+            raise ValueError(text)
+        log.warning("%s: %s", trust_store_name(security), text)
+    return [*map(Certificate.of, store.trusted)]
 
 
 def _refuse_file_beside(security: ListenerSecurity, inline: str, location: str) -> None:
@@ -167,8 +183,8 @@ def _has_key(certificate: Certificate, key: PrivateKeyTypes) -> bool:
 
 
 def _open_jks(security: ListenerSecurity, store: _Store, data: bytes) -> list[jks.Entry]:
-    password = security.text(store.password)
-    if password and not jks.has_password(data, password):  # as in Java, it only guards against changes
+    # As in Java, the password only guards against changes.
+    if all(one and not jks.has_password(data, one) for one in security.readings(store.password)):
         raise _wrong_password(security, store.password, "the file")
     return jks.entries(data)
 
@@ -177,8 +193,10 @@ def _jks_identity(security: ListenerSecurity, data: bytes) -> Identity:
     entry = next((one for one in _open_jks(security, _KEY_STORE, data) if one.protected_key), None)
     if entry is None:
         raise ValueError("it has no private key")
-    password = security.text("ssl.key.password") or security.text("ssl.keystore.password")
-    key = jks.decrypt_key(entry.protected_key, password)
+    setting = "ssl.key.password" if security.text("ssl.key.password") else "ssl.keystore.password"
+    key = next(
+        filter(None, (jks.decrypt_key(entry.protected_key, one) for one in security.readings(setting))), None
+    )
     if key is None:
         raise _wrong_password(security, "ssl.key.password", "the key")
     chain = [Certificate.of(one) for one in entry.chain]
@@ -187,11 +205,12 @@ def _jks_identity(security: ListenerSecurity, data: bytes) -> Identity:
 
 def _open_pkcs12(security: ListenerSecurity, store: _Store, data: bytes) -> pkcs12.Store:
     try:
-        return pkcs12.read(data, security.text(store.password))
-    except pkcs12.WrongPasswordError:
-        raise _wrong_password(security, store.password, "the file") from None
+        for password in security.readings(store.password):
+            with suppress(pkcs12.WrongPasswordError):
+                return pkcs12.read(data, password)
     except ValueError:
         raise ValueError("the PKCS12 file is cut off or damaged") from None
+    raise _wrong_password(security, store.password, "the file")
 
 
 def _key(security: ListenerSecurity, encoded: bytes) -> PrivateKeyTypes:
@@ -201,7 +220,9 @@ def _key(security: ListenerSecurity, encoded: bytes) -> PrivateKeyTypes:
         if scheme.tag != der.INTEGER:  # else it is the version of a plain key
             (data,) = map(der.octets, rest)
             # keytool gives the key of a PKCS12 file the store's password, whatever -keypass says.
-            passwords = dict.fromkeys(map(security.text, ("ssl.key.password", "ssl.keystore.password")))
+            passwords = dict.fromkeys(
+                security.readings("ssl.key.password") + security.readings("ssl.keystore.password")
+            )
             encoded = next(filter(None, (pbe.decrypt(scheme, data, one) for one in passwords)), b"")
     except ValueError:
         raise ValueError("its private key is damaged") from None

@@ -217,7 +217,7 @@ def test_arguments_of_the_format_step_that_are_settings():
         "STORAGE_FORMAT_ARGS": "--initial-controllers 1@a:9093:HuwpaoxFHE2B-Yj6GvZ1Tw,2@b:9093:3F8JcoXA2wdo2wrJ8PZUQQ",
     }
     given = {}
-    environment.add_environment(given, environ)
+    environment.add_environment(given, environ, {})
     assert {name: one.text for name, one in given.items()} == {
         "controller.quorum.voters": "1@a:9093,2@b:9093",
     }

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from tests.pki import PASSWORD, Authority, renewed
 
-from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config import ConfigError, NodeConfig, load_config
 from odradek.node.security.stores import read_identity, read_trusted
 
 
@@ -34,10 +34,10 @@ def saved(ca, data):
     return str(ca.folder / "store")
 
 
-def jks_trusting(certificate):
+def jks_trusting(certificate, password=PASSWORD):
     store = struct.pack(">IIIIH2sQH5sI", 0xFEEDFEED, 2, 1, 2, 2, b"ca", 0, 5, b"X.509", len(certificate))
     store += certificate
-    return store + hashlib.sha1(PASSWORD.encode("utf-16-be") + b"Mighty Aphrodite" + store).digest()
+    return store + hashlib.sha1(password.encode("utf-16-be") + b"Mighty Aphrodite" + store).digest()
 
 
 def trusted(**settings):
@@ -168,6 +168,37 @@ def test_of_a_key_entry_only_its_own_certificate_is_trusted(ca):
     assert trusted(truststore_location=saved(ca, pkcs12_of(*entries))) == [one.der, other.der]
     entries.append(certificate_bag(ca.own.der, is_trusted=True))
     assert trusted(truststore_location=saved(ca, pkcs12_of(*entries))) == [ca.own.der, one.der, other.der]
+
+
+def test_an_issuer_that_is_not_trusted_is_named(ca, caplog):
+    own = ca.issue()
+    trusted(truststore_location=ca.pkcs12_file(), truststore_password=PASSWORD)
+    assert not caplog.text
+    trusted(truststore_location=own.pkcs12_file(), truststore_password=PASSWORD)
+    assert own.pkcs12_file() in caplog.text and "and not CN=Intermediate. To trust" in caplog.text
+    key, issuer = key_bag(own, "unknown", b""), certificate_bag(ca.own.der)
+    assert trusted(truststore_location=saved(ca, pkcs12_of(key, certificate_bag(own.der), issuer))) == [
+        own.der
+    ]
+    for bags in (issuer, key), (key_bag(own, "unknown", b"1"), issuer):
+        with pytest.raises(ConfigError, match="and not CN=Intermediate"):
+            trusted(truststore_location=saved(ca, pkcs12_of(*bags)))
+
+
+@pytest.mark.parametrize(
+    ("variable", "password"),
+    [(r"a\\b\!", r"a\\b\!"), (r"a\\b\!", r"a\b!"), (r"a\$b", r"a\$b"), (r"a\$b", "a$b")],
+)
+def test_a_store_decides_what_the_backslashes_of_its_password_mean(ca, variable, password):
+    own = ca.issue()
+    environ = {f"KAFKA_SSL_{name}_PASSWORD": variable for name in ("KEYSTORE", "TRUSTSTORE")}
+    environ["KAFKA_SSL_KEYSTORE_LOCATION"] = own.pkcs12_file(password)
+    environ["KAFKA_SSL_TRUSTSTORE_LOCATION"] = saved(ca, jks_trusting(ca.own.der, password))
+    loaded = load_config(environ=environ)
+    settings = loaded.config.with_dynamic({}, {}).security_of("SSL")
+    assert read_identity(settings).chain[0].encoded == own.der
+    assert read_trusted(settings)[0].encoded == ca.own.der
+    assert "backslashes" not in repr(loaded.notes)
 
 
 @pytest.mark.filterwarnings("error")
