@@ -135,6 +135,7 @@ def test_a_running_node(tmp_path, monkeypatch):
         "KAFKA_OPTS": f"{store}={given.pop('ssl.truststore.location')} {store}Password={MARK}-trust",
         "EXTRA_ARGS": f"-Djavax.net.ssl.keyStorePassword={MARK}-unused",
         "KAFKA_SSL_KEYSTORE_PASSWORD": rf"{MARK}\\unused",
+        "KAFKA_DELEGATION_TOKEN_SECRET_KEY": given.pop("delegation.token.secret.key") + r"\\2",
         "KAFKA_ODRADEK_SCRAM_USERS": given.pop("odradek.scram.users").replace(",", ",\\\n  "),
     }.items():
         monkeypatch.setenv(variable, text)
@@ -145,7 +146,7 @@ def test_a_running_node(tmp_path, monkeypatch):
         assert server.stop() == 0
     log, audit = server.log.read_text(), (tmp_path / "audit.log").read_text()
     assert "failed (PLAIN)" in log and "acme.plugin.secret" in log and "login_failed" in audit
-    assert "keyStorePassword in EXTRA_ARGS" in log and "backslashes of KAFKA_SSL_KEYSTORE_PASSWORD" in log
+    assert "keyStorePassword in EXTRA_ARGS" in log and "backslashes of KAFKA_DELEGATION_TOKEN" in log
     for text in repr(seen), log, audit:
         assert MARK not in text and b64encode(f"admin:{MARK}".encode()).decode()[:16] not in text
     assert stat.S_IMODE((tmp_path / "data" / "raft").stat().st_mode) == 0o700
