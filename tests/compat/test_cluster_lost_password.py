@@ -1,5 +1,6 @@
-"""The commands of "Lost passwords" in docs/recovery.md, as they stand there."""
+"""The commands of "Lost passwords" in docs/recovery.md, as they stand there, and a start that needs none of them."""
 
+import asyncio
 import os
 import shlex
 import subprocess
@@ -11,7 +12,9 @@ from tests.compat.clusters import OdradekFromFile, until
 from tests.compat.servers import HOST, Server, quiet_ports
 from tests.docs.follow import ROOT, blocks
 from tests.logins import SCRAM
+from tests.unit.node import test_scram_users as in_process
 
+controllers, cluster = in_process.controllers, in_process.cluster
 BOTH = "broker,controller"
 LAYOUTS = {
     "one node": [BOTH],
@@ -90,3 +93,18 @@ def test_one_controller_brings_the_super_user_back(tmp_path, layout):
     finally:
         for node in nodes:
             node.kill()
+
+
+@pytest.mark.long
+async def test_without_a_quorum_a_first_user_counts_that_another_controller_names(cluster):
+    await asyncio.gather(*cluster.start(1, 2, 3))
+    await in_process.until(lambda: cluster.nodes[3]._services.image.scram)
+    await cluster.stop(3)
+    await in_process.until(
+        lambda: any(node._services.controller.is_active for node in cluster.nodes.values())
+    )
+    await cluster.alter(upsertions=[in_process.upsertion("one")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    more = {"odradek.scram.users": "SCRAM-SHA-256=[name=one,password=new]"}
+    async with asyncio.timeout(30):
+        await asyncio.gather(*cluster.start(1, user="one", password="new"), *cluster.start(3, more=more))

@@ -29,6 +29,7 @@ from odradek.node.controller.tables import ControllerRecord
 from odradek.node.interbroker.voters import listed
 from odradek.node.ports import Address
 from odradek.node.services import Services
+from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import FindQuorumResponse
 from odradek.proto.kafka.messages.raft import AddRaftVoterRequest, UpdateRaftVoterRequest
@@ -62,7 +63,8 @@ class DynamicQuorum:
         """None until the metadata here is that of the cluster."""
         self._has_news = asyncio.Event()
         self._wants_to_vote = bool(config.value("controller.quorum.auto.join.enable"))
-        self._task: asyncio.Task[None] | None = None
+        self._users = node.logins.users
+        self._tasks: list[asyncio.Task[None]] = []
         self._warnings = Repeats(log)
 
     # -- before the groups are open
@@ -139,11 +141,24 @@ class DynamicQuorum:
     def start(self) -> None:
         if self._config.controller_listeners:
             self._controller.subscribe(self._on_image)
-            self._task = asyncio.create_task(self._run())
+            self._tasks = [asyncio.create_task(work) for work in (self._run(), self._learn_users())]
 
     def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
+        for task in self._tasks:
+            task.cancel()
+
+    async def _learn_users(self) -> None:
+        """With which the other controllers log in to this node while it starts (`app/scram_users`)."""
+
+        async def ask(address: Address) -> None:
+            with suppress(OSError, DecodeError):
+                self._users.on_told((await self._quorum.relay.find_quorum(address)).own_user)
+
+        while await self._users.is_unsure.wait():
+            self._users.is_unsure.clear()
+            peers = map(self._quorum.address_of, self._quorum.peers.addresses.keys() - {self._node_id})
+            await asyncio.gather(*map(ask, sorted({*self._others, *filter(None, peers)})))
+            await asyncio.sleep(_ASK_AGAIN_S)
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         before, now = self._registered, image.controllers

@@ -12,10 +12,17 @@ from tests.unit.node.kafka_api.test_login import Alter, deletion, upsertion
 from tests.unit.node.test_controller_listener import until
 
 from odradek.node.config import ConfigError
+from odradek.node.controller.tables import ScramRecord
 from odradek.node.quorum import Quorum
+from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
-from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest
+from odradek.proto.kafka.messages.between_nodes import (
+    FindQuorumRequest,
+    OpenRaftStreamRequest,
+    PollControllerRequest,
+)
+from odradek.proto.kafka.messages.delegation_tokens import DescribeDelegationTokenRequest
 
 controllers = test_controller_listener.controllers
 FIRST = ",".join(f"SCRAM-SHA-256=[name={name},password=first]" for name in ("node", "admin", "gone", "same"))
@@ -25,12 +32,12 @@ FIRST = ",".join(f"SCRAM-SHA-256=[name={name},password=first]" for name in ("nod
 async def cluster(controllers):
     clients = []
 
-    def start(*numbers, voters=(1, 2, 3), password="first", more=None):
+    def start(*numbers, voters=(1, 2, 3), user="node", password="first", more=None):
         settings = controllers.voters(*voters) | {
             "sasl.enabled.mechanisms": "SCRAM-SHA-256",
             "sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
             "listener.name.controller.scram-sha-256.sasl.jaas.config": (
-                f'{SCRAM} username=node password="{password}";'
+                f'{SCRAM} username={user} password="{password}";'
             ),
             "odradek.scram.users": FIRST,
             "connection.failed.authentication.delay.ms": 0,
@@ -101,15 +108,47 @@ async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_
         shutil.rmtree(cluster.folder / "3", ignore_errors=True)
     (third,) = cluster.start(3, password="new")
     await until(lambda: cluster.nodes[3]._quorum.groups)
-    sessions = [await cluster.login(3, user, "first") for user in ("admin", "gone", "admin", "admin", "same")]
+    sessions = [await cluster.login(3, user, "first") for user in ("admin", "gone", "same")]
     assert {error for error, _ in sessions} == {E.NONE}
-    changed, deleted, raft, changing, same = (client for _, client in sessions)
-    assert (await raft.ask(OpenRaftStreamRequest(), 0)).error_code == E.NONE
-    assert await changing.ask(Alter(upsertions=[upsertion("mine")]), 0) is None
+    changed, deleted, same = (client for _, client in sessions)
+    told = await changed.ask(FindQuorumRequest(), 0)
+    assert decode_exactly(ScramRecord, 0, told.own_user) == ScramRecord(user="node")
+    lasting = Alter(upsertions=[upsertion("mine")]), DescribeDelegationTokenRequest()
+    for login, requests in (
+        (("admin", "first"), (*lasting, OpenRaftStreamRequest(), PollControllerRequest())),
+        (("node", "new"), lasting),
+    ):
+        for request in requests:
+            version = int(isinstance(request, DescribeDelegationTokenRequest))
+            assert await (await cluster.login(3, *login))[1].ask(request, version) is None, request
     await asyncio.gather(third, *cluster.start(1, 2, password="new"))
-    async with asyncio.timeout(5):  # a silent connection of Raft would be closed after 10 s anyway
-        assert [await client.read() for client in (changed, deleted, raft)] == [None] * 3
+    assert [await client.read() for client in (changed, deleted)] == [None] * 2
     assert (await same.ask(ApiVersionsRequest())).error_code == E.NONE
+
+
+async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_with_the_quorum(cluster):
+    (first,) = cluster.start(1, voters=(1, 2), password="outdated")
+    await until(lambda: cluster.nodes[1]._quorum.groups)
+    _, raft = await cluster.login(1, "node", "outdated")
+    assert (await raft.ask(OpenRaftStreamRequest(), 0)).error_code == E.NONE
+    cluster.start(2, voters=(1, 2), password="outdated")
+    await until(lambda: first.done() or cluster.nodes[1]._services.logins.users.are_known)
+    async with asyncio.timeout(5):  # a silent connection of Raft would be closed after 10 s anyway
+        assert await raft.read() is None
+
+
+async def test_a_controller_learns_the_users_that_the_others_got_while_it_was_down(cluster):
+    before, after = {1: "admin", 2: "gone"}, {1: "admin", 2: "created"}
+    await asyncio.gather(*cluster.start(3), *(cluster.start(one, user=before[one])[0] for one in before))
+    await until(lambda: cluster.nodes[3]._services.image.scram)
+    await cluster.stop(3)
+    await until(lambda: any(node._services.controller.is_active for node in cluster.nodes.values()))
+    await cluster.alter(upsertions=[upsertion(user) for user in after.values()])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    async with asyncio.timeout(30):
+        await asyncio.gather(*(cluster.start(one, user=after[one], password="new")[0] for one in after))
+        await asyncio.gather(*cluster.start(3))
+        await until(lambda: all(len(node._quorum.peers.reachable) == 3 for node in cluster.nodes.values()))
 
 
 async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other(cluster):

@@ -5,7 +5,8 @@ to the log. Those of `odradek.scram.recovery.users` count in any case, and this 
 
 A controller that starts needs others to learn what is committed, and they must log in first. So its controller listener
 accepts the node's own login and the users that it has read from its disk. Such a login is provisional: its connection
-ends if the cluster turns out to have another password.
+ends if the cluster turns out to have another password. Raft's connections can rewrite the log, so they need more: the
+node's own login, or that of a user whom another controller names as its own when this node asks it.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from odradek.node.controller.tables import ScramRecord
 from odradek.node.security import own_login, scram
 from odradek.node.security.sasl import TryLaterError
 from odradek.node.security.scram import Credential, Mechanism
+from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest
 from odradek.storage.repeats import Repeats
@@ -59,6 +61,11 @@ class ScramUsers:
         self.has_read_log = False
         """The image has all that this node knew to be committed when it stopped."""
         self.is_current = False
+        self.is_unsure = asyncio.Event()
+        """Set when a login should be compared with what the other controllers say: see `on_told`."""
+        self._told: dict[str, ScramRecord] = {}
+        """The users of other controllers, until this node is current."""
+        self._has_silent_peer = False
         self._provisional: dict[asyncio.Transport, _Claim] = {}
         self._writing: asyncio.Task[None] | None = None
         self._failures = Repeats(log)
@@ -94,14 +101,46 @@ class ScramUsers:
             # It comes first, because the password of the nodes may have changed while this one was down.
             if own := self._own[listener].get(user, {}).get(mechanism):
                 return own
+            self.is_unsure.set()
         return self.find(user, mechanism) or self.decoy(user, mechanism)
 
     def find(self, user: str, mechanism: Mechanism) -> Credential | None:
-        for given in self._recovered, self._unstored_first:
-            if credential := given.get(user, {}).get(mechanism):
-                return credential
+        if credential := self._recovered.get(user, {}).get(mechanism):
+            return credential
+        if user in self._told and self._told[user].credentials:
+            return _credential(self._told[user], mechanism)
         row = self._controller.image.scram.get(user)
-        return None if row is None else _credential(row, mechanism)
+        if row is not None:
+            return _credential(row, mechanism)
+        # The user of another controller may have been created while this one was down.
+        first = self._first if self._is_named(user) else self._unstored_first
+        return first.get(user, {}).get(mechanism)
+
+    def own_record(self) -> bytes:
+        """For `on_told` of another controller: the user with which this node logs in to it.
+
+        The credentials are left out while the session that asks may have an old password."""
+        user = next(iter(self._own.get(self._config.controller_listener_names[0], ())), "")
+        row = self._controller.image.scram.get(user) if self.are_known else None
+        return encode_to_bytes(row or ScramRecord(user=user), 0)
+
+    def on_told(self, record: bytes) -> None:
+        """The answer of a controller that this node has called. That of an earlier release is empty."""
+        if not record:
+            self._has_silent_peer = True
+        elif not self.is_current:
+            row = decode_exactly(ScramRecord, 0, record)
+            self._told[row.user] = row
+
+    def is_of_controller(self, listener: str, claim: _Claim) -> bool:
+        """Whether a provisional login is that of a controller, as far as a node that starts can tell."""
+        user, mechanism, used = claim
+        if used is self._own[listener].get(user, {}).get(mechanism):
+            return True
+        return (self._is_named(user) or user in self._recovered) and self._holds(*claim)
+
+    def _is_named(self, user: str) -> bool:
+        return not self.is_current and (user in self._told or self._has_silent_peer)
 
     def decoy(self, user: str, mechanism: Mechanism) -> Credential:
         """Made from a stored credential, so that all nodes show the same salt, as they do for a real user."""
@@ -116,7 +155,7 @@ class ScramUsers:
 
     def on_current(self) -> None:
         """The node has applied all metadata that was committed before it started."""
-        self.is_current = True
+        self.is_current, self._told = True, {}
         self._review()
 
     async def recover(self, calls: Calls, current: Callable[[], Awaitable[None]]) -> None:

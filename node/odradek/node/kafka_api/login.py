@@ -37,6 +37,9 @@ from odradek.proto.kafka.schema import Message
 LOGIN_S_MAX = 30.0
 """From the connection, or from the SaslHandshake of a later login. Java clients give up after as long."""
 _SASL: Final = frozenset((ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
+_ABOUT_THE_QUORUM: Final = frozenset(
+    (ApiKey.API_VERSIONS, ApiKey.DESCRIBE_CLUSTER, ApiKey.DESCRIBE_QUORUM, ApiKey.FIND_QUORUM)
+)
 
 log = logging.getLogger(__name__)
 
@@ -215,12 +218,18 @@ class Gate:
             self._node.logins.users.watch(transport, login.provisional)
 
     def _check_provisional(self, key: int) -> None:
-        """A change could be carried out between the election of a controller and the end of a wrong session."""
+        """A wrong session must leave nothing behind when it ends: no change, and no secret of a delegation token."""
         users, transport, route = self._node.logins.users, self._connection.transport, self._served.get(key)
         if transport is None or transport.is_closing():
             raise PeerError("its login was provisional, and the connection has ended")
-        if not users.is_current and route and (route.api.is_change or key == ApiKey.ENVELOPE):
-            raise PeerError(f"it asks for a change, but {STARTING}")
+        if not users.is_current and key not in _ABOUT_THE_QUORUM:
+            assert self._login is not None
+            if not users.is_of_controller(self._listener, self._login.provisional):
+                raise PeerError(
+                    f"no controller has named {self._login.principal!r} as its user, and {STARTING}"
+                )
+            if route and (route.api.is_change or key in (ApiKey.ENVELOPE, ApiKey.DESCRIBE_DELEGATION_TOKEN)):
+                raise PeerError(f"it asks for a change or a secret, but {STARTING}")
         self._is_provisional = not users.are_known
 
     async def _fail(self, error: LoginError) -> None:

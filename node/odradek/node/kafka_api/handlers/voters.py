@@ -159,6 +159,9 @@ def find_quorum(
                 context.listener, node.image.controllers
             ).items()
         ],
+        own_user=node.logins.users.own_record()
+        if context.listener in node.config.controller_listener_names
+        else b"",
         tells_shards=True,
         shards=[
             FindQuorumResponse.Shard(
