@@ -164,9 +164,9 @@ class Logins:
         self._audit.login(login.principal, client_host, listener, mechanism, None)
 
     async def fail(self, listener: str, mechanism: str, client_host: str, error: LoginError) -> None:
-        """Logs a refused login, and counts one that is wrong. Returns when the client may learn of it."""
-        is_failure = not isinstance(error, TryLaterError)
-        outcome = "failed" if is_failure else "must be repeated"
+        """Logs a refused login, and counts one that may be a guess. Returns when the client may learn of it."""
+        is_final = not isinstance(error, TryLaterError)
+        outcome = "failed" if is_final else "must be repeated"
         text = f"login from %s on the listener %s {outcome} (%s): %s"
         reason = error.detail or str(error).removeprefix("Authentication failed: ")
         self._refusals.warn(
@@ -177,7 +177,7 @@ class Logins:
             mechanism or "no mechanism",
             reason,
         )
-        if is_failure:
+        if is_final or error.user:
             self.failures[listener, mechanism] += 1
             self._audit.login(error.user and f"User:{error.user}", client_host, listener, mechanism, reason)
         await asyncio.sleep(self.listeners[listener].failure_delay_s)
@@ -201,7 +201,7 @@ class Logins:
                 # Only now, because a pause before the challenge would tell which users exist.
                 if not error.user or server.is_token:
                     raise
-                await self._catch_up()
+                await self._catch_up(user)
                 if was_current and self.users.find(user, mechanism) == known:
                     raise
             else:
@@ -220,12 +220,12 @@ class Logins:
         key, password = (token_id, mechanism.name), self.tokens.password_of(token_id)
         return await self._stretched(self._token_credentials, key, lambda: mechanism.derive(password)), login
 
-    async def _catch_up(self) -> None:
+    async def _catch_up(self, user: str = "") -> None:
         """Returns when this node has the users and tokens that others had before the call. Raises TryLaterError.
 
-        All who wait share the next question to the active controller."""
+        All who wait share the next question to the active controller. `user` has shown an unknown password."""
         if not self.users.is_current:
-            raise TryLaterError(f"the password is not accepted, but {STARTING}")
+            raise TryLaterError(f"the password is not accepted, but {STARTING}", user=user)
         begun_before = self._catch_ups_begun
         try:
             async with asyncio.timeout(_CATCH_UP_S), self._catching_up:
@@ -235,7 +235,8 @@ class Logins:
                     self._catch_up_done = self._catch_ups_begun
         except TimeoutError:
             raise TryLaterError(
-                "the password is not accepted, but no active controller says whether it has changed"
+                "the password is not accepted, but no active controller says whether it has changed",
+                user=user,
             ) from None
 
     async def _by_bearer(self, listener: str, token: str) -> Login:
@@ -252,7 +253,7 @@ class Logins:
             known = self._stored_for(listener, user)
             if found := await self._by_stored_password(listener, user, password):
                 return found
-            await self._catch_up()
+            await self._catch_up(user)
             if self._stored_for(listener, user) != known and (
                 found := await self._by_stored_password(listener, user, password)
             ):

@@ -1,9 +1,11 @@
 """A node that cannot tell yet whether a login is right does not call it wrong."""
 
 import asyncio
+import json
 from base64 import b64encode
 
 import grpc
+import pytest
 from tests.logins import PASSWORDS, basic
 from tests.unit.node.kafka_api import test_login
 from tests.unit.node.kafka_api.test_login import SHA256, header, upsertion
@@ -43,12 +45,22 @@ async def test_a_node_that_lags_does_not_call_a_new_password_or_token_wrong(node
     ).error_code == E.SASL_AUTHENTICATION_FAILED
 
 
-async def test_without_a_controller_a_known_password_counts_and_others_are_to_be_repeated(node, monkeypatch):
+async def test_without_a_controller_a_known_password_counts_and_others_are_to_be_repeated(
+    start, tmp_path, monkeypatch
+):
+    node = await start({"odradek.audit.log": str(tmp_path / "audit"), "odradek.audit.events": "login_failed"})
     monkeypatch.setattr(logins, "_CATCH_UP_S", 0.01)
     node.logins._current = asyncio.Event().wait
     assert (await (await node.connect()).scram("alice", PASSWORDS[SHA256.name])).error_code == E.NONE
-    assert (await (await node.connect()).scram("alice", "other")).error_code == E.NETWORK_EXCEPTION
-    assert not node.logins.failures
+    for user in "alice", "nobody":
+        assert (await (await node.connect()).scram(user, "other")).error_code == E.NETWORK_EXCEPTION
+    with pytest.raises(logins.TryLaterError):
+        await node.logins.by_header("PLAINTEXT", basic("guessed", "other"), "host")
+    # Else passwords could be guessed without a trace for as long as there is no quorum.
+    assert node.logins.failures.total() == 3
+    await node.test_broker.stop()
+    lines = map(json.loads, (tmp_path / "audit").read_text().splitlines())
+    assert [line["principal"] for line in lines] == ["User:alice", "User:nobody", "User:guessed"]
 
 
 async def test_passwords_beyond_the_limit_are_to_be_repeated(start, monkeypatch):
