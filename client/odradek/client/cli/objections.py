@@ -22,6 +22,7 @@ USER_TYPE: Final = "User:"
 _WARNINGS_MAX: Final = 10
 _TOPIC: Final = re.compile(r"[A-Za-z0-9._-]{1,249}")
 _HOST_NAME: Final = re.compile(r"(?![0-9.]*$)[\w.-]+")
+_PATTERN: Final = re.compile(r"^\^|\.\+|[?%$]$|\[\w-\w\]")
 _QUOTES: Final = "'\"`\u2018\u2019\u201c\u201d"
 _ODD_SUBJECT: Final = re.compile(r"^/\w+=|(?<!\\), +\w+ *=|^\w+ += |^(cn|ou|o|dc|c)=")
 """As OpenSSL, keytool and LDAP tools write the subject of a certificate."""
@@ -112,9 +113,9 @@ def _to_resource(kind: str, name: str, is_prefix: bool) -> Objection | None:
     stem, advice = name.rstrip("*"), ""
     if stem in ("", "."):
         advice = f". For all, give {flag} '*' without --prefixed"
-    elif "*" not in stem:
+    elif "*" in name and "*" not in stem:
         advice = f". For all names that begin so, give {flag} {shlex.quote(stem)} --prefixed"
-    elif "*" in name:
+    else:
         advice = ". A name is exact, or a beginning with --prefixed"
     if kind == "topic":
         if _TOPIC.fullmatch(name) and (is_prefix or name not in (".", "..")):
@@ -133,7 +134,10 @@ def _to_resource(kind: str, name: str, is_prefix: bool) -> Objection | None:
         return Objection(
             f"no owner of delegation tokens is {name!r}: {flag} takes a principal, as in {meant}", True
         )
-    return to_name(kind.replace("_", " "), name, separators="" if "=" in name else ",", advice=advice)
+    what = kind.replace("_", " ")
+    if "*" not in name and _PATTERN.search(name):
+        return Objection(f"{name!r} is only the {what} of exactly this name: it is not a pattern{advice}")
+    return to_name(what, name, separators=";" if "=" in name else ",;", advice=advice)
 
 
 def _to_host(host: str) -> Objection | None:

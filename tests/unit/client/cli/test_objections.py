@@ -76,6 +76,9 @@ def test_what_can_match_nothing_is_refused(run, line, words):
     [
         (f"{READ} --group app*", "--group app --prefixed"),
         (f"{READ} --group a,b", "not a list"),
+        (f"{READ} --group a;b", "not a list"),
+        (f"{READ} --group app.+", "not a pattern"),
+        (f"{READ} --group app-?", "a beginning with --prefixed"),
         ("acl add alice --producer --transactional-id \"'x'\"", "the quotes count"),
         (f"{READ} --operation write --topic a --group g", "allows only describe"),
         (f"{READ} --operation cluster_action --topic a", "a topic has no operation"),
