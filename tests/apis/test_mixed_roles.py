@@ -194,6 +194,24 @@ async def check_offsets_by_id(cluster, key, monkeypatch):
         assert await fetched(named) == [visible, (hidden_id, -1, ErrorCode.UNKNOWN_TOPIC_ID)]
 
 
+async def check_quota(cluster):
+    """The broker has the default quota too, so a request that was charged to it would use up that of all clients."""
+    entry = {
+        "entity": [{"entity_type": "user", "entity_name": None}],
+        "ops": [{"key": "controller_mutation_rate", "value": 0.001}],
+    }
+    await cluster.ask(
+        await cluster.user("ALTER_CONFIGS CLUSTER"), "ALTER_CLIENT_QUOTAS", {"entries": [entry]}, 1
+    )
+    one, other = await cluster.user("CREATE TOPIC *"), await cluster.user("CREATE TOPIC *")
+    errors = []
+    for number, user in enumerate((one, one, other)):
+        topic = {"name": f"q{number}", "num_partitions": 1, "replication_factor": 1}
+        response = await cluster.ask(user, "CREATE_TOPICS", {"topics": [topic], "timeout_ms": 20_000}, 7)
+        errors.append(response.topics[0].error_code)
+    assert errors == [ErrorCode.NONE, ErrorCode.THROTTLING_QUOTA_EXCEEDED, ErrorCode.NONE]
+
+
 async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, monkeypatch):
     audit = tmp_path / "audit.log"
     async with running(SECURED | {"odradek.audit.log": str(audit)}) as cluster:
@@ -205,6 +223,7 @@ async def test_a_broker_passes_on_what_its_client_may_do_and_no_more(tmp_path, m
         for row in ROWS:
             if "topic_id" in repr(row.fields):
                 await check_row(cluster, row, cluster.key_at(2))
+        await check_quota(cluster)
     events = [json.loads(line) for line in audit.read_text().splitlines()]
     assert {one["host"] for one in events} == {CONTEXT.client_host}
     deletions = [one for one in events if (one["event"], one.get("api")) == ("change", "DELETE_GROUPS")]
