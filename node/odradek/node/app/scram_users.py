@@ -24,7 +24,7 @@ from odradek.node.app.data_format import DataFormat
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.controller import TIMEOUT_MS, Controller, ControllerError
 from odradek.node.controller.metadata_records import Result
-from odradek.node.controller.tables import ScramRecord
+from odradek.node.controller.tables import NO_SCRAM_USER, ScramRecord
 from odradek.node.security import own_login, scram
 from odradek.node.security.sasl import TryLaterError
 from odradek.node.security.scram import Credential, Mechanism
@@ -65,7 +65,7 @@ class ScramUsers:
         """Set when a login should be compared with what the other controllers say: see `on_told`."""
         self._told: dict[str, ScramRecord] = {}
         """The users of other controllers, until this node is current."""
-        self._has_silent_peer = False
+        self._has_silent_peer = self._has_reminded = False
         self._provisional: dict[asyncio.Transport, _Claim] = {}
         self._writing: asyncio.Task[None] | None = None
         self._failures = Repeats(log)
@@ -78,6 +78,13 @@ class ScramUsers:
     @property
     def _unstored_first(self) -> _Given:
         return {} if self._controller.image.has_had_scram_users else self._first
+
+    @property
+    def _must_remind(self) -> bool:
+        """A snapshot of an earlier release does not say that all users were deleted. A node that has started from one
+        accepts the first users until the log says so again."""
+        image = self._controller.image
+        return image.has_had_scram_users and not image.scram and not self._has_reminded
 
     @property
     def are_known(self) -> bool:
@@ -189,14 +196,14 @@ class ScramUsers:
             )
 
     def stop(self) -> None:
-        self._first = {}
+        self._first, self._has_reminded = {}, True
         if self._writing is not None:
             self._writing.cancel()
 
     def _on_image(self, *_: object) -> None:
         self._review()
         is_idle = self._writing is None or self._writing.done()
-        if self._unstored_first and self._controller.is_active and is_idle:
+        if (self._unstored_first or self._must_remind) and self._controller.is_active and is_idle:
             self._writing = asyncio.create_task(self._try_to_write())
 
     def _review(self) -> None:
@@ -218,6 +225,9 @@ class ScramUsers:
     async def _try_to_write(self) -> None:
         try:
             await self.write_first()
+            if self._must_remind:
+                await self._controller.run(lambda _: Result([NO_SCRAM_USER], None))
+                self._has_reminded = True
         except ControllerError as error:
             self._failures.warn("", "the users of odradek.scram.users are not stored yet: %s", error)
 

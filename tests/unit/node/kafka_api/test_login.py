@@ -5,6 +5,7 @@ import contextlib
 import json
 import time
 from base64 import b64encode
+from dataclasses import replace
 
 import pytest
 from tests.logins import MECHANISMS, OAUTH, PASSWORDS, PLAIN, SCRAM, Provider, basic, every_mechanism
@@ -279,13 +280,29 @@ async def test_a_denied_change_has_a_result_for_each_user(start):
     ]
 
 
-async def test_a_deleted_first_user_stays_away_after_a_restart_and_in_a_snapshot(node):
+async def test_a_deleted_first_user_stays_away_after_a_restart_and_in_a_snapshot(node, monkeypatch):
     await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 1)]), 0)
     await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 2)]), 0)
+    await asyncio.wait([node.logins.users._writing])
     loaded = MetadataState(lambda *_: None)
     finish(loaded.restore(b"".join(node.controller.machine.snapshot())))
     assert loaded.image.has_had_scram_users and not loaded.image.scram
+    earlier = MetadataState(lambda *_: None)
+    # As from a snapshot of an earlier release.
+    earlier.image = replace(loaded.image, has_had_scram_users=False)
+    entries, apply = asyncio.Queue(), MetadataState.apply
+
+    def spy(state, index, data):
+        entries.put_nowait((index, bytes(data)))
+        return apply(state, index, data)
+
+    monkeypatch.setattr(MetadataState, "apply", spy)
     await node.test_broker.restart()
+    async with asyncio.timeout(10):
+        while not earlier.image.has_had_scram_users:
+            index, data = await entries.get()
+            if index > earlier.image.applied_index:
+                finish(apply(earlier, index, data))
     refused = await (await node.connect()).scram("alice", PASSWORDS[SHA256.name])
     assert refused.error_code == E.SASL_AUTHENTICATION_FAILED
     assert not (await (await node.connect("bob")).ask(DescribeUsers(users=None), 0)).results
