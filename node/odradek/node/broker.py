@@ -238,9 +238,7 @@ class Broker:
         self._controller_listeners = ControllerListeners(services, self._quorum.relay)
         await self._controller_listeners.open(self._routes)
         await self._quorum.start(identity.metadata_dir)
-        services.logins.users.has_read_log = (
-            True  # until `open` has applied it, only a node without a log waits
-        )
+        services.logins.users.has_read_log = self._quorum.has_applied_log
         self._dynamic_quorum = DynamicQuorum(services)
         may_found = await self._dynamic_quorum.find_quorum(identity)
         self._quorum.open(

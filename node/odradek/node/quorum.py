@@ -236,6 +236,11 @@ class Quorum:
         if not self.is_alone:
             self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
 
+    def has_applied_log(self) -> bool:
+        """Once started: the metadata has all that was committed on this node's disk. `open` applies only the snapshot,
+        and only a node without a log waits before it."""
+        return self._metadata is None or self._metadata.applied_index >= self._metadata.commit_at_start
+
     def on_joined(self) -> None:
         """This node belongs to the cluster, which has as many shards. Raises DiskError."""
         note_shard_count(self._disk, self._host.path, len(self._shards))

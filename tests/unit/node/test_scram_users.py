@@ -23,6 +23,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     PollControllerRequest,
 )
 from odradek.proto.kafka.messages.delegation_tokens import DescribeDelegationTokenRequest
+from odradek.raft.group import RaftGroup
 
 controllers = test_controller_listener.controllers
 FIRST = ",".join(f"SCRAM-SHA-256=[name={name},password=first]" for name in ("node", "admin", "gone", "same"))
@@ -73,6 +74,7 @@ async def test_a_controller_without_a_quorum_refuses_the_passwords_that_it_has_s
             await cluster.stop(1)
         (second,) = cluster.start(number, voters=(1, 2), password="new")
         await until(lambda number=number: cluster.nodes[number]._quorum.groups)
+        await until(cluster.nodes[number]._quorum.has_applied_log)
         tried = ("admin", "first"), ("gone", "first"), ("node", "first"), ("admin", "new"), ("node", "new")
         assert [(await cluster.login(number, *one))[0] for one in tried] == [
             *[E.NETWORK_EXCEPTION] * 3,
@@ -95,6 +97,16 @@ async def test_no_password_counts_before_the_controller_has_read_its_log(cluster
     assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
 
 
+async def test_no_password_counts_before_the_controller_has_applied_its_log(cluster, monkeypatch):
+    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await cluster.alter(upsertions=[upsertion("admin")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    monkeypatch.setattr(RaftGroup, "load", lambda *_, **__: None)
+    cluster.start(1, voters=(1, 2))
+    await until(lambda: cluster.nodes[1]._quorum.groups)
+    assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
+
+
 @pytest.mark.parametrize("disk", ["outdated", "empty"])
 async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_quorum(cluster, disk):
     await asyncio.gather(*cluster.start(1, 2, 3))
@@ -108,6 +120,7 @@ async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_
         shutil.rmtree(cluster.folder / "3", ignore_errors=True)
     (third,) = cluster.start(3, password="new")
     await until(lambda: cluster.nodes[3]._quorum.groups)
+    await until(cluster.nodes[3]._quorum.has_applied_log)
     sessions = [await cluster.login(3, user, "first") for user in ("admin", "gone", "same")]
     assert {error for error, _ in sessions} == {E.NONE}
     changed, deleted, same = (client for _, client in sessions)

@@ -58,7 +58,7 @@ class ScramUsers:
         self._own: dict[str, _Given] = {}
         """By controller listener."""
         self._model = Credential(scram.ITERATIONS_MIN, os.urandom(24), b"", os.urandom(32))
-        self.has_read_log = False
+        self.has_read_log: Callable[[], bool] = lambda: False
         """The image has all that this node knew to be committed when it stopped."""
         self.is_current = False
         self.is_unsure = asyncio.Event()
@@ -103,7 +103,7 @@ class ScramUsers:
     def credential(self, listener: str, user: str, mechanism: Mechanism) -> Credential:
         """A decoy for a user who has none. Raises TryLaterError."""
         if not self.is_current:
-            if listener not in self._own or not self.has_read_log:
+            if listener not in self._own or not self.has_read_log():
                 raise TryLaterError(STARTING)
             # It comes first, because the password of the nodes may have changed while this one was down.
             if own := self._own[listener].get(user, {}).get(mechanism):
