@@ -69,7 +69,11 @@ async def connect(
             failure.set_result(reason)
 
     transport = TlsTransport(certificates.of(listener), host, protocol, lambda _: finish(""), finish)
-    await loop.create_connection(lambda: transport, host, port)
+    try:
+        await loop.create_connection(lambda: transport, host, port)
+    except BaseException:
+        transport.end_handshake()  # uvloop closes the socket of a cancelled call, and does not tell its protocol
+        raise
     try:
         if reason := await failure:
             raise ConnectionError(f"the TLS handshake failed: {reason}")
@@ -127,7 +131,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         # A peer that has sent nothing is a health check.
         if self._callbacks is not None and self._has_begun and (self._host or not self._is_closing):
             self._callbacks[1]("the peer has closed the connection; its log may say why")
-        self._end_handshake()
+        self.end_handshake()
         self._is_closing, self._is_established = True, False
         protocol, self._protocol = self._protocol, None
         protocol.connection_lost(self._error or exc)
@@ -276,7 +280,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             except ValueError as refusal:
                 self._fail(str(refusal))
                 return
-            self._end_handshake()
+            self.end_handshake()
             self._is_established = True
         elif not isinstance(error, ssl.SSLWantReadError):
             self._fail(self._tls.reason(error))
@@ -287,10 +291,10 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     def _fail(self, reason: str) -> None:
         if self._callbacks is not None:
             self._callbacks[1](reason)
-        self._end_handshake()
+        self.end_handshake()
         self.close()  # after the alert
 
-    def _end_handshake(self) -> None:
+    def end_handshake(self) -> None:
         self._callbacks = None
         if self._timer is not None:
             self._timer.cancel()

@@ -188,6 +188,21 @@ def test_another_protocol_takes_over_on_both_sides(run):
     run(scenario)
 
 
+def test_a_caller_that_gives_up_just_as_the_socket_connects_leaves_no_handshake_behind(run):
+    async def scenario(node):
+        await node.listen()
+        dialled = Receiver()
+        dialled.connection_made = lambda transport: (setattr(dialled, "transport", transport), call.cancel())
+        call = asyncio.create_task(tls.connect(node.certificates, "SSL", dialled, *node.address))
+        with pytest.raises(asyncio.CancelledError):
+            await call
+        await node.failures_at_the_end()
+        await until(lambda: dialled.transport._step is None)
+        assert dialled.transport._timer is None
+
+    run(scenario)
+
+
 def test_a_node_says_why_it_refuses_another(run):
     async def scenario(node):
         await node.listen(node.ca.node_properties(node.ca.issue(hosts=["elsewhere"])))
