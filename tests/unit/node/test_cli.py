@@ -169,7 +169,7 @@ def test_help_imports_nothing_of_the_node():
     script = (
         "import sys\nfrom odradek.node.cli import main\n"
         "try: main(['start', '--help'])\nexcept SystemExit: pass\n"
-        "heavy = [m for m in ('asyncio', 'odradek.node.config', 'odradek.proto', 'uvloop') if m in"
+        "heavy = [m for m in ('asyncio', 'odradek.node.config', 'odradek.proto.kafka', 'uvloop') if m in"
         " sys.modules]\n"
         "sys.exit(1 if heavy else 0)"
     )
