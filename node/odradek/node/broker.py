@@ -179,7 +179,7 @@ class Broker:
         services.access.on_current()
         services.logins.users.on_current()
         identity = self._identity = await find_cluster(services, self._disk, identity)
-        await services.logins.users.recover(services.calls, services.current)
+        await services.logins.users.recover(services.calls, services.access.audit, services.current)
         if config.is_broker:
             await self._join_as_broker(identity)
         else:

@@ -2,16 +2,19 @@
 
 import asyncio
 import shutil
+from unittest.mock import Mock
 
 import pytest
 from tests.compat.servers import HOST
 from tests.logins import SCRAM
 from tests.unit.node import test_controller_listener
-from tests.unit.node.kafka_api.sasl_client import Client
+from tests.unit.node.kafka_api.sasl_client import SHA256, Client
 from tests.unit.node.kafka_api.test_login import Alter, deletion, upsertion
 from tests.unit.node.test_controller_listener import until
 
+from odradek.node.app.scram_users import ScramUsers
 from odradek.node.config import ConfigError
+from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.controller.tables import ScramRecord
 from odradek.node.quorum import Quorum
 from odradek.proto.kafka.codec import decode_exactly
@@ -169,12 +172,23 @@ async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other
     await cluster.alter(deletions=[deletion("node")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     recovery = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=node,password=first]"}
-    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2), more=recovery))
+    audit = cluster.folder / "audit.log"
+    await asyncio.gather(
+        *cluster.start(1, 2, voters=(1, 2), more=recovery | {"odradek.audit.log": str(audit)})
+    )
+    await until(lambda: '"upsertions": {"name": "node"' in audit.read_text())
     assert all("node" in node._services.image.scram for node in cluster.nodes.values())
     await cluster.alter(upsertions=[upsertion("node")])
     await until(lambda: len({node._services.image.applied_index for node in cluster.nodes.values()}) == 1)
     for number in 1, 2:
         assert (await cluster.login(number, "node", "new"))[0] == E.NONE
+
+
+def test_recovery_needs_a_controller(caplog):
+    settings = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=admin,password=mine]"}
+    config = Mock(is_controller=False, value=settings.get)
+    users = ScramUsers(config, Mock(image=EMPTY_IMAGE), Mock())
+    assert users.find("admin", SHA256) is None and "counts only on a controller" in caplog.text
 
 
 async def test_recovery_needs_the_password_itself(cluster):

@@ -84,6 +84,10 @@ def to_user(name: str, advice: str = "") -> Objection | None:
         return Objection(
             f"the user name {name!r} has the type of a principal in it: is {without_type(name)!r} meant?"
         )
+    if name != "ANONYMOUS" and name.upper() == "ANONYMOUS":
+        return Objection(
+            f"{name!r} is only the user of exactly this name: a client without a login is ANONYMOUS"
+        )
     if _ODD_SUBJECT.search(name):
         return Objection(
             f"no certificate gives the user name {name!r}: a subject is written like CN=alice,O=Example"

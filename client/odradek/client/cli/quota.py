@@ -107,6 +107,8 @@ def _meant(entity: QuotaEntity) -> QuotaEntity:
 
 def _objections(entity: QuotaEntity) -> Iterator[Objection | None]:
     advice = f". For each one without a quota of its own, give '{_DEFAULT}'"
+    if "default" in (entity.user, entity.client_id):
+        yield Objection(f"'default' is only a name{advice}")
     if entity.user:
         yield objections.to_user(entity.user, advice)
     if entity.client_id:

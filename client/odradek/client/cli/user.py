@@ -5,8 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Collection
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from odradek.client.cli import exits, objections
 from odradek.client.cli.commands import (
@@ -25,6 +24,8 @@ from odradek.proto import text_files
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
+
+_FEW_USERS: Final = 5
 
 
 def fill(parser: CommandParser) -> None:
@@ -72,34 +73,45 @@ def _new_password(name: str) -> str:
     return password
 
 
-async def _lockout(admin: Admin, names: Collection[str]) -> str:
-    """A warning if, without these users, no SCRAM user may set passwords. Empty also if the cluster does not say."""
+async def _super_users(admin: Admin) -> set[str]:
+    """Those with a SCRAM password that the node accepts; without an authorizer, each is one. Raises OdradekError."""
     from odradek.client.descriptions import ConfigResource
-    from odradek.client.errors import OdradekError
     from odradek.proto.kafka.config_types import trim
 
+    node = ConfigResource.node((await admin.get_cluster()).answered_by)
+    settings = {one.name: one.value or "" async for one in admin.list_configs(node)}
+    enabled = ",".join(value for name, value in settings.items() if name.endswith("sasl.enabled.mechanisms"))
+    principals = {trim(one) for one in settings.get("super.users", "").split(";")}
+    return {
+        one.name
+        async for one in admin.list_users()
+        if any(mechanism in enabled for mechanism in one.mechanisms)
+        and (f"User:{one.name}" in principals or not settings.get("authorizer.class.name"))
+    }
+
+
+async def _lockout(admin: Admin, names: set[str], own: str | None) -> tuple[str, bool]:
+    """A warning, and whether it may be that nobody can set a password afterwards. `own` has logged in."""
+    from odradek.client.errors import OdradekError
+
+    way_back = "until a controller restarts with odradek.scram.recovery.users (docs/recovery.md)."
     try:
-        able = {one.name async for one in admin.list_users()}
-        node = ConfigResource.node((await admin.get_cluster()).answered_by)
-        settings = {
-            one.name: one.value or ""
-            async for one in admin.list_configs(node, ["authorizer.class.name", "super.users"])
-        }
-        if settings.get("authorizer.class.name"):
-            principals = {trim(one) for one in settings.get("super.users", "").split(";")} | {
-                acl.principal
-                async for acl in admin.list_acls()
-                if acl.resource_type == "cluster" and acl.operation in ("alter", "all") and not acl.deny
-            }
-            able = {name for name in able if {f"User:{name}", "User:*"} & principals}
-    except OdradekError:
-        return ""
-    if not able or able - {*names}:
-        return ""
-    return (
-        f"Without {', '.join(sorted(able))} no super user has a SCRAM password. Unless one logs in another way, nobody"
-        " can set passwords until a node restarts with odradek.scram.recovery.users (docs/recovery.md)."
-    )
+        able = await _super_users(admin)
+    except OdradekError as error:
+        unknown = f"It is not known whether a super user remains ({error}). If not, nobody can set passwords {way_back}"
+        return (unknown, True) if own in names else ("", False)
+    gone, kept = ", ".join(sorted(able & names)), sorted(able - names)
+    if not kept and (gone or own in names):
+        return (
+            f"Without {gone or own} no super user has a SCRAM password. Unless one logs in another way, nobody can"
+            f" set passwords {way_back}"
+        ), own in names
+    if gone and len(kept) <= _FEW_USERS:
+        return (
+            f"Of the users who may do everything, only {', '.join(kept)} will have a SCRAM password. Make sure that"
+            f" somebody knows one, and that no node logs in as {gone}."
+        ), False
+    return "", False
 
 
 async def _delete(options: argparse.Namespace) -> int:
@@ -107,12 +119,11 @@ async def _delete(options: argparse.Namespace) -> int:
 
     async with open_admin(options) as admin:
         security = target_of(options).security
-        is_own = security is not None and security.username in options.names
-        warning = await _lockout(admin, options.names) if is_own or is_shown(options) else ""
-        if warning and not is_shown(options):
+        warning, is_last = await _lockout(admin, {*options.names}, security.username if security else None)
+        if is_last and not is_shown(options):
             raise exits.CommandError(f"{warning} Nothing was changed: --yes deletes without a question")
-        if warning and options.yes:
-            complain(warning)
+        if warning and (options.yes or not is_shown(options)):
+            complain(f"warning: {warning}")
         if is_shown(options):
             question = f"{warning}\nDelete these users?".lstrip()
             confirm(options, Table([{"name": name} for name in options.names], ("name",)), question)

@@ -1,7 +1,7 @@
 """The SCRAM users: those of the metadata log, and those of the settings until the log has them.
 
 The users of `odradek.scram.users` count in a cluster that has never had a user, and the active controller writes them
-to the log. Those of `odradek.scram.recovery.users` count in any case, and this node has them stored before it serves.
+to the log. Those of `odradek.scram.recovery.users` count in any case: a controller stores them before it serves.
 
 A controller that starts needs others to learn what is committed, and they must log in first. So its controller listener
 accepts the node's own login and the users that it has read from its disk. Such a login is provisional: its connection
@@ -19,6 +19,7 @@ from dataclasses import replace
 from functools import cache
 from typing import Final
 
+from odradek.node.app.audit import Audit
 from odradek.node.app.calls import Calls, after
 from odradek.node.app.data_format import DataFormat
 from odradek.node.config import ConfigError, NodeConfig
@@ -31,6 +32,7 @@ from odradek.node.security.scram import Credential, Mechanism
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest
+from odradek.proto.slices import run
 from odradek.storage.repeats import Repeats
 
 STARTING: Final = "this node is starting, and does not know the users of the cluster yet"
@@ -55,6 +57,9 @@ class ScramUsers:
         self._recovered = _given(config, _RECOVERY)
         if not all(one.password for of_user in self._recovered.values() for one in of_user.values()):
             raise ConfigError(f"{_RECOVERY}: expected password, not saltedpassword")
+        if self._recovered and not config.is_controller:
+            log.warning("%s counts only on a controller, and this node is none", _RECOVERY)
+            self._recovered = {}
         self._own: dict[str, _Given] = {}
         """By controller listener."""
         self._model = Credential(scram.ITERATIONS_MIN, os.urandom(24), b"", os.urandom(32))
@@ -165,7 +170,7 @@ class ScramUsers:
         self.is_current, self._told = True, {}
         self._review()
 
-    async def recover(self, calls: Calls, current: Callable[[], Awaitable[None]]) -> None:
+    async def recover(self, calls: Calls, audit: Audit, current: Callable[[], Awaitable[None]]) -> None:
         """Returns when the cluster has the passwords of `odradek.scram.recovery.users`."""
         if not self._recovered:
             return
@@ -173,14 +178,16 @@ class ScramUsers:
             for mechanism, credential in credentials.items():
                 request = _upsertion(user, mechanism, credential)
                 while True:
-                    results = (await calls.call(calls.own, request, after(TIMEOUT_MS / 1000))).results
-                    if not (error := results[0].error_code):
+                    response = await calls.call(calls.own, request, after(TIMEOUT_MS / 1000))
+                    if not (error := response.results[0].error_code):
                         break
-                    reason = results[0].error_message or ErrorCode(error).name
+                    reason = response.results[0].error_message or ErrorCode(error).name
                     self._failures.warn(
                         _RECOVERY, "the users of %s are not stored yet: %s", _RECOVERY, reason
                     )
                     await asyncio.sleep(_RETRY_S)
+                if "change" in audit.events:
+                    await run(audit.changes(calls.own, request, response))
         await current()
         text = "%s has set the password of %s, and does so at each start: remove this setting now"
         log.warning(text, _RECOVERY, ", ".join(self._recovered))

@@ -90,7 +90,9 @@ def _is_only_written(setting: str, text: str, escaped: str) -> bool:
 
 def _as_written(variable: str) -> Note:
     return Note(
-        False, f"the backslashes of {variable} count as written; Kafka's images would read them as escapes"
+        True,
+        f"the backslashes of {variable} count as written; Kafka's images would read them as escapes."
+        " Write \\u005c for each backslash that the value has",
     )
 
 

@@ -21,7 +21,7 @@ ROWS: tuple[tuple[str, str, str | None, str, str, str], ...] = (
     ("odradek.sasl.jaas.file", "STRING", None, "", "mr+",
      "A JAAS file with the section KafkaServer, as java.security.auth.login.config names it for Kafka."),
     ("odradek.scram.recovery.users", "PASSWORD", None, "", "mr+",
-     "After a lockout: SCRAM users whose passwords are replaced at each start, written like odradek.scram.users."),
+     "After a lockout: users whose passwords a controller sets at each start, written as in odradek.scram.users."),
     ("odradek.scram.users", "PASSWORD", None, "", "mr+",
      "The first SCRAM users of a cluster that has never had one: SCRAM-SHA-256=[name=NAME,password=PASSWORD],..."),
     ("principal.builder.class", "CLASS",

@@ -128,12 +128,13 @@ def test_quotas(root):
 
 def test_the_last_super_user_is_not_deleted_without_a_question(alone, tmp_path, monkeypatch):
     users = ",".join(f"SCRAM-SHA-512=[name={name},password=secret]" for name in ("admin", "second", "bob"))
+    users += ",SCRAM-SHA-256=[name=unusable,password=secret]"
     settings = (
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,GRPC:SASL_PLAINTEXT",
         "sasl.enabled.mechanisms=SCRAM-SHA-512",
         f"odradek.scram.users={users}",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users=User:admin; User:second;User:CN=node",
+        "super.users=User:admin; User:second;User:CN=node;User:unusable",
     )
     monkeypatch.setenv("ODRADEK_PASSWORD", "secret")
     monkeypatch.setattr(os, "isatty", lambda _: False)
@@ -144,7 +145,23 @@ def test_the_last_super_user_is_not_deleted_without_a_question(alone, tmp_path, 
 
         refused = delete("admin", "second", "admin")
         assert refused.code == exits.FAILED and "Without admin, second no super user" in refused.err
-        assert delete("second", "second").err == ""
+        alone(
+            "acl",
+            "add",
+            "bob",
+            "--operation",
+            "alter",
+            "--cluster",
+            "-s",
+            address,
+            "--no-tls",
+            "--username",
+            "admin",
+        )
+        unsure = delete("bob", "admin", "second", "bob")
+        assert unsure.code == exits.FAILED and "It is not known whether a super user remains" in unsure.err
+        done = delete("second", "second")
+        assert done.code == exits.OK and "only admin will have a SCRAM password" in done.err
         assert delete("admin", "admin").code == exits.FAILED
         with monkeypatch.context() as terminal:
             asked = []

@@ -83,6 +83,7 @@ def test_what_can_match_nothing_is_refused(run, line, words):
         (f"{READ} --operation write --topic a --group g", "allows only describe"),
         (f"{READ} --operation cluster_action --topic a", "a topic has no operation"),
         (f"quota set --user * {RATE}", "<default>"),
+        (f"quota set --user default {RATE}", "<default>"),
         (f"quota set --client-id app* {RATE}", "no wildcard"),
         ("user set 'carol '", "spaces"),
     ],
@@ -105,6 +106,7 @@ def test_a_legal_name_that_looks_like_a_mistake_is_stored_with_a_warning(run, li
         "User:a",
         "CN=a, O=b",
         "/CN=a",
+        "anonymous",
     ],
 )
 def test_users_that_look_like_a_mistake(name):

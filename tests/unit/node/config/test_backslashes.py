@@ -14,7 +14,7 @@ def read(setting, text, said):
     loaded = load_config(environ={variable: text})
     notes = [note for note in loaded.notes if "backslashes" in note.text]
     assert [(note.is_warning, said in note.text, variable in note.text) for note in notes if said] == (
-        [(said == ESCAPES, True, True)] if said else notes
+        [(True, True, True)] if said else notes
     )
     assert "hunter" not in repr(loaded.notes)
     return loaded.config.value(setting)
