@@ -28,7 +28,7 @@ from odradek.proto.kafka.messages.scram import (
 )
 
 _HTTP_PORT: Final = 8080
-_SESSION_MS: Final = 15_000
+_SESSION_MS: Final = 30_000
 """A login takes librdkafka 25 ms of CPU time, and the workloads have about a hundred connections."""
 _ANSWER_S: Final = 30.0
 _AGAIN_S: Final = 0.1

@@ -73,6 +73,10 @@ def main(arguments: list[str] | None = None) -> int:
     except (OSError, ValueError, TypeError) as error:
         sys.stderr.write(f"{error}\n")
         return 2
+    if spec.ca:
+        os.nice(
+            10
+        )  # each new connection of librdkafka has a thread that computes for its handshake and its login
     stopping = threading.Event()
 
     def stop(number: int, frame: FrameType | None) -> None:
