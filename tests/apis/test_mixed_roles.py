@@ -68,6 +68,9 @@ def settings_of(number, ports):
         "listener.name.controller.plain.sasl.jaas.config": jaas,
         "log.dirs": ROOT,
         "controlled.shutdown.enable": "false",
+        # The nodes share one loop, which compiles the codecs of many versions in a row.
+        "controller.quorum.fetch.timeout.ms": "5000",
+        "broker.session.timeout.ms": "30000",
         "group.initial.rebalance.delay.ms": "0",
         "delegation.token.secret.key": "key",
         "odradek.coordinator.shards": "2",

@@ -36,6 +36,11 @@ from odradek.testing import Broker
 
 FOLDER = Path(__file__).parent / "stored"
 STORED = sorted(FOLDER.glob("format-*.tar.xz"))
+#: `make test` takes the formats of the two releases.
+MOSTLY_LONG = [
+    one if one.name in ("format-1.tar.xz", "format-4.tar.xz") else pytest.param(one, marks=pytest.mark.long)
+    for one in STORED
+]
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
@@ -59,7 +64,7 @@ def test_data_of_an_earlier_release_opens_whole_and_takes_a_user(archive: Path, 
         check(node)
 
 
-@pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
+@pytest.mark.parametrize("archive", MOSTLY_LONG, ids=lambda archive: archive.name.partition(".")[0])
 def test_a_topic_of_an_earlier_release_is_compacted(archive: Path, tmp_path: Path) -> None:
     with tarfile.open(archive) as stored:
         stored.extractall(tmp_path / "data", filter="data")
@@ -75,7 +80,7 @@ def test_a_topic_of_an_earlier_release_is_compacted(archive: Path, tmp_path: Pat
         assert len(old) == 35 and 1 < len(wanted) < 36
 
 
-@pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
+@pytest.mark.parametrize("archive", MOSTLY_LONG, ids=lambda archive: archive.name.partition(".")[0])
 def test_a_transaction_continues_the_records_and_offsets_of_an_earlier_release(
     archive: Path, tmp_path: Path
 ) -> None:

@@ -8,8 +8,16 @@ assignments are what a leader of that generation sent, and the log alone gives t
 from __future__ import annotations
 
 import hypothesis.strategies as st
+import pytest
 from hypothesis import settings
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from hypothesis.stateful import (
+    RuleBasedStateMachine,
+    initialize,
+    invariant,
+    precondition,
+    rule,
+    run_state_machine_as_test,
+)
 from tests.scripts.group.interpreter import subscription
 from tests.scripts.group.world import World
 
@@ -239,5 +247,10 @@ class Shard(RuleBasedStateMachine):
         self.world.check_replay()
 
 
-Shard.TestCase.settings = settings(max_examples=200, stateful_step_count=60, deadline=None)
+Shard.TestCase.settings = settings(max_examples=60, stateful_step_count=60, deadline=None)
 TestShard = Shard.TestCase
+
+
+@pytest.mark.long
+def test_many_histories_of_a_shard():
+    run_state_machine_as_test(Shard, settings=settings(TestShard.settings, max_examples=200))

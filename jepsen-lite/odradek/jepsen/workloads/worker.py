@@ -74,9 +74,8 @@ def main(arguments: list[str] | None = None) -> int:
         sys.stderr.write(f"{error}\n")
         return 2
     if spec.ca:
-        os.nice(
-            10
-        )  # each new connection of librdkafka has a thread that computes for its handshake and its login
+        # Each new connection of librdkafka has a thread that computes for its handshake and its login.
+        os.nice(10)
     stopping = threading.Event()
 
     def stop(number: int, frame: FrameType | None) -> None:
