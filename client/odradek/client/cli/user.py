@@ -74,7 +74,7 @@ def _new_password(name: str) -> str:
 
 
 async def _super_users(admin: Admin) -> set[str]:
-    """Those with a SCRAM password that the node accepts; without an authorizer, each is one. Raises OdradekError."""
+    """The super users with a usable SCRAM password; without an authorizer, all users. Raises OdradekError."""
     from odradek.client.descriptions import ConfigResource
     from odradek.proto.kafka.config_types import trim
 
@@ -91,7 +91,7 @@ async def _super_users(admin: Admin) -> set[str]:
 
 
 async def _lockout(admin: Admin, names: set[str], own: str | None) -> tuple[str, bool]:
-    """A warning, and whether it may be that nobody can set a password afterwards. `own` has logged in."""
+    """The warning for deleting `names`, and whether that may lock everybody out. `own` is the command's user."""
     from odradek.client.errors import OdradekError
 
     way_back = "until a controller restarts with odradek.scram.recovery.users (docs/recovery.md)."

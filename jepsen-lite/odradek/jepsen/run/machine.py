@@ -44,7 +44,7 @@ _LOST_ANSWERS = "lost answers of idempotent producers"
 
 
 def survey(options: Options, found: Capabilities) -> Survey:
-    """Raises CannotRun, OptionsError, UnknownKindError."""
+    """Finds the faults that this machine can do in this run. Raises CannotRun, OptionsError, UnknownKindError."""
     reason = found.unable()
     if reason is not None:
         raise CannotRun(f"this machine cannot run a cluster: {reason}")

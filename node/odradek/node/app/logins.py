@@ -123,7 +123,7 @@ class Logins:
         return login
 
     async def watch_header(self, listener: str, authorization: str | None) -> NoReturn:
-        """Raises LoginError when a header that `by_header` has accepted holds no longer.
+        """Watches a header that `by_header` has accepted, and raises LoginError when its login becomes invalid.
 
         A stream cannot log in again. So the node checks its header again whenever a Kafka client would have to, and
         when its delegation token changes."""

@@ -35,7 +35,7 @@ class Certificate:
 
     @classmethod
     def of(cls, encoded: bytes) -> Certificate:
-        """Raises ValueError."""
+        """Reads a certificate in DER. Raises ValueError."""
         try:
             _, _, issuer, _, subject, key = _fields(encoded)[:6]
             return cls(encoded, _comparable(subject), _comparable(issuer), key.encoded)

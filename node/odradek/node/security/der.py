@@ -27,7 +27,7 @@ def elements(data: bytes) -> list[Element]:
 
 
 def first(data: bytes) -> Element:
-    """Raises ValueError."""
+    """The first element of the data. Raises ValueError."""
     return _element(data, 0, 0)
 
 

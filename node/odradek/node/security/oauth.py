@@ -57,7 +57,7 @@ def time_ms(claims: Mapping[str, Any], name: str) -> int:
 def login_of(
     claims: Mapping[str, Any], principal_claim: str, now_ms: int, skew_ms: int, *, trims: bool
 ) -> Login:
-    """Raises LoginError outside of the token's lifetime. Kafka trims the name of a signed token only."""
+    """The login of a token. Raises LoginError outside its lifetime. Kafka trims the name of a signed token only."""
     name, expires_ms = claims.get(principal_claim), time_ms(claims, "exp")
     if not isinstance(name, str) or not trim(name) or re.search("[\ud800-\udfff]", name):
         raise invalid(f"the claim {principal_claim} is not a name")

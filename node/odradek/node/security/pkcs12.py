@@ -37,7 +37,7 @@ class WrongPasswordError(Exception):
 
 
 def read(data: bytes, password: str) -> Store:
-    """Raises WrongPasswordError, ValueError, UnsupportedAlgorithm."""
+    """Reads a PKCS12 file. Raises WrongPasswordError, ValueError, UnsupportedAlgorithm."""
     bags = list(_bags(data, password))
     keys = [one for one in bags if one.kind in (_PLAIN_KEY, _ENCRYPTED_KEY)]
     certificates = [one for one in bags if one.kind == _CERTIFICATE]
