@@ -17,6 +17,7 @@ from odradek.client import (
     TransactionAbortedError,
 )
 from odradek.client.patterns import redrive
+from odradek.node.app.consume.membership import Membership
 from odradek.testing import Broker
 
 COMMIT, ABORT = "TransactionService/CommitTransaction", "TransactionService/AbortTransaction"
@@ -219,6 +220,25 @@ async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker
             with pytest.raises(TransactionAbortedError, match="lost its partitions"):
                 await commit(producer, b"twice", consumer=slow)
         assert not await slow.poll(timeout_ms=200)
+    assert await committed(broker) == [b"a", b"b"]
+
+
+async def test_a_consumer_that_joins_again_after_its_session_does_not_fence_itself(broker, monkeypatch):
+    has_joined = asyncio.Event()
+
+    async def sync_for_ever(*_):
+        monkeypatch.undo()
+        has_joined.set()
+        await asyncio.Event().wait()
+
+    await fill(broker)
+    async with reader(broker, instance_id="i") as consumer, broker.admin() as admin:
+        assert await read(consumer) == [b"a", b"b"]
+        monkeypatch.setattr(Membership, "_sync", sync_for_ever)
+        await admin.remove_group_member("g", instance_id="i")
+        await has_joined.wait()
+        assert not await consumer.transact([OutputRecord("out", b"twice")])
+        assert await consumer.transact([OutputRecord("out", value) for value in await read(consumer)])
     assert await committed(broker) == [b"a", b"b"]
 
 

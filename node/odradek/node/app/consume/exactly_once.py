@@ -122,9 +122,16 @@ class TransactionalCommits(Commits):
                 raise ConsumeError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message) from None
             if isinstance(failure, PublishError):
                 raise ConsumeError(failure.error, f"topic {command.topic}: {failure}") from None
-            is_lost = failure.error is ErrorCode.ILLEGAL_GENERATION
-            raise ConsumeError(failure.error, _NOT_OURS if is_lost else None) from None
+            if self._has_lost_partitions(member, failure.error):
+                raise ConsumeError(ErrorCode.ILLEGAL_GENERATION, _NOT_OURS) from None
+            raise ConsumeError(failure.error) from None
         await run(self._note_committed(offsets, asked_at))
+
+    def _has_lost_partitions(self, member: Member, error: ErrorCode) -> bool:
+        """A static member that joins again after its session has expired fences its own earlier member id."""
+        assert self._membership is not None
+        has_new_id = member.member_id != self._membership.member_id
+        return error is ErrorCode.ILLEGAL_GENERATION or (error is ErrorCode.FENCED_INSTANCE_ID and has_new_id)
 
     def _note_committed(self, offsets: list[tuple[str, int, int]], asked_at: int) -> Steps[None]:
         for topic, index, offset in offsets:
