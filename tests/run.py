@@ -49,6 +49,8 @@ class Outcome(NamedTuple):
     name: str
     code: int
     seconds: float
+    #: The lines in which pytest names the tests that failed.
+    failures: list[str]
 
 
 LANES = [
@@ -64,12 +66,14 @@ def run_part(part: Part, arguments: Sequence[str]) -> Outcome:
     command = ["nice", "-n", str(part.niceness), sys.executable, "-m", "pytest", "-q"]
     command += ["-m", "not clients and not long", *part.arguments, *arguments]
     environment = os.environ | {"TESTS_FIRST_PORT_SLICE": str(part.first_slice)}
-    began = time.monotonic()
+    began, failures = time.monotonic(), []
     with subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE) as process:
         for line in process.stdout:
             sys.stdout.buffer.write(f"{part.name:<14} | ".encode() + line)
             sys.stdout.buffer.flush()
-    return Outcome(part.name, process.returncode, time.monotonic() - began)
+            if line.startswith((b"FAILED tests/", b"ERROR tests/")):
+                failures.append(line.decode(errors="replace").rstrip())
+    return Outcome(part.name, process.returncode, time.monotonic() - began, failures)
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -93,9 +97,10 @@ def main(arguments: Sequence[str]) -> int:
         outcomes = [outcome for lane in pool.map(run_lane, LANES) for outcome in lane]
     if interrupts:
         return INTERRUPTED
-    for name, code, seconds in outcomes:
+    # The report of a part that ends early is far above by now, and CI services show the end of a log.
+    for name, code, seconds, failures in outcomes:
         verdict = {0: "passed", NO_TESTS: "no tests"}.get(code, "FAILED")
-        sys.stdout.write(f"\n{name}: {verdict} in {seconds:.0f} s")
+        sys.stdout.write("\n  ".join([f"\n{name}: {verdict} in {seconds:.0f} s", *failures]))
     cpu_s = os.times().children_user + os.times().children_system
     sys.stdout.write(f"\ntogether: {time.monotonic() - began:.0f} s, with {cpu_s:.0f} s of CPU time\n")
     codes = [outcome.code for outcome in outcomes]
