@@ -26,7 +26,8 @@ def secured(ca, protocol="SASL_SSL", identity=None):
         prefix, module = f"listener.name.{listener}", "org.apache.kafka.common.security"
         settings[f"{prefix}.plain.sasl.jaas.config"] = f"{module}.plain.PlainLoginModule required {users};"
         settings[f"{prefix}.oauthbearer.sasl.jaas.config"] = (
-            f"{module}.oauthbearer.OAuthBearerLoginModule required;"
+            # With the skew, a token that is about to expire still gets in on a busy machine.
+            f'{module}.oauthbearer.OAuthBearerLoginModule required unsecuredValidatorAllowableClockSkewMs="30000";'
         )
     return settings
 

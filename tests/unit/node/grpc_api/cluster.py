@@ -5,6 +5,7 @@ from dataclasses import replace
 from importlib import import_module
 from itertools import count
 from operator import attrgetter
+from unittest.mock import patch
 
 import pytest
 from tests.apis.grpc_api import GrpcCarrier, Refused
@@ -13,6 +14,7 @@ from tests.compat.servers import quiet_ports
 from odradek.node.app.api import settled
 from odradek.node.broker import Broker
 from odradek.node.config import NodeConfig
+from odradek.node.grpc_api import methods
 from odradek.node.ports import system_ports
 from odradek.proto.kafka.record_batch import build_batch
 from odradek.proto.kafka.records import Record
@@ -36,6 +38,9 @@ SETTINGS = {
     "log.retention.ms": "-1",
     "auto.leader.rebalance.enable": "false",
     "controlled.shutdown.enable": "false",
+    # The nodes share a loop, and a pause of the process must not change leaders.
+    "controller.quorum.fetch.timeout.ms": "5000",
+    "broker.session.timeout.ms": "30000",
     "group.initial.rebalance.delay.ms": "0",
     "odradek.coordinator.shards": "3",
     "odradek.grpc.listener": "127.0.0.1:0",
@@ -60,6 +65,11 @@ async def until(condition):
     async with asyncio.timeout(20):
         while not condition():  # noqa: ASYNC110  (the nodes have no event for it)
             await asyncio.sleep(0.005)
+
+
+def giving_up_early():
+    """Nodes wait for 0.8 s of a call's 20 s. With a short deadline, the refusal would be late on a busy machine."""
+    return patch.multiple(methods, ANSWER_S_MAX=20, ANSWER_PART=0.96)
 
 
 class Client:

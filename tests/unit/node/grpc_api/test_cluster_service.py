@@ -8,7 +8,7 @@ from odradek.node.grpc_api import cluster_service
 
 
 async def test_the_voters_are_asked(monkeypatch):
-    async with Cluster() as cluster, asyncio.timeout(60):
+    async with Cluster({"controller.quorum.fetch.timeout.ms": "1000"}) as cluster, asyncio.timeout(60):
 
         async def until(look):
             while not look(answer := await cluster.clients[1].ask("GetQuorum", ask_voters=True)):  # noqa: ASYNC110

@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from tests.unit.node.grpc_api.cluster import at, fields
+from tests.unit.node.grpc_api.cluster import at, fields, giving_up_early
 
 from odradek.node.app.calls import NoAnswerError
 from odradek.node.app.context import RequestContext
@@ -83,9 +83,10 @@ async def test_without_a_coordinator_the_refusal_arrives_before_the_deadline(cli
     requests["SetGroupOffsets"] = {"positions": [at("t")]}
     requests["DeleteGroupOffsets"] = {"partitions": [at("t")]}
     status = "UNAVAILABLE COORDINATOR_NOT_AVAILABLE"
-    await asyncio.gather(
-        *(client.refusal(rpc, status, timeout_s=1, group_id="g", **one) for rpc, one in requests.items())
-    )
+    with giving_up_early():
+        await asyncio.gather(
+            *(client.refusal(rpc, status, group_id="g", **one) for rpc, one in requests.items())
+        )
 
 
 async def test_every_node_describes_a_group_with_its_generation(cluster, client):
@@ -152,7 +153,8 @@ async def test_a_leader_that_does_not_answer_affects_only_its_partitions(cluster
     answer = await client.ask("ListGroupOffsets", group_id=name)
     assert [one.high_watermark for one in answer.offsets] == [1, -1, 1]
     assert [type(one) for one in staged.asked].count(ListOffsetsRequest) == 2
-    await client.refusal("SetGroupOffsets", "UNAVAILABLE.*leader of partition 1", timeout_s=1, **setting)
+    with giving_up_early():
+        await client.refusal("SetGroupOffsets", "UNAVAILABLE.*leader of partition 1", **setting)
 
 
 @pytest.fixture

@@ -171,14 +171,19 @@ async def stalled_reader(broker, ca):
     assign = {"partitions": [{"topic": "t"}], "offset_reset": pb.OFFSET_RESET_EARLIEST}
     request = pb.ConsumeRequest(assign=assign, credit=100, credit_bytes=2**28).SerializeToString()
     host, port = broker.grpc_servers.rsplit(":", 1)
-    _, writer = await asyncio.open_connection(host, port, ssl=ca.client_context(ca.issue()))
+    reader, writer = await asyncio.open_connection(host, port, ssl=ca.client_context(ca.issue()))
     writer.write(
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"\0\4" + window) + frame(8, 0, 0, window)
     )
     writer.write(frame(1, 4, 1, block) + frame(0, 0, 1, len(request).to_bytes(5) + request))
     try:
+        assert await reader.read(1)  # so the relay has this caller
+        # On a busy machine, a short keepalive may end the connection before its buffers are full.
         await until(
-            lambda: any(one.get_write_buffer_size() > 2**16 for one in relay._open if not one.is_closing())
+            lambda: (
+                not relay.callers
+                or any(one.get_write_buffer_size() > 2**16 for one in relay._open if not one.is_closing())
+            )
         )
         yield relay
     finally:

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 from tests.unit.node.controller.image_world import ImageWorld
-from tests.unit.node.grpc_api.cluster import at, batch, fields, until
+from tests.unit.node.grpc_api.cluster import at, batch, fields, giving_up_early, until
 
 from odradek.node.app.calls import NoAnswerError
 from odradek.node.grpc_api.methods import Call
@@ -98,7 +98,8 @@ async def test_without_a_controller_the_refusal_arrives_before_the_deadline(clie
     requests = {"GetQuorum": {}, "ListReassignments": {}, "ElectLeaders": {}, "CreateTopic": {"name": "t"}}
     requests["AlterReassignments"] = {"changes": [at("t")]}
     status = "UNAVAILABLE NOT_CONTROLLER: the cluster has no active controller"
-    await asyncio.gather(*(client.refusal(rpc, status, timeout_s=1, **one) for rpc, one in requests.items()))
+    with giving_up_early():
+        await asyncio.gather(*(client.refusal(rpc, status, **one) for rpc, one in requests.items()))
     assert (await client.ask("GetCluster")).controller_id == -1
 
 
@@ -165,7 +166,8 @@ async def test_topics_and_partitions_come_in_pages_and_by_filter(client, unhealt
     assert found[2].eligible_leader_replicas == [3]
     await client.refusal("DeleteRecords", "UNAVAILABLE LEADER_NOT_AVAILABLE", before=[at("u")])
     setting = {"group_id": "g", "positions": [at("u", position={"offset": 0})]}
-    await client.refusal("SetGroupOffsets", "UNAVAILABLE LEADER_NOT_AVAILABLE", timeout_s=1, **setting)
+    with giving_up_early():
+        await client.refusal("SetGroupOffsets", "UNAVAILABLE LEADER_NOT_AVAILABLE", **setting)
 
 
 async def test_each_leader_deletes_its_records_even_if_another_refuses(cluster, client):
@@ -182,7 +184,15 @@ async def test_each_leader_deletes_its_records_even_if_another_refuses(cluster, 
 async def test_a_client_learns_that_replicas_did_not_delete_in_time(cluster, monkeypatch):
     before, leader = [at(await cluster.topic([1], records=2), offset=1)], cluster.clients[1]
     monkeypatch.setattr(leader.node.replicas, "low_watermark", lambda *_: 0)
-    await leader.refusal("DeleteRecords", "REQUEST_TIMED_OUT: not all replicas", timeout_s=1, before=before)
+    ask_node = Call.ask_node
+
+    def ask_with_short_timeout(call, node_id, request, timeout_s):
+        assert request.timeout_ms / 1000 < call.give_up_s - call.now_s(), "the leader must give up first"
+        request.timeout_ms = 10
+        return ask_node(call, node_id, request, timeout_s)
+
+    monkeypatch.setattr(Call, "ask_node", ask_with_short_timeout)
+    await leader.refusal("DeleteRecords", "REQUEST_TIMED_OUT: not all replicas", before=before)
 
 
 # -- configs

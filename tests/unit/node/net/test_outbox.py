@@ -44,9 +44,10 @@ async def world():
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
     world.reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
+    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 30_000)
     request = fetch_request([at(0, index, max_bytes=2 * SIZE) for index in range(200)], min_bytes=SIZE)
     writer.writelines(encode_request_frame(RequestHeader(1, 11, 0, ""), request) * 2)
-    await until(lambda: listener.bytes_out)
+    await until(lambda: not writer.transport.is_reading())
     yield world
     writer.close()
     listener.stop_accepting()
