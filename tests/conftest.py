@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 # No property test fails because the machine was busy: hypothesis measures time by the clock, and tests share it.
 settings.register_profile("random", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -28,6 +29,9 @@ TARGETS = {
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--hypothesis-profile") != "random":
+        # Hypothesis also draws constants from the modules that are imported, and those depend on the tests before.
+        providers.is_local_module_file = lambda _: False
     config.addinivalue_line("markers", "long: too slow for make test (make sim, test-clients or jepsen)")
 
 
