@@ -92,11 +92,8 @@ WRITERS: dict[str, Callable[[Server, str, str], None]] = {
 @pytest.mark.parametrize("writer", list(WRITERS))
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
 def test_the_same_bytes_everywhere(node: Server, topic: CreateTopic, writer: str, codec: str) -> None:
-    if (writer, codec) == ("kafka-python", "snappy"):
-        pytest.skip("kafka-python needs one more package for snappy")
     name = topic()
     WRITERS[writer](node, name, codec)
     assert read_confluent(node, name) == ROWS
     assert read_aiokafka(node, name) == ROWS
-    if codec != "snappy":
-        assert read_kafka_python(node, name) == ROWS
+    assert read_kafka_python(node, name) == ROWS

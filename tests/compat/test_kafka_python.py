@@ -20,7 +20,7 @@ from kafka.structs import OffsetAndMetadata
 from tests.compat.conftest import CreateTopic
 from tests.compat.servers import Server
 
-CODECS = [None, "gzip", "lz4", "zstd"]  # snappy would need one more package; the other clients drive it
+CODECS = [None, "gzip", "snappy", "lz4", "zstd"]
 
 
 @pytest.fixture
