@@ -106,6 +106,7 @@ def odradek(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
         yield CommandLine(cluster, ",".join(f"{HOST}:{port}" for port in ports.values()))
 
 
+@pytest.mark.long
 def test_a_topic_moves_to_another_node_and_back(odradek: CommandLine) -> None:
     code, said = odradek.run("topic", "create", "moves", "-a", "1,2", "-a", "2,1")
     assert (code, said) == (exits.OK, "moves: created (2 partitions, 2 replicas)\n")

@@ -50,7 +50,8 @@ def change_directory_id(cluster: Cluster, node: int) -> None:
     path.write_text("\n".join(lines) + "\n")
 
 
-@pytest.mark.parametrize("harm", ["another disk", pytest.param("another id", marks=pytest.mark.long)])
+@pytest.mark.parametrize("harm", ["another disk", "another id"])
+@pytest.mark.long
 def test_two_nodes_that_were_hurt_one_after_the_other_lead_when_the_third_is_gone(
     nodes: Cluster, harm: str
 ) -> None:
@@ -77,6 +78,7 @@ def test_two_nodes_that_were_hurt_one_after_the_other_lead_when_the_third_is_gon
     assert_exactly_once_in_order(nodes, topic, load)
 
 
+@pytest.mark.long
 def test_a_cluster_all_of_whose_directories_have_other_ids_has_everything(nodes: Cluster) -> None:
     topic = replicated_topic(nodes, PARTITIONS)
     load = Load(nodes, topic, per_s=2000, enable_idempotence=True, message_timeout_ms=120_000)

@@ -30,7 +30,8 @@ def idempotent_load(cluster: Cluster, topic: str) -> Iterator[Load]:
         load.abandon()
 
 
-def test_an_idempotent_producer_and_a_reader_over_killed_leaders(cluster: Cluster) -> None:
+@pytest.mark.parametrize("kills", [1, pytest.param(PARTITIONS, marks=pytest.mark.long)])
+def test_an_idempotent_producer_and_a_reader_over_killed_leaders(cluster: Cluster, kills: int) -> None:
     topic = replicated_topic(cluster, PARTITIONS)
     reader = confluent.consumer(cluster, f"reader-{topic}", reconnect_backoff_max_ms=100)
     reader.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(PARTITIONS)])
@@ -41,7 +42,7 @@ def test_an_idempotent_producer_and_a_reader_over_killed_leaders(cluster: Cluste
             read[message.partition() or 0].append(int(message.value() or b"-1"))
 
     with idempotent_load(cluster, topic) as load:
-        for partition in range(PARTITIONS):
+        for partition in range(kills):
             load.reach(len(load.acknowledged) + 1500)
             victim = cluster.leader_of(topic, partition)
             cluster.kill(victim)
@@ -56,7 +57,7 @@ def test_an_idempotent_producer_and_a_reader_over_killed_leaders(cluster: Cluste
     assert read == [list(range(index, load.sent, PARTITIONS)) for index in range(PARTITIONS)]
 
 
-@pytest.mark.parametrize("times", [2, pytest.param(5, marks=pytest.mark.long)])
+@pytest.mark.parametrize("times", [1, pytest.param(5, marks=pytest.mark.long)])
 def test_all_nodes_killed_at_once_under_load_and_then_stopped(cluster: Cluster, times: int) -> None:
     topic = replicated_topic(cluster, PARTITIONS)
     with idempotent_load(cluster, topic) as load:

@@ -165,6 +165,7 @@ def test_one_controller_and_one_broker_become_three_of_each_under_load(tmp_path)
         assert_exactly_once_in_order(cluster, "t", load)
 
 
+@pytest.mark.long
 def test_a_node_with_both_roles_takes_in_a_broker_while_it_runs(tmp_path):
     with Cluster(OdradekFromFile(), tmp_path, nodes=1) as cluster:
         cluster.start()

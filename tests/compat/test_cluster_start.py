@@ -60,6 +60,7 @@ def test_nodes_started_apart_in_any_order_find_each_other(
 @pytest.mark.skipif(
     on_kafka(), reason="Apache Kafka has other words, and gives directories their id before the start"
 )
+@pytest.mark.long
 def test_a_node_that_does_not_fit_a_running_cluster_is_refused(make_cluster: MakeCluster) -> None:
     cluster = make_cluster()
     cluster.start()

@@ -65,6 +65,7 @@ def test_one_node_with_tls_12_says_why_it_refuses_a_client(tmp_path):
             assert on_kafka() or cluster.nodes[1].log.read_text().count(cause) == 1
 
 
+@pytest.mark.long
 def test_three_nodes_replace_their_certificates_while_they_replicate(tmp_path):
     with TlsCluster(
         cluster_flavour(), tmp_path, 3, OF_THREE | MUTUAL | {"min.insync.replicas": "3"}

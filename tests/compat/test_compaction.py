@@ -197,6 +197,7 @@ def test_the_test_broker_compacts():
         until(lambda: [record.value for record in broker.records(TOPIC)] == [b"2"], 30, "one record")
 
 
+@pytest.mark.long
 def test_the_settings_of_the_cleaner_count_and_its_metrics_show_it(tmp_path):
     port = free_port()
     settings = {

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 from tests.compat.pytest_runs import run_pytest
 
 ROOT = Path(__file__).parents[2]
@@ -26,6 +27,7 @@ def test_it(number):
 """
 
 
+@pytest.mark.long
 def test_divided_tests_stay_with_their_file_and_all_clusters_with_one_worker(tmp_path: Path) -> None:
     names = ("test_cluster_a", "test_one", "test_cluster_b", "test_two", "test_make_cluster")
     folder = tmp_path / "tests" / "compat"

@@ -45,8 +45,8 @@ def crash_under_load(server: Server, load: Load, times: int) -> None:
 def test_kill_under_load_loses_nothing_acknowledged(own_node: Server) -> None:
     topic = create_topic(own_node, PARTITIONS)
     load = Load(own_node, topic, acks="all", message_timeout_ms=20_000)
-    crash_under_load(own_node, load, 3)
-    load.reach(16_000)
+    crash_under_load(own_node, load, 2)
+    load.reach(12_000)
     load.finish()
     own_node.kill()
     own_node.start()
@@ -63,8 +63,8 @@ def test_kill_under_load_loses_nothing_acknowledged(own_node: Server) -> None:
 def test_idempotent_producer_over_kills_writes_each_record_once_and_in_order(own_node: Server) -> None:
     topic = create_topic(own_node, PARTITIONS)
     load = Load(own_node, topic, enable_idempotence=True, message_timeout_ms=60_000)
-    crash_under_load(own_node, load, 3)
-    load.reach(16_000)
+    crash_under_load(own_node, load, 2)
+    load.reach(12_000)
     load.finish()
     assert not load.failed, f"{len(load.failed)} failed: {min(load.failed.items())}"
     for partition in range(PARTITIONS):

@@ -115,6 +115,7 @@ async def test_a_work_queue_loses_nothing(node: Node) -> None:
     assert sent_back == len(letters), "each letter goes back once"
 
 
+@pytest.mark.long
 async def test_commands_and_requests_go_on(node: Node) -> None:
     async def shout(request: ConsumerRecord) -> bytes:
         return (request.value or b"").upper()
@@ -137,6 +138,7 @@ async def test_commands_and_requests_go_on(node: Node) -> None:
         assert store.get("a").version == 10
 
 
+@pytest.mark.long
 async def test_a_saga_goes_on(node: Node) -> None:
     is_under_way, may_end = asyncio.Event(), asyncio.Event()
     keys: list[str] = []

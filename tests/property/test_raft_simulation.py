@@ -16,7 +16,7 @@ def seeds(count: int) -> range:
 
 
 @pytest.mark.parametrize(
-    "block", [*range(5), *(pytest.param(n, marks=pytest.mark.long) for n in range(5, 10))]
+    "block", [*range(2), *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 10))]
 )
 def test_random_faults_break_no_invariant(block: int) -> None:
     for seed in seeds(40):

@@ -59,6 +59,5 @@ def test_no_seed_breaks_an_invariant(seeds: int, expected: tuple[str, ...]) -> N
 
 @pytest.mark.timeout(600)
 def test_a_seed_is_the_same_run_every_time() -> None:
-    traces = [simulate("5", "--chaos", "3").rpartition("trace ")[2].split()[0] for _ in range(2)]
-    assert traces[0] == traces[1]
-    simulate("11", "--chaos", "3", "--twice")
+    runs = [simulate("5", "--chaos", "3", *more) for more in ([], ["--twice"])]
+    assert len({told.rpartition("trace ")[2].split()[0] for told in runs}) == 1
