@@ -13,7 +13,7 @@ import pytest_asyncio
 from tests.apis.api import Api
 from tests.apis.grpc_api import GrpcApi, GrpcCarrier
 from tests.apis.kafka_api import KafkaApi
-from tests.apis.streams import GrpcWire, eventually
+from tests.apis.streams import GrpcWire, eventually, frequent_heartbeats  # noqa: F401
 
 from odradek.node.broker import Broker
 from odradek.node.config import load_config

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from tests.apis.streams import SESSION_MS, frequent_heartbeats  # noqa: F401
 
 from odradek.client import (
     CommitUnknownError,
@@ -26,7 +27,7 @@ IN = TopicPartition("in", 0)
 
 @pytest.fixture
 async def broker():
-    async with Broker(settings={"group.min.session.timeout.ms": 100}) as broker:
+    async with Broker(settings={"group.min.session.timeout.ms": SESSION_MS}) as broker:
         await broker.create_topic("in")
         await broker.create_topic("out")
         yield broker
@@ -84,7 +85,7 @@ async def fill(broker):
 
 
 def reader(broker, **more):
-    return broker.consumer("in", group_id="g", exactly_once=True, session_timeout_ms=600, **more)
+    return broker.consumer("in", group_id="g", exactly_once=True, session_timeout_ms=SESSION_MS, **more)
 
 
 async def read(consumer):
@@ -224,10 +225,10 @@ async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker
 
 
 async def test_a_consumer_that_joins_again_after_its_session_does_not_fence_itself(broker, monkeypatch):
-    has_joined = asyncio.Event()
+    has_joined, sync = asyncio.Event(), Membership._sync
 
     async def sync_for_ever(*_):
-        monkeypatch.undo()
+        monkeypatch.setattr(Membership, "_sync", sync)
         has_joined.set()
         await asyncio.Event().wait()
 
