@@ -58,6 +58,7 @@ async def cluster(controllers):
         """As the user `same`, at the active controller."""
         nodes = controllers.nodes
         await until(lambda: all(node._services.image.scram for node in nodes.values()))
+        await until(lambda: any(node._services.controller.is_active for node in nodes.values()))
         active = next(number for number, node in nodes.items() if node._services.controller.is_active)
         _, client = await login(active, "same", "first")
         assert not any(one.error_code for one in (await client.ask(Alter(**changes), 0)).results)
@@ -115,7 +116,6 @@ async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_
     await asyncio.gather(*cluster.start(1, 2, 3))
     await until(lambda: cluster.nodes[3]._services.image.scram)
     await cluster.stop(3)
-    await until(lambda: any(node._services.controller.is_active for node in cluster.nodes.values()))
     await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     if disk == "empty":
@@ -158,7 +158,6 @@ async def test_a_controller_learns_the_users_that_the_others_got_while_it_was_do
     await asyncio.gather(*cluster.start(3), *(cluster.start(one, user=before[one])[0] for one in before))
     await until(lambda: cluster.nodes[3]._services.image.scram)
     await cluster.stop(3)
-    await until(lambda: any(node._services.controller.is_active for node in cluster.nodes.values()))
     await cluster.alter(upsertions=[upsertion(user) for user in after.values()])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     async with asyncio.timeout(30):
