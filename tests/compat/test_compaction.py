@@ -160,7 +160,8 @@ def test_kafkajs_passes_a_gap_before_a_large_batch_at_once(compacted):
         make_topic(
             connection, "sparse", 1, 1, {"internal.segment.bytes": "4000", "cleanup.policy": "compact"}
         )
-    put(compacted, "sparse", [(b"hot", b"old")] * 1000 + [(b"hot", b"v" * 3900)])
+    put(compacted, "sparse", [(b"hot", b"old")] * 1000)
+    put(compacted, "sparse", [(b"hot", b"v" * 3900)])  # with other records, its batch would exceed a segment
     configure(compacted, "sparse", {"max.compaction.lag.ms": "50"})
     until(lambda: len(read_table(compacted, "sparse")) == 1, 30, compacted.log_tail)
     shown = toolchains.run(["node", "-e", KAFKAJS, compacted.bootstrap], cwd=toolchains.kafkajs())
