@@ -283,6 +283,11 @@ class ClusterWorld:
         self.log_config = log_config or LogConfig(min_insync_replicas=2)
         self.log_dirs = log_dirs
         self.now_ms = 1_000
+        # Followers pause on the loop's clock, which must keep up with `now_ms`. Otherwise, on a fast machine, a pause
+        # of 20 ms would cost a follower its place in the ISR.
+        loop = asyncio.get_running_loop()
+        loop_s = loop.time
+        loop.time = lambda: loop_s() + self.now_ms / 1000
         self.image = Image(brokers={node_id: Broker(10 * node_id) for node_id in range(1, count + 1)})
         self.disks = {node_id: MemoryDisk() for node_id in self.image.brokers}
         self.nodes = {}
