@@ -98,7 +98,10 @@ async def _lockout(admin: Admin, names: set[str], own: str | None) -> tuple[str,
     try:
         able = await _super_users(admin)
     except OdradekError as error:
-        unknown = f"It is not known whether a super user remains ({error}). If not, nobody can set passwords {way_back}"
+        unknown = (
+            f"The command could not check whether a super user remains ({error}). Without one, nobody can"
+            f" set passwords {way_back}"
+        )
         return (unknown, True) if own in names else ("", False)
     gone, kept = ", ".join(sorted(able & names)), sorted(able - names)
     if not kept and (gone or own in names):

@@ -159,7 +159,7 @@ def test_the_last_super_user_is_not_deleted_without_a_question(alone, tmp_path, 
             "admin",
         )
         unsure = delete("bob", "admin", "second", "bob")
-        assert unsure.code == exits.FAILED and "It is not known whether a super user remains" in unsure.err
+        assert unsure.code == exits.FAILED and "could not check whether a super user remains" in unsure.err
         done = delete("second", "second")
         assert done.code == exits.OK and "only admin will have a SCRAM password" in done.err
         assert delete("admin", "admin").code == exits.FAILED
