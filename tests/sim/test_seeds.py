@@ -58,6 +58,7 @@ def test_no_seed_breaks_an_invariant(seeds: int, expected: tuple[str, ...]) -> N
 
 
 @pytest.mark.timeout(600)
-def test_a_seed_is_the_same_run_every_time() -> None:
-    runs = [simulate("5", "--chaos", "3", *more) for more in ([], ["--twice"])]
+@pytest.mark.parametrize("seed", ["5", pytest.param("11", marks=pytest.mark.long)])
+def test_a_seed_is_the_same_run_every_time(seed: str) -> None:
+    runs = [simulate(seed, "--chaos", "3", *more) for more in ([], ["--twice"])]
     assert len({told.rpartition("trace ")[2].split()[0] for told in runs}) == 1

@@ -198,6 +198,7 @@ async def test_a_client_of_the_relay_that_does_not_read_is_not_waited_for(ca, mo
     settings = secured(ca, "SSL") | {"ssl.client.auth": "required", "super.users": "User:CN=localhost"}
     async with Broker(settings=settings) as broker, stalled_reader(broker, ca) as relay:
         if ends == "the node":
+            assert relay.callers, "the connection must be open and stalled when the node stops"
             stopping = asyncio.create_task(broker.stop())
             await until(stopping.done)
         await until(lambda: not relay.callers)
