@@ -224,7 +224,10 @@ async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker
     assert await committed(broker) == [b"a", b"b"]
 
 
-async def test_a_consumer_that_joins_again_after_its_session_does_not_fence_itself(broker, monkeypatch):
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_a_consumer_that_joins_again_is_fenced_by_a_successor_but_not_by_itself(
+    broker, monkeypatch, is_replaced
+):
     has_joined, sync = asyncio.Event(), Membership._sync
 
     async def sync_for_ever(*_):
@@ -238,8 +241,15 @@ async def test_a_consumer_that_joins_again_after_its_session_does_not_fence_itse
         monkeypatch.setattr(Membership, "_sync", sync_for_ever)
         await admin.remove_group_member("g", instance_id="i")
         await has_joined.wait()
-        assert not await consumer.transact([OutputRecord("out", b"twice")])
-        assert await consumer.transact([OutputRecord("out", value) for value in await read(consumer)])
+        if is_replaced:
+            async with reader(broker, instance_id="i") as successor:
+                values = await read(successor)
+                with pytest.raises(FencedError):
+                    await consumer.transact([OutputRecord("out", b"twice")])
+                assert await successor.transact([OutputRecord("out", value) for value in values])
+        else:
+            assert not await consumer.transact([OutputRecord("out", b"twice")])
+            assert await consumer.transact([OutputRecord("out", value) for value in await read(consumer)])
     assert await committed(broker) == [b"a", b"b"]
 
 

@@ -122,16 +122,17 @@ class TransactionalCommits(Commits):
                 raise ConsumeError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message) from None
             if isinstance(failure, PublishError):
                 raise ConsumeError(failure.error, f"topic {command.topic}: {failure}") from None
-            if self._has_lost_partitions(member, failure.error):
+            if await self._has_lost_partitions(failure.error):
                 raise ConsumeError(ErrorCode.ILLEGAL_GENERATION, _NOT_OURS) from None
             raise ConsumeError(failure.error) from None
         await run(self._note_committed(offsets, asked_at))
 
-    def _has_lost_partitions(self, member: Member, error: ErrorCode) -> bool:
+    async def _has_lost_partitions(self, error: ErrorCode) -> bool:
         """A static member that joins again after its session has expired fences its own earlier member id."""
         assert self._membership is not None
-        has_new_id = member.member_id != self._membership.member_id
-        return error is ErrorCode.ILLEGAL_GENERATION or (error is ErrorCode.FENCED_INSTANCE_ID and has_new_id)
+        if error is ErrorCode.FENCED_INSTANCE_ID:
+            return await self._membership.holds_instance_id()
+        return error is ErrorCode.ILLEGAL_GENERATION
 
     def _note_committed(self, offsets: list[tuple[str, int, int]], asked_at: int) -> Steps[None]:
         for topic, index, offset in offsets:

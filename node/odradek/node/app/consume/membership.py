@@ -222,6 +222,13 @@ class Membership:
         """Whether the group has no other member, so that a rebalance cannot move a partition away."""
         return self._joined_alone and await self._heartbeat() is ErrorCode.NONE
 
+    async def holds_instance_id(self) -> bool:
+        """Whether the coordinator confirms that this member has its instance id. Waits for a join that is under way."""
+        if self._joining is not None:
+            await asyncio.wait([self._joining])
+        confirming = ErrorCode.NONE, ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.ILLEGAL_GENERATION
+        return bool(self.member_id) and await self._heartbeat() in confirming
+
     def check_topics(self) -> Steps[None]:
         """Topics came, went or grew: perhaps partitions have to be divided anew."""
         if self.must_rejoin or self.generation < 0:
