@@ -136,7 +136,7 @@ def test_a_paused_leader_is_not_asked_and_goes_on_afterwards(three: ServerCluste
 
 
 RUN = """
-import sys
+import select, sys
 from pathlib import Path
 from odradek.jepsen.db.cluster import cluster
 
@@ -150,7 +150,9 @@ with cluster(Sleeper(), 2, Path(sys.argv[1]), sys.argv[2], image_mib=32) as node
         node.spawn()
     nodes.nodes[2].pause()
     print(*(node.pid for node in nodes.nodes.values()), flush=True)
-    sys.stdin.read()
+    # Python would not act on a signal that arrives just before a blocking read.
+    while not select.select([sys.stdin], [], [], 0.1)[0]:
+        pass
 """
 
 
