@@ -22,8 +22,8 @@ from odradek.node.kafka_api.replies import Lane, Reply, SessionRoute
 from odradek.node.kafka_listener import context_of, kafka_listener
 from odradek.node.net.connection import Connection
 from odradek.node.net.listener import Listener
-from odradek.node.net.peer import Dialer
 from odradek.node.net.raft_relay import RaftRelay
+from odradek.node.security.dialer import Dialer
 from odradek.node.services import Services
 from odradek.proto.durations import new_durations
 from odradek.proto.kafka.api import ApiKey

@@ -49,13 +49,14 @@ from odradek.node.interbroker.remote_quorum import RemoteQuorum
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
 from odradek.node.net.listener import NodeConnections
-from odradek.node.net.peer import Address, Dialer, Peers
+from odradek.node.net.peer import Address, Peers
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replication import Replication
 from odradek.node.partition.replication_config import replication_config
 from odradek.node.ports import NodePorts
 from odradek.node.quorum import Quorum
 from odradek.node.runtime.alarm import Alarm
+from odradek.node.security.dialer import Dialer
 from odradek.node.security.tls import Certificates
 from odradek.proto import slices
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
@@ -139,7 +140,9 @@ class Services:
         self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
         self.dialer = Dialer(config, listener, self.certificates)
         self._peers = Peers(
-            BrokerEndpoints(listener, self.broker), self.dialer, greeting=greeting_of(self.incarnation_id)
+            BrokerEndpoints(listener, self.broker),
+            self.dialer.connect,
+            greeting=greeting_of(self.incarnation_id),
         )
         to_voters: ControllerRequests | Peers
         to_voters = probe = ControllerRequests(
@@ -169,7 +172,7 @@ class Services:
             dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
             dialer.prepare()
             voters: dict[int, Address] = {}
-            to_voters = Peers(voters.get, dialer)
+            to_voters = Peers(voters.get, dialer.connect)
             self.remote_quorum = RemoteQuorum(
                 config, voters, to_voters, self.controller, self.coordinators, self.hurry
             )

@@ -13,17 +13,11 @@ ones have a buffer of their own.
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
-from collections.abc import Callable
-from typing import Any, cast
+from collections.abc import Awaitable, Callable
+from typing import cast
 
-from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.net import tls
 from odradek.node.runtime.memory_limit import Claim
-from odradek.node.security.own_login import OwnLogin
-from odradek.node.security.sasl import LoginError
-from odradek.node.security.tls import Certificates
 from odradek.proto import slices
 from odradek.proto.kafka.api import ApiKey, response_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
@@ -34,10 +28,8 @@ from odradek.proto.kafka.headers import (
     request_frame_steps,
 )
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
-from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from odradek.proto.kafka.schema import Buffer, Message
 from odradek.proto.slices import Steps
-from odradek.storage.repeats import Repeats
 
 Address = tuple[str, int]
 
@@ -47,12 +39,6 @@ _FRAME_BYTES_MAX = 1024 * 1024 * 1024
 _TURN_BYTES_MAX = 1024 * 1024
 """Of a response, in one turn. libuv would read 32 buffers, and fresh memory can take 3 ms for each MB."""
 _IDLE_PER_PEER_MAX = 32
-_LOGIN_CLIENT_ID = "odradek-login"
-"""The first request with CLIENT_ID makes the other node decide whether this is a node, which needs the principal."""
-_LOGIN_MS_MAX = 10_000
-_SESSION_SHARE = 0.5
-
-log = logging.getLogger(__name__)
 
 
 class PeerUnavailableError(ConnectionError):
@@ -194,77 +180,19 @@ class PeerConnection(asyncio.BufferedProtocol):
             self._answer.set_exception(error)
 
 
-class Dialer:
-    """Opens connections to one listener of other nodes, with its TLS and its login."""
-
-    def __init__(self, config: NodeConfig, listener: str, certificates: Certificates) -> None:
-        self._config = config
-        self._security = config.security_of(listener)
-        self._certificates = certificates
-        self._login: OwnLogin | None = None
-        self._refusals = Repeats(log)
-
-    def prepare(self) -> None:
-        """Reads the settings, before the first connection. Raises ConfigError."""
-        if self._security.uses_sasl and self._login is None:
-            self._login = OwnLogin(self._config, self._security.name)
-
-    async def connect(self, connection: PeerConnection, address: Address) -> None:
-        """Raises OSError, also for a login that is refused."""
-        if self._security.uses_tls:
-            await tls.connect(self._certificates, self._security.name, connection, *address)
-        else:
-            await asyncio.get_running_loop().create_connection(lambda: connection, *address)
-        if not self._security.uses_sasl:
-            return
-        try:
-            await self._log_in(connection)
-        except BaseException as error:
-            connection.close()
-            if not isinstance(error, (LoginError, ConfigError)):
-                raise
-            settings = f" (see {self._login.settings})" if self._login else ""
-            reason = f"this node cannot log in to {address[0]}:{address[1]}{settings}: {error}"
-            self._refusals.warn(reason, "%s", reason)
-            raise ConnectionError(reason) from None
-
-    async def _log_in(self, connection: PeerConnection) -> None:
-        async def send(message: bytes) -> bytes:
-            sent_at = asyncio.get_running_loop().time()
-            response: Any = await connection.request(
-                SaslAuthenticateRequest(auth_bytes=message), 2, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
-            )
-            if response.error_code:
-                raise LoginError(response.error_message)
-            if response.session_lifetime_ms:
-                connection.usable_until = sent_at + _SESSION_SHARE * response.session_lifetime_ms / 1000
-            return bytes(response.auth_bytes)
-
-        self.prepare()  # a node that started alone has not needed it
-        assert self._login is not None
-        mechanism = self._login.mechanism
-        handshake: Any = await connection.request(
-            SaslHandshakeRequest(mechanism=mechanism), 1, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
-        )
-        if handshake.error_code:
-            offered = ", ".join(handshake.mechanisms) or "no SASL"
-            raise LoginError(f"its listener offers {offered} (sasl.enabled.mechanisms), not {mechanism}")
-        await self._login.exchange(send)
-
-
 class Peers:
     """Connections to all other nodes, made when they are needed. `resolve` gives the address of a node."""
 
     def __init__(
         self,
         resolve: Callable[[int], Address | None],
-        dialer: Dialer | None = None,
+        connect: Callable[[PeerConnection, Address], Awaitable[None]] | None = None,
         connect_timeout_ms: int = 2_000,
         greeting: str = "",
     ) -> None:
-        """Only `is_listening` needs no `dialer`. `greeting` is the client id of this broker: see `app/context`."""
+        """Only `is_listening` needs no `connect`. `greeting` is the client id of this broker: see `app/context`."""
         self._greeting = greeting
-        self._dialer = dialer
+        self._open = connect
         self._resolve = resolve
         self._connect_timeout_ms = connect_timeout_ms
         self._buffer = memoryview(bytearray(_RECEIVE_BUFFER_BYTES))
@@ -335,11 +263,11 @@ class Peers:
         return None
 
     async def _connect(self, node_id: int, address: Address) -> PeerConnection:
-        assert self._dialer is not None
+        assert self._open is not None
         connection = PeerConnection(self._buffer)
         try:
             async with asyncio.timeout(self._connect_timeout_ms / 1000):
-                await self._dialer.connect(connection, address)
+                await self._open(connection, address)
                 if self._greeting:
                     await connection.request(
                         ApiVersionsRequest(), 0, self._connect_timeout_ms, self._greeting

@@ -14,7 +14,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
 from typing import Any, Final, cast
 
-from odradek.node.net.peer import Address, Dialer, PeerConnection
+from odradek.node.net.peer import Address, PeerConnection
+from odradek.node.security.dialer import Dialer
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     FindQuorumRequest,

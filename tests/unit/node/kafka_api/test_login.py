@@ -14,8 +14,9 @@ from tests.unit.node.kafka_api.sasl_client import Client, frame, plain
 from odradek.node.config import NodeConfig
 from odradek.node.controller.state import MetadataState
 from odradek.node.kafka_api import login
-from odradek.node.net.peer import Dialer, PeerNotReachedError, Peers
+from odradek.node.net.peer import PeerNotReachedError, Peers
 from odradek.node.security import oauth, scram
+from odradek.node.security.dialer import Dialer
 from odradek.node.security.sasl import LoginError
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
@@ -422,7 +423,9 @@ async def test_a_password_is_stretched_once_and_counts_until_it_changes(start, m
 
 def peers_of(node, mechanism, jaas, more=None):
     own = {"sasl.mechanism.inter.broker.protocol": mechanism, "sasl.jaas.config": f"{jaas};"}
-    return Peers(lambda _: node.address, Dialer(NodeConfig(SASL | own | (more or {})), "PLAINTEXT", None))
+    return Peers(
+        lambda _: node.address, Dialer(NodeConfig(SASL | own | (more or {})), "PLAINTEXT", None).connect
+    )
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)

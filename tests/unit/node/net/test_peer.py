@@ -8,8 +8,9 @@ from unittest.mock import Mock
 import pytest
 
 from odradek.node.config import NodeConfig
-from odradek.node.net.peer import Dialer, PeerConnection, PeerNotReachedError, Peers, PeerUnavailableError
+from odradek.node.net.peer import PeerConnection, PeerNotReachedError, Peers, PeerUnavailableError
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.security.dialer import Dialer
 from odradek.proto.kafka.headers import decode_request_header, encode_response_frame
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 
@@ -59,7 +60,7 @@ class Node:
             writer.close()
 
 
-PLAIN = Dialer(NodeConfig(), "PLAINTEXT", None)
+PLAIN = Dialer(NodeConfig(), "PLAINTEXT", None).connect
 
 
 @asynccontextmanager

@@ -1,0 +1,81 @@
+"""Opens connections to other nodes with the TLS and the SASL login that their listener requires."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from typing import Any
+
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.net import tls
+from odradek.node.net.peer import Address, PeerConnection
+from odradek.node.security.own_login import OwnLogin
+from odradek.node.security.sasl import LoginError
+from odradek.node.security.tls import Certificates
+from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
+from odradek.storage.repeats import Repeats
+
+_LOGIN_CLIENT_ID = "odradek-login"
+"""The first request with CLIENT_ID makes the other node decide whether this is a node, which needs the principal."""
+_LOGIN_MS_MAX = 10_000
+_SESSION_SHARE = 0.5
+
+log = logging.getLogger(__name__)
+
+
+class Dialer:
+    """Opens connections to one listener of other nodes, with its TLS and its login."""
+
+    def __init__(self, config: NodeConfig, listener: str, certificates: Certificates) -> None:
+        self._config = config
+        self._security = config.security_of(listener)
+        self._certificates = certificates
+        self._login: OwnLogin | None = None
+        self._refusals = Repeats(log)
+
+    def prepare(self) -> None:
+        """Reads the settings, before the first connection. Raises ConfigError."""
+        if self._security.uses_sasl and self._login is None:
+            self._login = OwnLogin(self._config, self._security.name)
+
+    async def connect(self, connection: PeerConnection, address: Address) -> None:
+        """Raises OSError, also for a login that is refused."""
+        if self._security.uses_tls:
+            await tls.connect(self._certificates, self._security.name, connection, *address)
+        else:
+            await asyncio.get_running_loop().create_connection(lambda: connection, *address)
+        if not self._security.uses_sasl:
+            return
+        try:
+            await self._log_in(connection)
+        except BaseException as error:
+            connection.close()
+            if not isinstance(error, (LoginError, ConfigError)):
+                raise
+            settings = f" (see {self._login.settings})" if self._login else ""
+            reason = f"this node cannot log in to {address[0]}:{address[1]}{settings}: {error}"
+            self._refusals.warn(reason, "%s", reason)
+            raise ConnectionError(reason) from None
+
+    async def _log_in(self, connection: PeerConnection) -> None:
+        async def send(message: bytes) -> bytes:
+            sent_at = asyncio.get_running_loop().time()
+            response: Any = await connection.request(
+                SaslAuthenticateRequest(auth_bytes=message), 2, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
+            )
+            if response.error_code:
+                raise LoginError(response.error_message)
+            if response.session_lifetime_ms:
+                connection.usable_until = sent_at + _SESSION_SHARE * response.session_lifetime_ms / 1000
+            return bytes(response.auth_bytes)
+
+        self.prepare()  # a node that started alone has not needed it
+        assert self._login is not None
+        mechanism = self._login.mechanism
+        handshake: Any = await connection.request(
+            SaslHandshakeRequest(mechanism=mechanism), 1, _LOGIN_MS_MAX, _LOGIN_CLIENT_ID
+        )
+        if handshake.error_code:
+            offered = ", ".join(handshake.mechanisms) or "no SASL"
+            raise LoginError(f"its listener offers {offered} (sasl.enabled.mechanisms), not {mechanism}")
+        await self._login.exchange(send)
