@@ -126,7 +126,7 @@ class Services:
         self._make_data_path(config, log_dirs, ports, new_alarm)
         self.cluster = ClusterService(config.node_id, config.advertised_listeners, lambda: self.image)
         self.publish = PublishService(
-            self.calls, self.controller, self.auto_topics, self.log_config, ports.random
+            self.calls, self.access, self.controller, self.auto_topics, self.log_config, ports.random
         )
         self.consume = ConsumeService()
         self.controller.subscribe(self._on_image)
@@ -185,7 +185,7 @@ class Services:
             to_voters,
             self.current,
             config,
-            self.access,
+            self.access.guard,
         )
 
     def _make_data_path(

@@ -18,6 +18,7 @@ from odradek.node.app.access_rules import OPEN, rule_of
 from odradek.node.app.api import Api, Operation, Owner, Resource, answer_of
 from odradek.node.app.audit import Audit
 from odradek.node.app.authorizer import BY_DEFAULT, EVERYTHING, Authorizer
+from odradek.node.app.calls import CarryOut
 from odradek.node.app.context import RequestContext
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.acls import CLUSTER_NAME
@@ -44,8 +45,6 @@ _ERRORS: Final = {
 }
 
 log = logging.getLogger(__name__)
-
-CarryOut = Callable[[Api, RequestContext, Any, int], Any]
 
 
 class Access:

@@ -17,7 +17,6 @@ from functools import partial
 from types import GeneratorType
 from typing import Any, Final
 
-from odradek.node.app.access import Access
 from odradek.node.app.api import (
     Api,
     CloseConnection,
@@ -79,6 +78,10 @@ _WITHOUT_CONTROLLER: Final = {
     ErrorCode.REQUEST_TIMED_OUT: "the active controller did not answer in time: check whether the change was made",
 }
 
+CarryOut = Callable[[Api, RequestContext, Any, int], Any]
+Guard = Callable[[Api, RequestContext, Any, int, CarryOut], Any]
+"""Authorizes a request, and passes the part that is allowed to its last argument."""
+
 log = logging.getLogger(__name__)
 
 
@@ -110,11 +113,11 @@ class Calls:
         controllers: ControllerRequests | Peers,
         catch_up: Callable[[], Awaitable[None]],
         config: NodeConfig,
-        access: Access,
+        guard: Guard,
     ) -> None:
         """Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before."""
         self._node = node
-        self.access = access
+        self._guard = guard
         self._node_id = controller.node_id
         self._controller = controller
         self._coordinators = coordinators
@@ -278,7 +281,7 @@ class Calls:
     def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
         """Check the access and the order, and run the handler on this node. Returns an `Answer`."""
         api = self.apis[request.INFO.key]
-        return self.access.guard(api, context, request, _version(api, version), self._carry_out)
+        return self._guard(api, context, request, _version(api, version), self._carry_out)
 
     def admit(self, context: RequestContext, request: Message, version: int) -> bool:
         """False if the request may have been overtaken. A handler that waits before its change asks again."""

@@ -26,6 +26,7 @@ from random import Random
 from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
+from odradek.node.app.access import Access
 from odradek.node.app.api import Operation, Resource
 from odradek.node.app.auto_topics import AutoTopics
 from odradek.node.app.calls import Calls, NoAnswerError, after
@@ -128,12 +129,14 @@ class PublishService:
     def __init__(
         self,
         calls: Calls,
+        access: Access,
         controller: Controller,
         auto_topics: AutoTopics,
         log_config: Callable[[str], LogConfig],
         random: Random,
     ) -> None:
         self._calls = calls
+        self._access = access
         self._controller = controller
         self._auto_topics = auto_topics
         self._log_config = log_config
@@ -154,7 +157,7 @@ class PublishService:
     ) -> tuple[list[int], list[int]]:
         """Returns the partition and the offset of each record. Raises PublishError."""
         # Produce would refuse too, but only after errors that tell whether the topic exists.
-        if refusal := self._calls.access.refusal(
+        if refusal := self._access.refusal(
             context, "Publish", Operation.WRITE, Resource.TOPIC, command.topic
         ):
             raise PublishError(*refusal)
@@ -193,9 +196,8 @@ class PublishService:
             raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION)
         if name in INTERNAL_TOPIC_IDS:
             raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION, INTERNAL_TOPIC)
-        access = self._calls.access
-        if access.config.auto_create_topics_enable and (
-            refusal := access.creation_refusal(context, "Publish", name)
+        if self._access.config.auto_create_topics_enable and (
+            refusal := self._access.creation_refusal(context, "Publish", name)
         ):
             raise PublishError(*refusal)
         deadline = min(deadline, after(CREATION_WAIT_S))

@@ -80,6 +80,7 @@ async def serve(call: Call, stream: Stream) -> None:
         subscription = subscription._replace(transaction_timeout_ms=timeout_ms, isolation_level=1)
     consumer = Consumer(
         node.calls,
+        node.access,
         node.controller,
         node.memory,
         call.context,

@@ -70,7 +70,7 @@ class Cluster:
         self.first, self.successor, self.active_controller_id = first, successor, 2
         self.events, self.image, self.catch_up_s, self.features = [], self, 0, {}
         table = [api._replace(handler=self.handler) for api in TABLE]
-        self.calls = Calls(table, None, self, self, self, self, self.catch_up, NodeConfig(), ACCESS)
+        self.calls = Calls(table, None, self, self, self, self, self.catch_up, NodeConfig(), ACCESS.guard)
 
     @property
     def is_active(self):

@@ -19,6 +19,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from functools import partial
 from typing import Any, TypeVar
 
+from odradek.node.app.access import Access
 from odradek.node.app.api import Operation, Resource
 from odradek.node.app.calls import Calls
 from odradek.node.app.consume.commits import Commits
@@ -57,6 +58,7 @@ class Consumer:
     def __init__(
         self,
         calls: Calls,
+        access: Access,
         controller: Controller,
         memory: MemoryLimit,
         context: RequestContext,
@@ -65,10 +67,10 @@ class Consumer:
         counts_bytes: bool,
         publish: PublishService | None = None,
     ) -> None:
-        is_visible = partial(calls.access.allows, context, Operation.DESCRIBE, Resource.TOPIC)
+        is_visible = partial(access.allows, context, Operation.DESCRIBE, Resource.TOPIC)
         self.subscription = subscription = subscription._replace(is_visible=is_visible)
-        self._refusal = partial(calls.access.refusal, context, "Consume", Operation.READ)
-        self._has_authorizer = calls.access.is_enabled
+        self._refusal = partial(access.refusal, context, "Consume", Operation.READ)
+        self._has_authorizer = access.is_enabled
         self._controller = controller
         self._loop = asyncio.get_running_loop()
         self._progress: Progress = {}
