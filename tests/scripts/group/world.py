@@ -18,7 +18,7 @@ from odradek.node.coordinator.group.classic import ClassicGroup, GroupState
 from odradek.node.coordinator.group.group_records import GroupTombstone
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.coordinator.group.stored import StoredGroups, group_record
-from odradek.node.coordinator.records import encode_entry
+from odradek.node.coordinator.records import encode_entry, record_types, replay_entry
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import finish
@@ -29,10 +29,14 @@ C = TypeVar("C")
 R = TypeVar("R")
 
 
+def apply_entry(stored, data):
+    finish(replay_entry(data, record_types(GroupShard.RECORD_TYPES), stored.apply))
+
+
 def restored(pieces):
     """The groups of a snapshot that was written and read."""
     stored = StoredGroups()
-    stored.apply_entry(encode_entry(()) + b"".join(pieces))
+    apply_entry(stored, encode_entry(()) + b"".join(pieces))
     return stored
 
 
@@ -137,7 +141,7 @@ class World:
         self._proposed.clear()
         snapshot = encode_entry(()) + b"".join(self.shard.snapshot())
         self.shard = GroupShard(self.config, self._new_id)
-        self.shard.stored.apply_entry(snapshot)
+        apply_entry(self.shard.stored, snapshot)
         self._generations.clear()
         self._finish(finish(self.shard.lead(self.now)))
         return lost
@@ -153,7 +157,7 @@ class World:
 
     def _commit(self, entry: bytes, result: Result[object]) -> None:
         self.log.append(entry)
-        self.shard.stored.apply_entry(entry)
+        apply_entry(self.shard.stored, entry)
         self._settle(result)
 
     def _settle(self, result: Result[object]) -> None:
@@ -209,7 +213,7 @@ class World:
         assert not self._proposed
         replica = StoredGroups()
         for entry in self.log:
-            replica.apply_entry(entry)
+            apply_entry(replica, entry)
         assert replica.groups == self.shard.stored.groups
         assert restored(self.shard.snapshot()).groups == self.shard.stored.groups
         for group_id, group in self.shard.groups.items():

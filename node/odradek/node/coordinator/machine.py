@@ -26,7 +26,7 @@ class Machine(ABC):
     """The `on_` methods are called only between `lead` and `resign`."""
 
     RECORD_TYPES: ClassVar[Sequence[type[Message]]]
-    """The records that this machine applies. Each has a number in `records.TYPES`."""
+    """The records that this machine applies. The `key` of each is stored, and unique among all machines."""
 
     @abstractmethod
     def apply(self, record: Message) -> Steps[None] | None:

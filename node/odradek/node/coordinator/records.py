@@ -1,55 +1,46 @@
-"""The record types of all machines in a coordinator shard, and their bytes in an entry. A snapshot is one entry.
+"""Encodes and decodes the entries of a coordinator shard's Raft log. A snapshot is one entry.
 
 An entry is a sequence of records that take effect together:
 
     int8 layout (0), then per record: int16 type, int16 version, int32 size, body
 
-The body is written by the same codec as Kafka's messages, so a field that comes later is a new version, or a
-tagged field of this one. A new type or version is written only at a level of a feature that every node supports
-(`controller.features`).
+The type is the `key` of the record's class. The body is written by the same codec as Kafka's messages, so a field
+that comes later is a new version, or a tagged field of this one. A new type or version is written only at a level of
+a feature that every node supports (`controller/features`). Types 5 to 8 need level 3 of `odradek.data.version`: the first
+of them follows an InitProducerId, which checks the level.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
-from odradek.node.coordinator.group.group_records import (
-    GroupMetadataRecord,
-    GroupTombstone,
-    OffsetCommitRecord,
-    OffsetMarkerRecord,
-    OffsetTombstone,
-    PendingOffsetsRecord,
-)
-from odradek.node.coordinator.transaction.transaction_records import TransactionRecord, TransactionTombstone
 from odradek.proto.kafka.codec import decode, decode_steps, encode_steps
 from odradek.proto.kafka.schema import Buffer, Message
 from odradek.proto.slices import Steps, finish
 from odradek.raft.ports import LaterReleaseError
-
-TYPES: Final[dict[int, type[Message]]] = {
-    1: GroupMetadataRecord,
-    2: GroupTombstone,
-    3: OffsetCommitRecord,
-    4: OffsetTombstone,
-    # From level 3 of `odradek.data.version` on. The first of them follows an InitProducerId, which checks the level.
-    5: TransactionRecord,
-    6: TransactionTombstone,
-    7: PendingOffsetsRecord,
-    8: OffsetMarkerRecord,
-}
-TYPE_OF: Final = {cls: number for number, cls in TYPES.items()}
 
 LAYOUT: Final = 0
 _STEP_BYTES: Final = 1024
 """Small records of so many bytes share a step."""
 _HEADER: Final = struct.Struct(">hhi")
 
+RecordTypes = Mapping[int, type[Message]]
+
 
 class CorruptEntryError(Exception):
     """An entry of the shard's log or snapshot that no version of this program wrote: the node must stop."""
+
+
+def record_types(classes: Iterable[type[Message]]) -> RecordTypes:
+    """Index record classes by their type number. Raises ValueError if a number is missing or used twice."""
+    types: dict[int, type[Message]] = {}
+    for cls in classes:
+        if (number := cls.INFO.key) is None or number in types:
+            raise ValueError(f"{cls.__name__} needs a key of its own, not {number}")
+        types[number] = cls
+    return types
 
 
 def encode_entry(records: Iterable[Message]) -> bytes:
@@ -61,7 +52,7 @@ def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
     for record in records:
         version = record.INFO.versions.last
         body = yield from encode_steps(record, version)
-        parts.append(_HEADER.pack(TYPE_OF[type(record)], version, sum(map(len, body))))
+        parts.append(_HEADER.pack(record.INFO.key, version, sum(map(len, body))))
         parts.extend(body)
     return b"".join(parts)
 
@@ -79,7 +70,9 @@ def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
         yield entry[1:]
 
 
-def replay_entry(data: bytes, apply: Callable[[Message], Steps[None] | None]) -> Steps[None]:
+def replay_entry(
+    data: bytes, types: RecordTypes, apply: Callable[[Message], Steps[None] | None]
+) -> Steps[None]:
     """Give each record to `apply`. Raises LaterReleaseError, CorruptEntryError, or the codec's DecodeError."""
     if not data:
         raise CorruptEntryError("entry without a byte")
@@ -94,7 +87,7 @@ def replay_entry(data: bytes, apply: Callable[[Message], Steps[None] | None]) ->
             raise CorruptEntryError(f"entry of {len(data)} bytes ends inside a record header at {position}")
         number, version, size = _HEADER.unpack_from(data, position)
         position += _HEADER.size
-        cls = TYPES.get(number)
+        cls = types.get(number)
         if cls is None or version not in cls.INFO.versions:
             raise LaterReleaseError(f"records of groups of type {number}, version {version}")
         if size < 0 or position + size > len(data):

@@ -30,14 +30,13 @@ from typing import Any, Final, TypeVar
 from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.records import encode_entry, encode_entry_steps, replay_entry
+from odradek.node.coordinator.records import encode_entry, encode_entry_steps, record_types, replay_entry
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.node.coordinator.timers import Timers
 from odradek.node.runtime.alarm import LATE_MS, Alarm
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.codec import EncodeError
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.schema import Message
 from odradek.proto.slices import Steps, finish, spawn
 from odradek.raft.group import RaftGroup
 from odradek.raft.ports import ProposalTooLargeError, RaftError
@@ -81,9 +80,11 @@ def shard_of(key: str, shards: int) -> int:
     return (0 if value == -(1 << 31) else abs(value)) % shards
 
 
-def _applier(machines: Sequence[Machine]) -> Callable[[Message], Steps[None] | None]:
+def _replayer(machines: Sequence[Machine]) -> Callable[[bytes], Steps[None]]:
+    """A function that gives each record of an entry to the machine that declares its type."""
+    types = record_types(cls for machine in machines for cls in machine.RECORD_TYPES)
     owners = {cls: machine for machine in machines for cls in machine.RECORD_TYPES}
-    return lambda record: owners[type(record)].apply(record)
+    return partial(replay_entry, types=types, apply=lambda record: owners[type(record)].apply(record))
 
 
 class Shard:
@@ -95,7 +96,7 @@ class Shard:
         self.log: RaftGroup | None = None
         self._runtime = runtime
         self._machines = runtime.new_machines()
-        self._apply = _applier(self._machines)
+        self._replay = _replayer(self._machines)
         self._next_token: Token = 0
         self._due: dict[Token, Deferred[Any]] = {}
         self._term_of_life = 0  # counts how often the live half was made or dropped: what is older is void
@@ -113,7 +114,7 @@ class Shard:
     # The log's state machine
 
     def apply(self, index: int, data: bytes) -> Steps[None]:
-        return replay_entry(data, self._apply)
+        return self._replay(data)
 
     def snapshot(self) -> Iterator[bytes]:
         # All machines begin here, so that the snapshot has either all records of an entry or none.
@@ -122,9 +123,9 @@ class Shard:
 
     def restore(self, data: bytes) -> Iterator[None]:
         machines = self._runtime.new_machines()
-        apply = _applier(machines)
-        yield from replay_entry(data, apply)
-        replaced, self._machines, self._apply = self._machines, machines, apply
+        replay = _replayer(machines)
+        yield from replay(data)
+        replaced, self._machines, self._replay = self._machines, machines, replay
         for machine in replaced:
             yield from machine.discard()
 

@@ -1,14 +1,19 @@
 import pytest
 
 from odradek.node.coordinator.group.group_records import GroupTombstone
-from odradek.node.coordinator.records import TYPES, CorruptEntryError, encode_entry, replay_entry
+from odradek.node.coordinator.group.shard import GroupShard
+from odradek.node.coordinator.records import CorruptEntryError, encode_entry, record_types, replay_entry
+from odradek.node.coordinator.transaction.shard import TransactionShard
+from odradek.proto.kafka.schema import Message
 from odradek.proto.slices import finish
 from odradek.raft.ports import LaterReleaseError
+
+TYPES = record_types([*GroupShard.RECORD_TYPES, *TransactionShard.RECORD_TYPES])
 
 
 def decoded(data):
     records = []
-    finish(replay_entry(data, records.append))
+    finish(replay_entry(data, TYPES, records.append))
     return records
 
 
@@ -25,6 +30,15 @@ def test_record_types_keep_their_numbers():
         8: "OffsetMarkerRecord",
     }
     assert encode_entry([GroupTombstone(group_id="g")]).hex() == "000002000000000003026700"
+
+
+@pytest.mark.parametrize("key", [None, 5])
+def test_a_record_needs_a_number_of_its_own(key):
+    class Lock(Message, key=key, versions="0", flexible="0+"):
+        pass
+
+    with pytest.raises(ValueError, match=f"Lock needs a key of its own, not {key}"):
+        record_types([*TYPES.values(), Lock])
 
 
 @pytest.mark.parametrize(

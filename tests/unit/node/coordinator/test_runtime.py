@@ -23,7 +23,7 @@ from odradek.node.coordinator.group.commands import (
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.coordinator.group.stored import offset_tombstone
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.records import TYPE_OF, TYPES, encode_entry, encode_pieces
+from odradek.node.coordinator.records import encode_entry, encode_pieces
 from odradek.node.coordinator.result import Result
 from odradek.node.coordinator.runtime import CoordinatorRuntime, java_hash, shard_of
 from odradek.node.coordinator.timers import Timers
@@ -79,7 +79,7 @@ class MemoryLog:
         self._machine.on_leadership(False, 2)
 
 
-class LockRecord(Message, versions="0", flexible="0+"):
+class LockRecord(Message, key=100, versions="0", flexible="0+"):
     """`ttl_ms` 0 releases the lock."""
 
     topic: str = string("0+")
@@ -149,10 +149,7 @@ def write(runtime, operation, command):
 
 
 @pytest.fixture
-def start(monkeypatch):
-    monkeypatch.setitem(TYPES, 100, LockRecord)
-    monkeypatch.setitem(TYPE_OF, LockRecord, 100)
-
+def start():
     def make(auto=True, lead=True, **config):
         numbers = count(1)
         values = {"initial_rebalance_delay_ms": 0, **config}

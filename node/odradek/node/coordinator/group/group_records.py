@@ -15,7 +15,7 @@ NO_TIMESTAMP: Final = -1
 MAX_TIMESTAMP: Final = (1 << 63) - 1
 
 
-class GroupMetadataRecord(Message, versions="0", flexible="0+"):
+class GroupMetadataRecord(Message, key=1, versions="0", flexible="0+"):
     """A group as it stands after a completed rebalance, or after a static member got a new member id."""
 
     class Protocol(Struct):
@@ -41,13 +41,13 @@ class GroupMetadataRecord(Message, versions="0", flexible="0+"):
     members: list[GroupMetadataRecord.Member] = array(Member, "0+")
 
 
-class GroupTombstone(Message, versions="0", flexible="0+"):
+class GroupTombstone(Message, key=2, versions="0", flexible="0+"):
     """The group is gone, with every offset it had."""
 
     group_id: str = string("0+")
 
 
-class OffsetCommitRecord(Message, versions="0", flexible="0+"):
+class OffsetCommitRecord(Message, key=3, versions="0", flexible="0+"):
     """Offsets committed together. `expire_timestamp_ms` -1: the broker's retention applies."""
 
     class Partition(Struct):
@@ -67,7 +67,7 @@ class OffsetCommitRecord(Message, versions="0", flexible="0+"):
     topics: list[OffsetCommitRecord.Topic] = array(Topic, "0+")
 
 
-class OffsetTombstone(Message, versions="0", flexible="0+"):
+class OffsetTombstone(Message, key=4, versions="0", flexible="0+"):
     """These offsets are gone. A topic without partitions names all of its partitions."""
 
     class Topic(Struct):
@@ -78,7 +78,7 @@ class OffsetTombstone(Message, versions="0", flexible="0+"):
     topics: list[OffsetTombstone.Topic] = array(Topic, "0+")
 
 
-class PendingOffsetsRecord(Message, versions="0", flexible="0+"):
+class PendingOffsetsRecord(Message, key=7, versions="0", flexible="0+"):
     """Offsets that count as committed if the transaction with this number commits."""
 
     group_id: str = string("0+")
@@ -88,7 +88,7 @@ class PendingOffsetsRecord(Message, versions="0", flexible="0+"):
     topics: list[OffsetCommitRecord.Topic] = array(OffsetCommitRecord.Topic, "0+")
 
 
-class OffsetMarkerRecord(Message, versions="0", flexible="0+"):
+class OffsetMarkerRecord(Message, key=8, versions="0", flexible="0+"):
     """A transaction has ended, for all groups of the shard."""
 
     producer_id: int = int64("0+")

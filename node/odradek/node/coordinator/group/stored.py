@@ -29,8 +29,8 @@ from odradek.node.coordinator.group.group_records import (
     Record,
 )
 from odradek.node.coordinator.group.pending import PendingOffsets
-from odradek.node.coordinator.records import encode_pieces, replay_entry
-from odradek.proto.slices import Steps, finish, release
+from odradek.node.coordinator.records import encode_pieces
+from odradek.proto.slices import Steps, release
 
 TopicOffsets = dict[str, dict[int, CommittedOffset]]
 """Committed offsets by topic, then partition."""
@@ -69,10 +69,6 @@ class StoredGroups:
         self.groups: dict[str, StoredGroup] = {}
         self.pending = PendingOffsets()
         self._snapshots = 0
-
-    def apply_entry(self, data: bytes) -> None:
-        """Replay an entry outside a shard. It must hold only records of groups."""
-        finish(replay_entry(data, self.apply))
 
     def apply(self, record: Record) -> Steps[None] | None:
         """See `Machine.apply`."""

@@ -12,7 +12,7 @@ from odradek.node.coordinator.transaction.states import (
 from odradek.proto.kafka.schema import Message, Struct, array, boolean, int8, int16, int32, int64, string
 
 
-class TransactionRecord(Message, versions="0", flexible="0+"):
+class TransactionRecord(Message, key=5, versions="0", flexible="0+"):
     """See `Transaction`."""
 
     class Topic(Struct):
@@ -34,7 +34,7 @@ class TransactionRecord(Message, versions="0", flexible="0+"):
     next_topics: list[TransactionRecord.Topic] = array(Topic, "0+")
 
 
-class TransactionTombstone(Message, versions="0", flexible="0+"):
+class TransactionTombstone(Message, key=6, versions="0", flexible="0+"):
     transactional_id: str = string("0+")
 
 

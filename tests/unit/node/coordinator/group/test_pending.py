@@ -1,7 +1,7 @@
 """Offsets in transactions, as the stored half of a group shard applies them."""
 
 import pytest
-from tests.scripts.group.world import World, restored
+from tests.scripts.group.world import World, apply_entry, restored
 
 from odradek.node.coordinator.group import pending
 from odradek.node.coordinator.group.commands import CommitOffsets, DeleteGroup, DeleteOffsets, OffsetToCommit
@@ -61,7 +61,7 @@ def abort(producer_id):
 def test_what_counts(records, offset, is_pending, through_snapshots):
     stored = StoredGroups()
     for record in records:
-        stored.apply_entry(encode_entry([record]))
+        apply_entry(stored, encode_entry([record]))
         stored = restored(stored.snapshot()) if through_snapshots else stored
     assert [one.offset for one in stored.offsets_of("g").get("t", {}).values()] == [offset] * bool(offset)
     assert bool(stored.pending.partitions("g")) == is_pending
@@ -69,7 +69,7 @@ def test_what_counts(records, offset, is_pending, through_snapshots):
 
 def test_a_large_transaction_appears_in_one_step_and_is_pending_until_then():
     stored = StoredGroups()
-    stored.apply_entry(encode_entry([sent(7, 2, count=3_000)]))
+    apply_entry(stored, encode_entry([sent(7, 2, count=3_000)]))
     seen = {
         (len(stored.offsets_of("g").get("t", ())), len(stored.pending.partitions("g")))
         for _ in stored.apply(commit(7))
@@ -81,7 +81,7 @@ def test_a_large_transaction_appears_in_one_step_and_is_pending_until_then():
 def test_the_markers_of_few_producers_are_kept(monkeypatch):
     monkeypatch.setattr(pending, "ENDED_MAX", 2)
     stored = StoredGroups()
-    stored.apply_entry(encode_entry([commit(1), commit(2), commit(1, number=2), commit(3)]))
+    apply_entry(stored, encode_entry([commit(1), commit(2), commit(1, number=2), commit(3)]))
     assert [stored.pending.has_ended(one, 1) for one in (1, 2, 3)] == [True, False, True]
 
 

@@ -1,6 +1,6 @@
 from copy import deepcopy
 
-from tests.scripts.group.world import restored
+from tests.scripts.group.world import apply_entry, restored
 
 from odradek.node.coordinator.group.classic import GroupState
 from odradek.node.coordinator.group.commands import CommittedOffset
@@ -116,7 +116,7 @@ def test_the_records_of_a_snapshot_are_applied_without_a_copy_of_their_group():
         stored.apply(commit(f"t{number}", 0, 1))
     restored.apply(commit("t0", 0, 1))
     offsets = restored.offsets_of("g")
-    restored.apply_entry(b"\0" + b"".join(stored.snapshot()))
+    apply_entry(restored, b"\0" + b"".join(stored.snapshot()))
     assert restored.offsets_of("g") is offsets and offsets == stored.offsets_of("g")
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from odradek.node.controller.image import EMPTY_IMAGE
 from odradek.node.coordinator.config import GroupConfig
-from odradek.node.coordinator.records import encode_entry, replay_entry
+from odradek.node.coordinator.records import encode_entry, record_types, replay_entry
 from odradek.node.coordinator.result import Instant
 from odradek.node.coordinator.transaction.shard import COMPLETE_MS, PARKED_MS_MAX, TransactionShard
 from odradek.node.coordinator.transaction.states import (
@@ -56,7 +56,11 @@ class World:
             return
         if result.records:
             self.entries += 1
-            finish(replay_entry(encode_entry(result.records), self.shard.apply))
+            finish(
+                replay_entry(
+                    encode_entry(result.records), record_types(self.shard.RECORD_TYPES), self.shard.apply
+                )
+            )
         for stored in result.then:
             self.carry_out(self.shard.on_committed(stored, self.now()))
         self.answers |= dict(result.replies)
@@ -97,7 +101,7 @@ class World:
     def fail_over(self, meanwhile=lambda: None):
         snapshot, self.shard = encode_entry(()) + b"".join(self.shard.snapshot()), self._new_shard()
         self.marked.clear()
-        finish(replay_entry(snapshot, self.shard.apply))
+        finish(replay_entry(snapshot, record_types(self.shard.RECORD_TYPES), self.shard.apply))
         self.carry_out(finish(self.shard.lead(self.now)))
         meanwhile()
         self.advance(0)
