@@ -19,9 +19,9 @@ from tests.unit.node.controller.image_world import ImageWorld, broker, directory
 from odradek.node.controller.balance import balance_leaders
 from odradek.node.controller.brokers import settle_heard, unregister_broker
 from odradek.node.controller.directories import AssignReplicas, DirectoryAssignment, assign_replicas
-from odradek.node.controller.elections import LOST_DIRECTORY, Electorate, elect_leaders, has_directory
+from odradek.node.controller.elections import Electorate, elect_leaders, has_directory
 from odradek.node.controller.features import update_features
-from odradek.node.controller.image import MetadataImage, PartitionImage
+from odradek.node.controller.image import LOST_DIRECTORY, MetadataImage, PartitionImage
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal, alter_partitions
 from odradek.node.controller.reassignment import alter_reassignments
 from odradek.node.controller.rule_changes import follow_rules

@@ -16,8 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final
 
-from odradek.node.controller.image import TopicImage
-from odradek.node.partition.directories import UNASSIGNED, assigned_directory
+from odradek.node.controller.image import UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
 from odradek.node.partition.replicas import Partition, Replicas
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import Steps
@@ -94,7 +93,7 @@ class LogDirsService:
         """The directory in which a log will be made; empty where it cannot be used now."""
         place = topic.partitions[index]
         path = self._replicas.wanted_path(place)
-        if path is None and assigned_directory(place, self._replicas.node_id) == UNASSIGNED:
+        if path is None and assigned_directory(place, self._replicas.node_id) == UNASSIGNED_DIRECTORY:
             log = self._replicas.find_log(topic.name, index)
             path = None if log is None else log.home.path
         return path or ""

@@ -20,7 +20,6 @@ from itertools import groupby
 from operator import attrgetter
 
 from odradek.node.controller.elections import (
-    LOST_DIRECTORY,
     Electorate,
     RulesOf,
     Target,
@@ -28,7 +27,7 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
-from odradek.node.controller.image import MetadataImage, PartitionImage
+from odradek.node.controller.image import LOST_DIRECTORY, MetadataImage, PartitionImage
 from odradek.node.controller.isr import broker_epoch_error
 from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.partition_changes import PartitionChanges

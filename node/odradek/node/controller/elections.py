@@ -29,8 +29,10 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from odradek.node.controller.image import (
+    LOST_DIRECTORY,
     NO_LEADER,
     PARTITIONS_PER_STEP,
+    UNASSIGNED_DIRECTORY,
     BrokerImage,
     MetadataImage,
     PartitionImage,
@@ -43,8 +45,6 @@ from odradek.proto.slices import Steps, in_order
 
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
 
-UNASSIGNED_DIRECTORY: Final = bytes(16)
-LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 _RESERVED_DIRECTORIES: Final = 100
 """Ids below this number name no directory."""
 

@@ -29,6 +29,8 @@ from odradek.node.controller.tables import (
 )
 
 NO_LEADER: Final = -1
+UNASSIGNED_DIRECTORY: Final = bytes(16)
+LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 PARTITIONS_PER_STEP: Final = 512
 """For loops that spend less than a microsecond on most partitions."""
 
@@ -113,6 +115,13 @@ class PartitionImage(NamedTuple):
     @property
     def layout(self) -> Layout:
         return self.replicas, self.leader, self.is_reassigning
+
+
+def assigned_directory(place: PartitionImage, node_id: int) -> bytes:
+    """The id of the log directory in which the metadata has the replica of a node."""
+    if not place.directories:
+        return UNASSIGNED_DIRECTORY
+    return place.directories[place.replicas.index(node_id)]
 
 
 class TopicImage:

@@ -17,25 +17,21 @@ Source: KIP-858; Kafka's AssignmentsManager, for the outcomes. That a new disk c
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from odradek.node.controller.image import PartitionImage, TopicImage
+from odradek.node.controller.image import (
+    LOST_DIRECTORY,
+    UNASSIGNED_DIRECTORY,
+    PartitionImage,
+    TopicImage,
+    assigned_directory,
+)
 from odradek.node.partition.damaged import must_step_aside
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.storage.log_dirs import LogDirs
 
 if TYPE_CHECKING:
     from odradek.node.partition.replicas import Replicas
-
-UNASSIGNED: Final = bytes(16)
-LOST: Final = bytes(15) + b"\x01"
-
-
-def assigned_directory(place: PartitionImage, node_id: int) -> bytes:
-    """The id of the directory in which the metadata has the replica of a node."""
-    if not place.directories:
-        return UNASSIGNED
-    return place.directories[place.replicas.index(node_id)]
 
 
 def directory_to_report(assigned: bytes, actual: bytes, *, is_lost: bool) -> bytes | None:
@@ -45,7 +41,7 @@ def directory_to_report(assigned: bytes, actual: bytes, *, is_lost: bool) -> byt
     """
     if assigned == actual:
         return None
-    return LOST if is_lost and assigned not in (UNASSIGNED, LOST) else actual
+    return LOST_DIRECTORY if is_lost and assigned not in (UNASSIGNED_DIRECTORY, LOST_DIRECTORY) else actual
 
 
 class Directories:
@@ -62,14 +58,14 @@ class Directories:
         controller is told."""
         opened = self._replicas.get(topic.name, index)
         if opened is not None and must_step_aside(place, self._node_id, opened.log.damaged_offset):
-            self._ports.report_directory(topic.topic_id, index, LOST, is_damaged=True)
+            self._ports.report_directory(topic.topic_id, index, LOST_DIRECTORY, is_damaged=True)
             return False
         ids = self._ports.directory_ids()
         assigned = assigned_directory(place, self._node_id)
         if not ids or (len(ids) == 1 and assigned in ids.values()):
             return True
         is_assigned_here = assigned in ids.values()
-        found = self._find(topic.name, index, may_wait=is_assigned_here or assigned == UNASSIGNED)
+        found = self._find(topic.name, index, may_wait=is_assigned_here or assigned == UNASSIGNED_DIRECTORY)
         actual = None if found is None else ids.get(found[0])
         if found is None or actual is None:
             return True
@@ -79,7 +75,7 @@ class Directories:
         if told is None:
             return True
         self._ports.report_directory(topic.topic_id, index, told)
-        return assigned == UNASSIGNED
+        return assigned == UNASSIGNED_DIRECTORY
 
     def _find(self, topic: str, index: int, *, may_wait: bool) -> tuple[str, bool] | None:
         """Where the log is; None for one that is nowhere yet. Unless that `may_wait`, it gets a place now."""

@@ -14,12 +14,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
 from odradek.node.partition.isr import IsrAnswer, IsrProposal
 from odradek.node.partition.partition import Partition
+from odradek.node.partition.ports import AlterPartition
 from odradek.node.runtime.attempts import attempt_until_done
 from odradek.proto import slices
 from odradek.proto.kafka.errors import ErrorCode
@@ -35,10 +36,6 @@ RETRY_MS_MAX: Final = 1_000
 
 Key = tuple[bytes, int]
 """Topic id and partition."""
-
-
-AlterPartition = Callable[[AlterPartitionRequest], Awaitable[AlterPartitionResponse]]
-"""Asks the active controller. Raises ConnectionError, TimeoutError."""
 
 
 def build_request(

@@ -18,8 +18,7 @@ from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
 from odradek.node.config.identity import METADATA_FOLDER, Identity, format_uuid, parse_uuid
-from odradek.node.controller.image import TopicImage
-from odradek.node.partition.directories import LOST, UNASSIGNED, assigned_directory
+from odradek.node.controller.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.storage.disk import Disk, DiskFullError, MissingFileError, Syncable, replace_file
 from odradek.storage.flusher import NameSync
@@ -58,7 +57,7 @@ def look_for_missing_logs(
     # A node that loses the directory of the metadata loses the notes too, so its logs get none.
     own = ids.get(identity.metadata_dir)
     is_all_here = noted == {} and all(
-        ids.get(home.path, UNASSIGNED) == own or not home.names for home in log_dirs.dirs
+        ids.get(home.path, UNASSIGNED_DIRECTORY) == own or not home.names for home in log_dirs.dirs
     )
     found, missing = compare(() if is_all_here else topics, node_id, ids, log_dirs.where, noted)
     if identity.failed:
@@ -144,7 +143,7 @@ def compare(
     """The logs of this node that are on disk, and those that are missing. `ids`: of its directories, by path."""
     found: list[KnownLog] = []
     missing: list[KnownLog] = []
-    present = {UNASSIGNED, LOST, *ids.values()}
+    present = {UNASSIGNED_DIRECTORY, LOST_DIRECTORY, *ids.values()}
     for topic in topics:
         for index, place in enumerate(topic.partitions):
             if node_id not in place.replicas:
@@ -152,12 +151,14 @@ def compare(
             name = f"{topic.name}-{index}"
             at = where(topic.name, index)
             if at is not None and at[1]:
-                found.append(KnownLog(name, topic.topic_id, ids.get(at[0], UNASSIGNED)))
+                found.append(KnownLog(name, topic.topic_id, ids.get(at[0], UNASSIGNED_DIRECTORY)))
                 continue
             directory_id = assigned_directory(place, node_id)
             if noted is not None:
                 note = noted.get(name)
-                directory_id = note.directory_id if note and note.topic_id == topic.topic_id else UNASSIGNED
+                directory_id = (
+                    note.directory_id if note and note.topic_id == topic.topic_id else UNASSIGNED_DIRECTORY
+                )
             if directory_id not in present:
                 missing.append(KnownLog(name, topic.topic_id, directory_id, len(place.replicas) == 1))
     return found, missing

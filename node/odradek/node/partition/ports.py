@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
 from odradek.node.controller.image import MetadataImage
 from odradek.node.net.peer import Peers
-from odradek.node.partition.isr_publisher import AlterPartition
 from odradek.node.runtime.alarm import Alarm
 from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.proto.kafka.messages.controller import AlterPartitionRequest, AlterPartitionResponse
 from odradek.storage.log_config import LogConfig
+
+AlterPartition = Callable[[AlterPartitionRequest], Awaitable[AlterPartitionResponse]]
+"""Asks the active controller. Raises ConnectionError, TimeoutError."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -15,11 +15,10 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, Protocol
 
-from odradek.node.controller.image import PartitionImage, TopicImage
+from odradek.node.controller.image import PartitionImage, TopicImage, assigned_directory
 from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged import must_step_aside
 from odradek.node.partition.deletions import Deletions
-from odradek.node.partition.directories import assigned_directory
 from odradek.node.partition.partition import OffsetWaiter, Partition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica

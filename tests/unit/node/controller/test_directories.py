@@ -8,7 +8,8 @@ from odradek.node.controller.directories import (
     DirectoryAssignment,
     assign_replicas,
 )
-from odradek.node.controller.elections import LOST_DIRECTORY, elect_leaders
+from odradek.node.controller.elections import elect_leaders
+from odradek.node.controller.image import LOST_DIRECTORY
 from odradek.proto.kafka.errors import ErrorCode
 
 NEW = b"\x77" * 16

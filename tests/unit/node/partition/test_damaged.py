@@ -3,8 +3,8 @@
 import pytest
 from tests.unit.node.partition.cluster import ClusterWorld, Place, batch
 
+from odradek.node.controller.image import LOST_DIRECTORY
 from odradek.node.partition.damaged import must_step_aside
-from odradek.node.partition.directories import LOST
 from odradek.proto.kafka.errors import ErrorCode
 
 DIRECTORY, OTHER = b"d" * 16, b"x" * 16
@@ -51,9 +51,9 @@ async def test_it_tells_the_controller_and_is_filled_by_the_others(cluster):
     cluster.elect(3, (1, 2, 3))
     node = cluster.restart(3)
     assert node.replicas.find("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert {told[3] for told in cluster.told} == {LOST}
+    assert {told[3] for told in cluster.told} == {LOST_DIRECTORY}
     cluster.told.clear()
-    cluster.change(leader=1, isr=(1, 2), directories=(OTHER, OTHER, LOST))
+    cluster.change(leader=1, isr=(1, 2), directories=(OTHER, OTHER, LOST_DIRECTORY))
     assert {told[3] for told in cluster.told} == {DIRECTORY}
     cluster.change(directories=(OTHER, OTHER, DIRECTORY))
     await cluster.until(lambda: 3 in cluster.place().isr, ms_per_turn=1)
@@ -69,7 +69,7 @@ async def test_if_no_other_counts_it_leads_and_the_others_keep_what_it_lacks(clu
     await cluster.until(lambda: cluster.nodes[1].partition().log.log_end_offset == 8)
     assert cluster.nodes[1].content()[:3] == whole
     await cluster.until(lambda: len(cluster.place().isr) > 1, ms_per_turn=1)
-    assert {told[3] for told in cluster.told} == {LOST}, "it is time to step aside"
+    assert {told[3] for told in cluster.told} == {LOST_DIRECTORY}, "it is time to step aside"
 
 
 async def test_a_leader_that_finds_a_loss_while_it_is_read_steps_aside(cluster):
@@ -84,7 +84,7 @@ async def test_a_leader_that_finds_a_loss_while_it_is_read_steps_aside(cluster):
     assert node.partition().log.read(0, 1000, 6) is ErrorCode.CORRUPT_MESSAGE
     await cluster.settle()
     assert node.replicas.find("t", 0) is ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert {(told[0], told[3]) for told in cluster.told} == {(1, LOST)}
+    assert {(told[0], told[3]) for told in cluster.told} == {(1, LOST_DIRECTORY)}
 
 
 async def test_a_replica_that_may_be_elected_keeps_what_it_has(cluster):
@@ -94,7 +94,7 @@ async def test_a_replica_that_may_be_elected_keeps_what_it_has(cluster):
     node = cluster.restart(3)
     await cluster.settle()
     assert node.partition().log.damaged_offset == 0
-    assert {told[3] for told in cluster.told} == {LOST}
+    assert {told[3] for told in cluster.told} == {LOST_DIRECTORY}
 
 
 async def test_the_only_replica_serves_what_is_left(cluster):
@@ -116,7 +116,9 @@ async def test_a_leader_whose_batch_a_follower_cannot_take_steps_aside(cluster, 
     cluster.change(isr=(1, 2))
     cluster.disks[3].remove_tree("d/t-0")
     cluster.restart(3)
-    await cluster.until(lambda: (1, LOST) in {(told[0], told[3]) for told in cluster.told}, ms_per_turn=5)
+    await cluster.until(
+        lambda: (1, LOST_DIRECTORY) in {(told[0], told[3]) for told in cluster.told}, ms_per_turn=5
+    )
     cluster.elect(2, (2,))
     await cluster.until(lambda: len(cluster.place().isr) == 3, ms_per_turn=5)
     assert [node.content() for node in cluster.nodes.values()] == [whole] * 3

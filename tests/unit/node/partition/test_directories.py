@@ -3,12 +3,8 @@
 import pytest
 from tests.unit.node.partition.cluster import ClusterWorld, Place, batch
 
-from odradek.node.partition.directories import (
-    LOST,
-    UNASSIGNED,
-    assigned_directory,
-    directory_to_report,
-)
+from odradek.node.controller.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, assigned_directory
+from odradek.node.partition.directories import directory_to_report
 from odradek.proto.kafka.errors import ErrorCode
 
 OLD, NEW, OTHER = b"o" * 16, b"n" * 16, b"x" * 16
@@ -21,11 +17,11 @@ TOPIC_ID = b"t".ljust(16, b".")
         (NEW, False, None),
         (NEW, True, None),
         (OLD, False, NEW),  # the id was changed, or the log was put there: it is the one that was in sync
-        (OLD, True, LOST),  # the disk was changed: nobody may count on what it had
-        (LOST, True, NEW),
-        (LOST, False, NEW),
-        (UNASSIGNED, True, NEW),
-        (UNASSIGNED, False, NEW),
+        (OLD, True, LOST_DIRECTORY),  # the disk was changed: nobody may count on what it had
+        (LOST_DIRECTORY, True, NEW),
+        (LOST_DIRECTORY, False, NEW),
+        (UNASSIGNED_DIRECTORY, True, NEW),
+        (UNASSIGNED_DIRECTORY, False, NEW),
     ],
 )
 def test_what_the_controller_is_told(assigned, is_lost, told):
@@ -35,7 +31,7 @@ def test_what_the_controller_is_told(assigned, is_lost, told):
 def test_where_the_metadata_has_a_replica():
     place = Place((3, 1), (3,), 3, directories=(OLD, NEW))
     assert assigned_directory(place, 1) == NEW
-    assert assigned_directory(Place((3, 1), (3,), 3), 1) == UNASSIGNED
+    assert assigned_directory(Place((3, 1), (3,), 3), 1) == UNASSIGNED_DIRECTORY
 
 
 @pytest.fixture
@@ -70,8 +66,8 @@ def restart(cluster, *, with_new_disk):
 async def test_on_a_new_disk_it_is_lost_first_and_followed_once_the_metadata_has_it(cluster):
     restart(cluster, with_new_disk=True)
     await cluster.settle()
-    assert cluster.told == [(3, TOPIC_ID, 0, LOST)] and not is_followed(cluster)
-    cluster.change(directories=(OTHER, OTHER, LOST))
+    assert cluster.told == [(3, TOPIC_ID, 0, LOST_DIRECTORY)] and not is_followed(cluster)
+    cluster.change(directories=(OTHER, OTHER, LOST_DIRECTORY))
     await cluster.settle()
     assert cluster.told[1:] == [(3, TOPIC_ID, 0, NEW)] and not is_followed(cluster)
     assert cluster.nodes[3].partition().log.is_blank
@@ -104,12 +100,12 @@ async def test_it_is_told_of_what_nobody_leads_and_of_what_is_led_here(cluster, 
 async def test_what_nobody_leads_is_lost_with_its_disk(cluster):
     cluster.change(leader=-1)
     restart(cluster, with_new_disk=True)
-    cluster.change(directories=(OTHER, OTHER, LOST))
-    assert [told[3] for told in cluster.told] == [LOST, NEW]
+    cluster.change(directories=(OTHER, OTHER, LOST_DIRECTORY))
+    assert [told[3] for told in cluster.told] == [LOST_DIRECTORY, NEW]
 
 
 async def test_a_replica_that_the_metadata_calls_lost_is_followed_no_longer_by_a_new_leader(cluster):
-    cluster.change(directories=(OTHER, OTHER, LOST))
+    cluster.change(directories=(OTHER, OTHER, LOST_DIRECTORY))
     assert is_followed(cluster), "the leader is the same"
     assert cluster.told == [(3, TOPIC_ID, 0, OLD)]
     cluster.elect(2, (2, 1))
@@ -127,7 +123,7 @@ async def test_of_several_directories_the_one_in_use_is_told_and_the_assigned_on
     assert set(cluster.told) == {(1, TOPIC_ID, 0, OLD), (3, TOPIC_ID, 0, OLD)}
     cluster.told.clear()
     cluster.create("u", replicas=(1, 2))
-    cluster.change("u", directories=(NEW, UNASSIGNED))
+    cluster.change("u", directories=(NEW, UNASSIGNED_DIRECTORY))
     found = cluster.nodes[1].replicas.find("u", 0)
     assert not isinstance(found, ErrorCode) and found.log.home.path == "e"
     assert not cluster.told

@@ -4,7 +4,7 @@ import pytest
 from tests.unit.node.partition.cluster import Place, Topic
 
 from odradek.node.config.identity import format_uuid
-from odradek.node.partition.directories import LOST, UNASSIGNED
+from odradek.node.controller.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY
 from odradek.node.partition.missing_logs import FILE_NAME, KnownLog, LogNotes, compare, refuse_to_hide
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.storage.memory_disk import MemoryDisk
@@ -18,7 +18,7 @@ def missing(topic, noted):
 
 
 def test_without_notes_the_directories_of_the_metadata_count():
-    where = [(OLD,), (OLD,), (HERE,), (LOST,), (UNASSIGNED,), ()]
+    where = [(OLD,), (OLD,), (HERE,), (LOST_DIRECTORY,), (UNASSIGNED_DIRECTORY,), ()]
     mine = [Place((3,), (3,), 3, directories=directories) for directories in where]
     shared = Place((1, 3), (1, 3), 1, directories=(OLD, OLD))
     topic = Topic("t", TOPIC_ID, (*mine, shared, Place((1,), (1,), 1, directories=(OLD,))))
@@ -30,7 +30,7 @@ def test_without_notes_the_directories_of_the_metadata_count():
 
 
 def test_with_notes_a_log_was_written_only_if_it_was_noted():
-    topic = Topic("t", TOPIC_ID, (OF_THIS_NODE, Place((3,), (3,), 3, directories=(UNASSIGNED,))))
+    topic = Topic("t", TOPIC_ID, (OF_THIS_NODE, Place((3,), (3,), 3, directories=(UNASSIGNED_DIRECTORY,))))
     noted = {"t-1": KnownLog("t-1", TOPIC_ID, OLD)}  # the metadata had not heard of it
     assert missing(topic, noted) == [KnownLog("t-1", TOPIC_ID, OLD, is_only=True)]
     assert not missing(topic, {"t-1": KnownLog("t-1", b"another topic id", OLD)}), "the topic was made again"
