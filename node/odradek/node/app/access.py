@@ -23,7 +23,7 @@ from odradek.node.app.context import RequestContext
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.acls import CLUSTER_NAME
 from odradek.node.controller.image import MetadataImage
-from odradek.node.controller.topics import INTERNAL_TOPIC_IDS
+from odradek.node.controller.topic_names import INTERNAL_TOPIC_IDS
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode

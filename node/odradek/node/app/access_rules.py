@@ -15,7 +15,7 @@ from odradek.node.app.access_check import Check, Clause, Refusal, afterwards, ea
 from odradek.node.app.api import Api, Resource
 from odradek.node.app.api import Operation as Op
 from odradek.node.controller.image import ResourceType
-from odradek.node.controller.topics import INTERNAL_TOPIC_IDS
+from odradek.node.controller.topic_names import INTERNAL_TOPIC_IDS
 from odradek.proto.kafka.api import ApiKey as Key
 from odradek.proto.kafka.api import response_class
 from odradek.proto.kafka.errors import ErrorCode

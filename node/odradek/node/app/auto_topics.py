@@ -17,7 +17,7 @@ from odradek.node.app.calls import Calls, NoAnswerError, after
 from odradek.node.app.context import RequestContext
 from odradek.node.config import NodeConfig
 from odradek.node.controller.operations import TIMEOUT_MS
-from odradek.node.controller.topics import INTERNAL_TOPIC_IDS
+from odradek.node.controller.topic_names import INTERNAL_TOPIC_IDS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 from odradek.storage.repeats import Repeats

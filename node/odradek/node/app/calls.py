@@ -35,7 +35,7 @@ from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.features import DATA_VERSION
 from odradek.node.controller.operations import ControllerError, not_controller
-from odradek.node.controller.topics import CONSUMER_OFFSETS
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.peer import CLIENT_ID, PeerNotReachedError, Peers, decode_response

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from odradek.node.app.fronts import front_of
 from odradek.node.controller.image import MetadataImage, PartitionImage, TopicImage
-from odradek.node.controller.topics import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS, TRANSACTION_STATE
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS, TRANSACTION_STATE
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.coordinator.transaction.shard import TransactionShard

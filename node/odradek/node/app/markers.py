@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.app.calls import CATCH_UP_S, Calls, NoAnswerError, after
 from odradek.node.controller.image import EMPTY_IMAGE
-from odradek.node.controller.topics import CONSUMER_OFFSETS
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.coordinator.transaction.shard import TransactionShard
 from odradek.node.coordinator.transaction.states import State, Transaction

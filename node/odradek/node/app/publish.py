@@ -36,7 +36,7 @@ from odradek.node.app.own_requests import PARTITIONS_MAX
 from odradek.node.app.transactions import Transaction
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.image import TopicImage
-from odradek.node.controller.topics import INTERNAL_TOPIC_IDS, name_error
+from odradek.node.controller.topic_names import INTERNAL_TOPIC_IDS, name_error
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse

@@ -11,7 +11,6 @@ Source: Kafka 4.3 ControllerApis and ReplicationControlManager, observed from ou
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -37,21 +36,15 @@ from odradek.node.controller.metadata_records import (
     runs_of,
 )
 from odradek.node.controller.placement import Load, PlacementError, place_replicas
+from odradek.node.controller.topic_names import (
+    INTERNAL_TOPIC_IDS,
+    METADATA_LOG_NAME,
+    name_error,
+)
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.slices import Steps, collect
 
-TOPIC_NAME_LENGTH_MAX: Final = 249
 PARTITIONS_PER_REQUEST_MAX: Final = 10_000
-METADATA_LOG_NAME: Final = "__cluster_metadata"
-CONSUMER_OFFSETS: Final = "__consumer_offsets"
-TRANSACTION_STATE: Final = "__transaction_state"
-INTERNAL_TOPIC_IDS: Final = {
-    CONSUMER_OFFSETS: b"odradek.offsets.",
-    TRANSACTION_STATE: b"odradek.txn.stat",
-}
-"""These topics are in no image: see `app/internal_topics`."""
-
-_LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
 
 Assignments = Sequence[tuple[int, Sequence[int]]]
 """(partition index, broker ids) pairs in the order of the request."""
@@ -109,19 +102,6 @@ class _Refused(Exception):
         self.error = error
         self.message = message
         super().__init__(message)
-
-
-def name_error(name: str) -> str | None:
-    """What is wrong with a topic name, as a sentence; None for a legal one."""
-    if not name:
-        return "a topic name must not be empty"
-    if name in (".", ".."):
-        return f"a topic cannot be named '{name}'"
-    if len(name) > TOPIC_NAME_LENGTH_MAX:
-        return f"a topic name has at most {TOPIC_NAME_LENGTH_MAX} characters, this one has {len(name)}"
-    if not _LEGAL_NAME.fullmatch(name):
-        return f"topic name '{name}' has characters other than ASCII letters, digits, '.', '_' and '-'"
-    return None
 
 
 def create_topics(

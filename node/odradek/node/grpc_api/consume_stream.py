@@ -14,7 +14,7 @@ from odradek.node.app.consume.consumer import Consumer
 from odradek.node.app.consume.exactly_once import TRANSACTION_TIMEOUT_MS, Transact
 from odradek.node.app.consume.subscription import EARLIEST, LATEST, ConsumeError, Position, Subscription
 from odradek.node.app.publish import PublishCommand
-from odradek.node.controller.topics import name_error
+from odradek.node.controller.topic_names import name_error
 from odradek.node.grpc_api.arguments import (
     RECORDS_MAX,
     chosen,

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from odradek.node.app.own_requests import PARTITIONS_MAX, drained, fetch_within_limit, work_on
 from odradek.node.app.publish import INTERNAL_TOPIC
-from odradek.node.controller.topics import name_error
+from odradek.node.controller.topic_names import name_error
 from odradek.node.grpc_api.arguments import chosen, short_id, some
 from odradek.node.grpc_api.log_messages import ProduceBatches, encode_fetched
 from odradek.node.grpc_api.methods import RESPONSE_COPIES, Call

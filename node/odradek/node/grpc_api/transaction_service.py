@@ -13,7 +13,7 @@ from typing import Any, Final
 from odradek.node.app.fronts import front_of
 from odradek.node.app.own_requests import drained
 from odradek.node.app.transactions import Member, TransactionCalls, TransactionError
-from odradek.node.controller.topics import CONSUMER_OFFSETS
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS
 from odradek.node.coordinator.transaction.states import State
 from odradek.node.grpc_api.arguments import chosen, put_transaction, required, short_id, some, transaction_of
 from odradek.node.grpc_api.group_service import LIST_TIMEOUT_S

@@ -17,7 +17,7 @@ from odradek.node.config.node_config import ConfigSource, NodeConfig
 from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation, ConfigOutcome
 from odradek.node.controller.image import Configs, ResourceType
 from odradek.node.controller.resource_definitions import client_metrics_definitions, group_configs
-from odradek.node.controller.topics import name_error
+from odradek.node.controller.topic_names import name_error
 from odradek.node.security import findings
 from odradek.node.services import Services
 from odradek.proto import slices

@@ -12,7 +12,7 @@ from typing import Any, Final
 from odradek.node.app.api import Resource
 from odradek.node.app.context import RequestContext
 from odradek.node.app.fronts import front_of
-from odradek.node.controller.topics import CONSUMER_OFFSETS, TRANSACTION_STATE
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS, TRANSACTION_STATE
 from odradek.node.coordinator.group import commands
 from odradek.node.coordinator.group.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
 from odradek.node.coordinator.group.shard import GroupShard

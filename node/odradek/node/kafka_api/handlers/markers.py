@@ -11,7 +11,7 @@ import contextlib
 from typing import Final
 
 from odradek.node.app.context import RequestContext
-from odradek.node.controller.topics import CONSUMER_OFFSETS
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS
 from odradek.node.coordinator.group.group_records import OffsetMarkerRecord
 from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.partition.partition import Partition

@@ -14,7 +14,7 @@ from odradek.node.app.api import Resource
 from odradek.node.app.auto_topics import INTERNAL_TOPICS
 from odradek.node.app.context import RequestContext
 from odradek.node.controller.image import BrokerImage, PartitionImage, TopicImage
-from odradek.node.controller.topics import name_error
+from odradek.node.controller.topic_names import name_error
 from odradek.node.services import Services
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 
 from odradek.node.app.context import RequestContext
 from odradek.node.app.verification import RETRY, verify
-from odradek.node.controller.topics import CONSUMER_OFFSETS
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS
 from odradek.node.coordinator.group.commands import (
     CommitOffsets,
     CommitResult,

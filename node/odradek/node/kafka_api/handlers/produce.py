@@ -19,7 +19,7 @@ from odradek.node.app.api import CloseConnection, Operation, Outcome, Resource
 from odradek.node.app.context import RequestContext
 from odradek.node.app.produce import ATTRIBUTES_AT, VALID_ACKS, Records
 from odradek.node.app.verification import Verified, is_open, verify
-from odradek.node.controller.topics import CONSUMER_OFFSETS
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS
 from odradek.node.coordinator.transaction.states import NO_PARTITIONS, NO_PRODUCER, Partitions, Producer
 from odradek.node.kafka_api.leader_hints import add_leader_hint
 from odradek.node.kafka_api.replies import Lane, Reply, SessionRoute

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from odradek.node.app.context import RequestContext
-from odradek.node.controller.topics import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
+from odradek.node.controller.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.coordinator.transaction.shard import Answer, TransactionShard
 from odradek.node.coordinator.transaction.states import UNKNOWN, Delay, Event, Producer, Request, State
