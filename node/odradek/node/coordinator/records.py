@@ -6,8 +6,8 @@ An entry is a sequence of records that take effect together:
 
 The type is the `key` of the record's class. The body is written by the same codec as Kafka's messages, so a field
 that comes later is a new version, or a tagged field of this one. A new type or version is written only at a level of
-a feature that every node supports (`controller/features`). Types 5 to 8 need level 3 of `odradek.data.version`: the first
-of them follows an InitProducerId, which checks the level.
+a feature that every node supports (`controller/features`). Types 5 to 8 need level 3 of `odradek.data.version`: the
+first of them follows an InitProducerId, which checks the level.
 """
 
 from __future__ import annotations
