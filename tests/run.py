@@ -29,7 +29,7 @@ INTERRUPTED, NO_TESTS = 2, 5
 
 REAL_PROCESSES = ["tests/compat", "tests/docs", "tests/languages"]
 #: The longest tests first: the end of this part is then made of short ones.
-COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scripts", "tests/arch"]
+COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios", "tests/arch"]
 JEPSEN = ["tests/jepsen"]
 ALL_OTHERS = ["tests", *(f"--ignore={folder}" for folder in REAL_PROCESSES + COMPUTING + JEPSEN)]
 BY_FILE = ["-n", "2", "--dist", "loadfile", "--no-loadscope-reorder"]
@@ -37,7 +37,7 @@ BY_TEST = ["-n", "auto", "--maxprocesses", "7", "--dist", "worksteal"]
 
 
 class Part(NamedTuple):
-    """One call of pytest. Each worker has a slice of the ports, from `first_slice` on (tests/compat/servers)."""
+    """One call of pytest. Each worker has a slice of the ports, from `first_slice` on (tests/support/servers)."""
 
     name: str
     arguments: list[str]

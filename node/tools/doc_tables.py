@@ -10,9 +10,9 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from odradek.node.api.kafka.handlers.groups import unsupported
+from odradek.node.api.kafka.table import TABLE
 from odradek.node.config.definitions import broker_definition, broker_names
-from odradek.node.kafka_api.handlers.groups import unsupported
-from odradek.node.kafka_api.table import TABLE
 from odradek.proto.kafka.api import request_class
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"

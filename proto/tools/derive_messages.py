@@ -104,7 +104,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "EnvelopeResponse": [
         {"name": "InflatedBytes", "type": "int32", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},
     ],
-    # The numbers of transactions: see `coordinator/transaction/states` in the node.
+    # The numbers of transactions: see `transactions/states` in the node.
     "AddPartitionsToTxnRequest": [
         {"name": "IncludeNumbers", "type": "bool", "versions": "4+", "taggedVersions": "4+", "tag": 10_000},
     ],
@@ -114,7 +114,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "WriteTxnMarkersRequest": [
         {"name": "AreNumbered", "type": "bool", "versions": "1+", "taggedVersions": "1+", "tag": 10_000},
     ],
-    # For a follower that gets records from below it: the fields of `storage/purge_point`.
+    # For a follower that gets records from below it: the fields of `storage/log/purge_point`.
     "FetchResponse.PartitionData": [
         {"name": "PurgePoint", "type": "[]int64", "versions": "12+", "taggedVersions": "12+", "tag": 10_000},
     ],

@@ -15,9 +15,9 @@ from tests.apis.grpc_api import GrpcApi, GrpcCarrier
 from tests.apis.kafka_api import KafkaApi
 from tests.apis.streams import GrpcWire, eventually, frequent_heartbeats  # noqa: F401
 
-from odradek.node.broker import Broker
 from odradek.node.config import load_config
-from odradek.node.services import Services
+from odradek.node.node import Services
+from odradek.node.server.server import Broker
 
 #: Short waits, so that a rebalance is noticed at once and no test waits for a clock.
 SETTINGS = (

@@ -20,7 +20,7 @@ from tests.apis.api import (
     Written,
 )
 
-from odradek.node.grpc_api.refusal import DETAILS_KEY
+from odradek.node.api.grpc.refusal import DETAILS_KEY
 from odradek.v1 import config_service_pb2 as configs_pb
 from odradek.v1 import group_service_pb2 as groups_pb
 from odradek.v1 import log_service_pb2 as log_pb

@@ -18,7 +18,8 @@ from tests.apis.api import (
     Written,
 )
 
-from odradek.node.coordinator.group.consumer_protocol import decode_assignment
+from odradek.common.slices import finish
+from odradek.node.groups.classic.consumer_protocol import decode_assignment
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
@@ -31,7 +32,6 @@ from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataRespo
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.messages.transactions import InitProducerIdRequest, InitProducerIdResponse
 from odradek.proto.kafka.schema import Message
-from odradek.proto.slices import finish
 
 R = TypeVar("R", bound=Message)
 TIMEOUT_S = 20

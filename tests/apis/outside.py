@@ -8,9 +8,9 @@ import sys
 
 import uvloop
 
-from odradek.node.broker import Broker
 from odradek.node.config import load_config
 from odradek.node.runtime.garbage import GarbageCollector
+from odradek.node.server.server import Broker
 
 
 async def main(data: str, *settings: str) -> None:

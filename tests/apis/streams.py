@@ -15,7 +15,7 @@ import pytest
 from tests.apis.api import Api, TopicPartition, batch_of, values
 from tests.apis.grpc_api import GrpcCarrier, Refused
 
-from odradek.node.app.consume import membership
+from odradek.node.gateway.consume import membership
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from tests.apis.api import Api, batch_of, values
 from tests.apis.conftest import NewTopic, NodeInside
 from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset, eventually
-from tests.garbage import left_in_cycles
+from tests.support.garbage import left_in_cycles
 
 SIZE = 500_000
 ROUNDS = 20

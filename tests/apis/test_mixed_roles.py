@@ -11,11 +11,11 @@ from dataclasses import replace
 from itertools import count
 
 import pytest
-from tests.compat.servers import HOST, quiet_ports
-from tests.unit.node.grpc_api import test_permissions as grpc
-from tests.unit.node.grpc_api.cluster import until
-from tests.unit.node.kafka_api.handlers.conftest import CONTEXT
-from tests.unit.node.kafka_api.handlers.permissions import (
+from tests.support.servers import HOST, quiet_ports
+from tests.unit.node.api.grpc import test_permissions as grpc
+from tests.unit.node.api.grpc.cluster import until
+from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
+from tests.unit.node.api.kafka.handlers.permissions import (
     AUTHORIZER,
     NODE,
     OFFSETS_BY_ID,
@@ -25,20 +25,20 @@ from tests.unit.node.kafka_api.handlers.permissions import (
     in_version,
 )
 
-from odradek.node.app.api import EncodedResponse, settled
-from odradek.node.app.fronts import BATCHES
-from odradek.node.broker import Broker
+from odradek.common.slices import finish
+from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import NodeConfig
-from odradek.node.controller import acls
 from odradek.node.controller.topics import NewTopic
-from odradek.node.interbroker import shard_leaders
-from odradek.node.kafka_api.table import TABLE
 from odradek.node.net.peer import decode_response
 from odradek.node.ports import system_ports
+from odradek.node.quorum import shard_leaders
+from odradek.node.requests.api import EncodedResponse, settled
+from odradek.node.requests.coordinator_proxy import BATCHES
+from odradek.node.security.authorization import acls
+from odradek.node.server.server import Broker
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
 
 APIS = {api.key.name: api for api in TABLE}

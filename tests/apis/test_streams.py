@@ -13,7 +13,7 @@ from tests.apis.api import Api
 from tests.apis.conftest import NewTopic, NodeInside
 from tests.apis.streams import GrpcWire, StreamReader, assign, eventually, is_empty, send, subscribe
 
-from odradek.node.app.consume import service
+from odradek.node.gateway.consume import service
 from odradek.v1 import record_service_pb2 as pb
 
 OpenWire = Callable[..., GrpcWire]

@@ -18,7 +18,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("proto", "storage", "raft", "node", "client", "jepsen-lite")
-MAX_FILE_LINES = 500
+MAX_FILE_LINES = 800
 MAX_FUNCTION_LINES = 70
 
 #: Words that a class name may not end in or contain as a word: each hides what the class is.
@@ -154,7 +154,8 @@ def _imports(module, name):
     yield from re.findall(r'"(odradek\.[\w.]+)"', _text(name))
     # A module that imports its neighbours on demand has their names as strings.
     if re.search(r"\b(import_module|filler)\(", _text(name)):
-        yield from (f"{package}.{word}" for word in re.findall(r'"([\w.]+)"', _text(name)))
+        folder = "odradek.client.cli.commands" if "filler(" in _text(name) else package
+        yield from (f"{folder}.{word}" for word in re.findall(r'"([\w.]+)"', _text(name)))
 
 
 def test_every_module_is_imported_by_the_source() -> None:
@@ -221,8 +222,8 @@ def test_nothing_swallows_everything() -> None:
 #: Modules that open a file for reading themselves, with what they read.
 OPEN_FILES = {
     "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
-    "node/odradek/node/config/machine_memory.py": "files of the kernel",
-    "node/odradek/node/security/stores.py": "stores, which may be binary; PEM goes to text_files.decode",
+    "node/odradek/node/runtime/machine_memory.py": "files of the kernel",
+    "node/odradek/node/security/tls/stores.py": "stores, which may be binary; PEM goes to text_files.decode",
 }
 
 

@@ -16,23 +16,23 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random
 
-from tests.compat import wire
-from tests.compat.clusters import make_topic, until
-from tests.compat.compacted import configure
-from tests.compat.servers import Odradek, Server
+from tests.support import wire
+from tests.support.clusters import make_topic, until
+from tests.support.compacted import configure
+from tests.support.servers import Odradek, Server
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.compression import CODEC_NAMES
 from odradek.proto.kafka.record_batch import build_new_batch
-from odradek.proto.slices import finish
-from odradek.storage.chores import do_now
-from odradek.storage.cleaner_checkpoint import read_cleaned
-from odradek.storage.compaction import Compaction
-from odradek.storage.compaction_plan import plan_compaction
-from odradek.storage.flusher import SteppedFlusher
+from odradek.storage.compaction.compaction import Compaction
+from odradek.storage.compaction.plan import plan_compaction
+from odradek.storage.disk.flusher import SteppedFlusher
+from odradek.storage.disk.maintenance_steps import do_now
+from odradek.storage.disk.os_disk import OsDisk
+from odradek.storage.log.cleaner_checkpoint import read_cleaned
+from odradek.storage.log.upkeep import roll
 from odradek.storage.log_config import LogConfig
-from odradek.storage.log_dirs import LogDirs
-from odradek.storage.os_disk import OsDisk
-from odradek.storage.upkeep import roll
+from odradek.storage.manager.log_dirs import LogDirs
 
 #: Bytes of key and value, records in a batch, codec.
 CASES = [

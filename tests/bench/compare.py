@@ -13,8 +13,8 @@ from pathlib import Path
 
 from tests.bench.run import say
 from tests.bench.tools import Tools
-from tests.compat.clusters import Cluster, OdradekFromFile
-from tests.compat.places import CACHE
+from tests.support.clusters import Cluster, OdradekFromFile
+from tests.support.places import CACHE
 
 PARTITIONS = 6
 CONNECTIONS = 50

@@ -10,11 +10,11 @@ from collections import defaultdict
 from tests.bench import machine, report
 from tests.bench.growth_scenarios import SCENARIOS, Run
 from tests.bench.run import say
-from tests.compat.clusters import Cluster, OdradekFromFile
-from tests.compat.places import CACHE
-from tests.compat.servers import ApacheKafka
+from tests.support.clusters import Cluster, OdradekFromFile
+from tests.support.places import CACHE
+from tests.support.servers import ApacheKafka
 
-from odradek.storage.descriptors import raise_limit
+from odradek.storage.disk.descriptors import raise_limit
 
 FOLDER = CACHE / "bench-growth"
 COLUMNS = {

@@ -9,16 +9,16 @@ import statistics
 import time
 
 from tests.bench.bystander import TOPIC, Bystander
-from tests.compat import wire
-from tests.compat.clusters import until
-from tests.compat.servers import HOST
-from tests.property.kafka_messages import build
+from tests.support import wire
+from tests.support.clusters import until
+from tests.support.kafka_messages import build
+from tests.support.servers import HOST
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.error_responses import with_errors
 from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
-from odradek.proto.slices import finish
 
 PATIENCE_S = 900
 AFTERMATH_S = 0.5

@@ -21,9 +21,9 @@ from pathlib import Path
 
 import uvloop
 
-from odradek.node.broker import Broker
 from odradek.node.config import load_config
 from odradek.node.net.connection import Connection
+from odradek.node.server.server import Broker
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame

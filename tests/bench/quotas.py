@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from tests.bench import bystander, machine, report
 from tests.bench.run import say
-from tests.compat import wire
 from tests.compat.conftest import create_topic
-from tests.compat.places import CACHE
-from tests.compat.quotas import set_quota
-from tests.compat.servers import HOST, ApacheKafka, Odradek, Server
+from tests.support import wire
+from tests.support.places import CACHE
+from tests.support.quotas import set_quota
+from tests.support.servers import HOST, ApacheKafka, Odradek, Server
 
 FOLDER = CACHE / "bench-quotas"
 OFFENDER = "offender"

@@ -13,8 +13,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from tests.bench.tools import ToolFailed, Tools
-from tests.compat import wire
-from tests.compat.servers import HOST, Server
+from tests.support import wire
+from tests.support.servers import HOST, Server
 
 Values = dict[str, float]
 TOPIC, PARTITIONS = "bench", 6

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.compat import wire
-from tests.compat.clusters import Cluster, OdradekFromFile
-from tests.compat.servers import ApacheKafka, Flavour, Odradek, Server
+from tests.support import wire
+from tests.support.clusters import Cluster, OdradekFromFile
+from tests.support.servers import ApacheKafka, Flavour, Odradek, Server
 from xdist.scheduler import LoadFileScheduling
 
 PROPERTIES = {

@@ -8,14 +8,19 @@ from functools import partial
 from tests.fuzz.inputs import Requests, bomb, changed_batch, new_batch, old_message
 from tests.sim.clocks import EPOCH_MS
 
+from odradek.common.slices import finish
 from odradek.proto.kafka import record_batch as rb
 from odradek.proto.kafka.api import APIS, request_class, response_class
 from odradek.proto.kafka.codec import DecodeError, decode, decode_steps, encode_to_bytes
 from odradek.proto.kafka.headers import decode_request_header
-from odradek.proto.slices import finish
-from odradek.storage.batch_validator import Validated, ValidatedReplica, validate, validate_follower
 from odradek.storage.log_config import LogConfig
-from odradek.storage.single_record import accept_single_record
+from odradek.storage.validation.batch_validator import (
+    Validated,
+    ValidatedReplica,
+    validate,
+    validate_follower,
+)
+from odradek.storage.validation.single_record import accept_single_record
 
 
 class Target:

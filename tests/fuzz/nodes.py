@@ -13,20 +13,20 @@ from zlib import crc32
 
 from tests.fuzz.formats import Target
 from tests.fuzz.inputs import TOPICS, Requests, frame_of
-from tests.property.kafka_messages import build
 from tests.sim.clocks import EPOCH_MS
 from tests.sim.cluster import CLIENT_PORT, RAFT_PORT, Cluster
 from tests.sim.journal import Journal
 from tests.sim.loop import SECOND_US, HostLoop, Scheduler
 from tests.sim.network import Network
+from tests.support.kafka_messages import build
 
-from odradek.node.kafka_api.table import TABLE
+from odradek.common.slices import finish
+from odradek.node.api.kafka.table import TABLE
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.error_responses import with_errors
 from odradek.proto.kafka.headers import decode_response_header
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, Record, build_batch
-from odradek.proto.slices import finish
 
 NEXT = b"\xfeNEXT\xfe"
 _ANSWER_S = 0.2

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from tests.fuzz.nodes import NEXT, OneNode, request
 from tests.sim.clocks import EPOCH_MS
 
-from odradek.node.security.sasl import SERVED, Login, LoginError
+from odradek.node.security.authentication.sasl import SERVED, Login, LoginError
 from odradek.proto.kafka.api import ApiKey
 
 LISTENER = "PLAINTEXT"

@@ -50,7 +50,7 @@ def test_atheris_sees_the_generated_decoders(tmp_path):
 
 def test_an_exception_in_a_handler_is_reported_and_can_be_replayed(tmp_path):
     before = (
-        "from odradek.node.kafka_api.handlers import partitions; partitions.list_offsets = lambda *_: 1 / 0"
+        "from odradek.node.api.kafka.handlers import partitions; partitions.list_offsets = lambda *_: 1 / 0"
     )
     for arguments in ("--blind", "--runs", 0), ("--replay", tmp_path / "node-seed-1.hex"):
         done = fuzz(tmp_path, "node", *arguments, before=before)

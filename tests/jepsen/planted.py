@@ -17,31 +17,32 @@ from tests.sim import mutants as simulated
 from tests.sim.cluster import Patches, everywhere
 
 from odradek.node import cli
-from odradek.node.app import named_producers
-from odradek.node.app.access import Access
-from odradek.node.app.api import Operation
-from odradek.node.app.fetch import Fetch
-from odradek.node.app.fetch_reader import FetchReader
-from odradek.node.app.markers import Markers
-from odradek.node.app.produce import Produces
+from odradek.node.cluster.lease import Lease
 from odradek.node.controller import topics
-from odradek.node.coordinator.group.shard import GroupShard
 from odradek.node.coordinator.runtime import CoordinatorRuntime
-from odradek.node.coordinator.transaction.shard import TransactionShard
-from odradek.node.coordinator.transaction.states import NO_PRODUCER, State
-from odradek.node.interbroker.lease import Lease
+from odradek.node.dataplane.fetch import Fetch
+from odradek.node.dataplane.fetch_reader import FetchReader
+from odradek.node.dataplane.produce import Produces
+from odradek.node.gateway import named_producers
+from odradek.node.groups.shard import GroupShard
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
+from odradek.node.requests.api import Operation
 from odradek.node.runtime.deferred import Deferred
+from odradek.node.security.authorization.access import Access
+from odradek.node.transactions.markers import Markers
+from odradek.node.transactions.shard import TransactionShard
+from odradek.node.transactions.states import NO_PRODUCER, State
 from odradek.proto.kafka import record_batch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
-from odradek.storage import batch_validator, damage, recovery
-from odradek.storage.compaction_loop import KeyMap
-from odradek.storage.disk import DiskError
-from odradek.storage.os_disk import OsFile
-from odradek.storage.region import Region
-from odradek.storage.ring_flusher import RingFlusher
+from odradek.storage.compaction.loop import KeyMap
+from odradek.storage.disk.os_disk import OsFile
+from odradek.storage.disk.port import DiskError
+from odradek.storage.disk.ring_flusher import RingFlusher
+from odradek.storage.log import damage, recovery
+from odradek.storage.log.region import Region
+from odradek.storage.validation import batch_validator
 
 _NOTHING = -1  # a descriptor with nothing behind it to sync
 Plant = Callable[[Patches], None]

@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.compat import confluent, wire
 from tests.compat.conftest import PROPERTIES
-from tests.compat.servers import HOST, Odradek, Server, quiet_ports
 from tests.languages.programs import PYTHON, Programs, build_in
 from tests.languages.running import Running, Seen, acknowledged, seen
+from tests.support import confluent, wire
+from tests.support.servers import HOST, Odradek, Server, quiet_ports
 
 COUNT = 250
 NOBODY = f"{HOST}:1"

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from random import Random
 from typing import NamedTuple
 
-from odradek.raft.wal_format import CONTINUED, ENTRIES, HEADER_SIZE, Frame, decode_entries, decode_frame
-from odradek.storage.memory_disk import MemoryDisk
+from odradek.raft.store.wal_format import CONTINUED, ENTRIES, HEADER_SIZE, Frame, decode_entries, decode_frame
+from odradek.storage.disk.memory_disk import MemoryDisk
 
 PARTS = ("write", "header", "replaced end", "newest file", "snapshot")
 

@@ -18,11 +18,11 @@ from odradek.raft.core.messages import Message, SnapshotChunk
 from odradek.raft.core.raft import Raft
 from odradek.raft.core.ready import InstalledSnapshot, Ready
 from odradek.raft.core.types import CONFIGURATION, NO_NODE, Entry, HardState, SnapshotMeta
-from odradek.raft.snapshot_store import SnapshotStore
-from odradek.raft.wal import Wal
-from odradek.storage.disk import DiskFullError
-from odradek.storage.flusher import SteppedFlusher
-from odradek.storage.memory_disk import MemoryDisk
+from odradek.raft.store.snapshot_store import SnapshotStore
+from odradek.raft.store.wal import Wal
+from odradek.storage.disk.flusher import SteppedFlusher
+from odradek.storage.disk.memory_disk import MemoryDisk
+from odradek.storage.disk.port import DiskFullError
 
 if TYPE_CHECKING:
     from tests.property.raft_world import World

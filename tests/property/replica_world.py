@@ -13,10 +13,10 @@ from random import Random
 
 from odradek.node.partition.isr import IsrAnswer, IsrOutcome, IsrProposal
 from odradek.node.partition.replica import Replica
-from odradek.node.partition.truncation import truncation_offset
+from odradek.node.replication.follower.truncation import truncation_offset
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.leader_epoch_cache import EpochEndOffset, LeaderEpochCache
-from odradek.storage.partition_offsets import PartitionOffsets
+from odradek.storage.log.leader_epoch_cache import EpochEndOffset, LeaderEpochCache
+from odradek.storage.log.partition_offsets import PartitionOffsets
 
 LAG_MS = 50
 NODES = (1, 2, 3)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from tests.property.kafka_messages import all_versions, every_message, messages
+from tests.support.kafka_messages import all_versions, every_message, messages
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.codec import decode_exactly, decode_steps, encode, encode_steps, encode_to_bytes
 from odradek.proto.kafka.schema import Message
-from odradek.proto.slices import finish
 
 
 @pytest.mark.parametrize("cls", every_message(), ids=lambda cls: cls.__name__)

@@ -18,11 +18,11 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
-from tests.scripts.group.interpreter import subscription
-from tests.scripts.group.world import World
+from tests.scenarios.group.interpreter import subscription
+from tests.support.group_world import World
 
 from odradek.node.coordinator.config import GroupConfig
-from odradek.node.coordinator.group.commands import (
+from odradek.node.groups.commands import (
     CommitOffsets,
     DeleteGroup,
     DeleteOffsets,
@@ -36,7 +36,7 @@ from odradek.node.coordinator.group.commands import (
     SyncGroup,
     SyncResult,
 )
-from odradek.node.coordinator.group.shard import GroupShard
+from odradek.node.groups.shard import GroupShard
 from odradek.proto.kafka.errors import ErrorCode
 
 GROUPS = st.sampled_from(["g", "g", "g", "h"])

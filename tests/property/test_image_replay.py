@@ -11,20 +11,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from tests.unit.node.controller.image_world import encode_records
+from tests.support.image_world import encode_records
 
+from odradek.common.slices import finish
 from odradek.node.config import NodeConfig
 from odradek.node.controller import brokers, configs, producer_ids, topics
 from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
-from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.elections import TopicRules
-from odradek.node.controller.image import BrokerImage, MetadataImage, ResourceType
-from odradek.node.controller.metadata_records import Record
-from odradek.node.controller.persistent_map import PersistentMap
 from odradek.node.controller.state import MetadataState
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import BrokerImage, MetadataImage, ResourceType
+from odradek.node.metadata.persistent_map import PersistentMap
+from odradek.node.metadata.records import Record
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 NAMES = st.sampled_from(["a", "b", "a.b", "a_b", "c", "c.c", "bad name", ""])
 EFFECTIVE = EffectiveConfigs(NodeConfig())
@@ -163,7 +163,7 @@ test_metadata = pytest.mark.filterwarnings("default")(Metadata.TestCase)
 KEYS = st.integers(0, 60).map(lambda number: f"k{number}")
 
 
-@patch("odradek.node.controller.persistent_map._LEAF_ENTRIES_MAX", 1)
+@patch("odradek.node.metadata.persistent_map._LEAF_ENTRIES_MAX", 1)
 @given(st.lists(st.dictionaries(KEYS, st.none() | st.integers(1, 9), max_size=40), max_size=8))
 def test_a_persistent_map_is_a_dict_that_keeps_its_past(changes: list[dict[str, int | None]]) -> None:
     model: dict[str, int] = {}

@@ -9,7 +9,7 @@ from itertools import count, islice
 from random import Random
 
 import pytest
-from tests.unit.storage.compacting import (
+from tests.support.compacting import (
     COMPACT,
     RETENTION_MS,
     begin,
@@ -21,10 +21,10 @@ from tests.unit.storage.compacting import (
     seal,
     table,
 )
-from tests.unit.storage.kit import NOW_MS, Storage, end_txn, produce
+from tests.support.storage_kit import NOW_MS, Storage, end_txn, produce
 
 from odradek.proto.kafka.record_batch import Record
-from odradek.storage.chores import do_now
+from odradek.storage.disk.maintenance_steps import do_now
 
 
 class Node:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from tests.unit.storage.kit import NOW_MS, Storage, batch
+from tests.support.storage_kit import NOW_MS, Storage, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers
-from odradek.storage.disk import DiskError
-from odradek.storage.log import PartitionLog
+from odradek.storage.disk.port import DiskError
+from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 
 CONFIG = LogConfig(segment_bytes=400, index_interval_bytes=100, retention_bytes=900, file_delete_delay_ms=10)

@@ -13,15 +13,15 @@ from random import Random
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from tests.unit.storage.kit import NOW_MS, Storage, batch
+from tests.support.storage_kit import NOW_MS, Storage, batch
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers, iter_records, stamp
-from odradek.proto.slices import finish
-from odradek.storage.chores import do_now
-from odradek.storage.log import PartitionLog
+from odradek.storage.disk.maintenance_steps import do_now
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.timestamps import TimestampOffset, search_newest, search_timestamp
 from odradek.storage.log_config import LogConfig
-from odradek.storage.timestamps import TimestampOffset, search_newest, search_timestamp
 
 CONFIG = LogConfig(
     segment_bytes=1000, index_interval_bytes=120, retention_ms=10_000, file_delete_delay_ms=1000

@@ -9,9 +9,9 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from tests.unit.storage.kit import NOW_MS, Storage, batch, read_all
+from tests.support.storage_kit import NOW_MS, Storage, batch, read_all
 
-from odradek.storage.log import PartitionLog
+from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 
 CONFIG = LogConfig(segment_bytes=600, index_interval_bytes=100)

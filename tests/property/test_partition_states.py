@@ -14,20 +14,20 @@ import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
-from tests.unit.node.controller.image_world import ImageWorld, broker, directory, encode_records, shown
+from tests.support.image_world import ImageWorld, broker, directory, encode_records, shown
 
+from odradek.common.slices import finish
 from odradek.node.controller.balance import balance_leaders
 from odradek.node.controller.brokers import settle_heard, unregister_broker
 from odradek.node.controller.directories import AssignReplicas, DirectoryAssignment, assign_replicas
 from odradek.node.controller.elections import Electorate, elect_leaders, has_directory
 from odradek.node.controller.features import update_features
-from odradek.node.controller.image import LOST_DIRECTORY, MetadataImage, PartitionImage
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal, alter_partitions
 from odradek.node.controller.reassignment import alter_reassignments
 from odradek.node.controller.rule_changes import follow_rules
 from odradek.node.controller.state import MetadataState
+from odradek.node.metadata.image import LOST_DIRECTORY, MetadataImage, PartitionImage
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 BROKERS = st.integers(1, 4)
 NUMBERS = st.integers(0, 5)

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import CONTROL, MAX_SEQUENCE, TRANSACTIONAL, BatchHeader, EndTxnMarker
-from odradek.storage.producer_state import CompletedTxn, Duplicate, ProducerState
+from odradek.storage.producers.producer_state import CompletedTxn, Duplicate, ProducerState
 
 TIME = 1_700_000_000_000
 

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 from tests.property.raft_world import World
 
-from odradek.raft import wal, wal_format, wal_recovery
 from odradek.raft.core import (
     election,
     following,
@@ -23,7 +22,8 @@ from odradek.raft.core.membership import Membership, left
 from odradek.raft.core.messages import AppendAccepted, AppendRejected, AppendRequest, SnapshotChunk
 from odradek.raft.core.ready import Ready
 from odradek.raft.core.types import CONFIGURATION, NO_NODE, Entry, HardState
-from odradek.raft.wal_format import CONTINUED, Frame, Part
+from odradek.raft.store import wal, wal_format, wal_recovery
+from odradek.raft.store.wal_format import CONTINUED, Frame, Part
 
 # The rarest fault takes a minute to find on a quiet machine.
 pytestmark = pytest.mark.timeout(600)

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from odradek.common.slices import finish
 from odradek.proto.kafka import record_batch as rb
 from odradek.proto.kafka.compression import CompressionError, compress, decompress, decompress_prefix
 from odradek.proto.kafka.record_batch import (
@@ -20,10 +21,9 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.records import RecordError, read_records, scan_records, skip_records
-from odradek.proto.slices import finish
-from odradek.storage import record_checks
-from odradek.storage.batch_validator import Rejected, Validated, validate, validate_follower
 from odradek.storage.log_config import LogConfig
+from odradek.storage.validation import record_checks
+from odradek.storage.validation.batch_validator import Rejected, Validated, validate, validate_follower
 
 NOW = 1_700_000_000_000
 CONFIGS = [

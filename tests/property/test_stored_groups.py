@@ -3,17 +3,17 @@
 from random import Random
 
 import pytest
-from tests.scripts.group.world import restored
+from tests.support.group_world import restored
 
-from odradek.node.coordinator.group import stored
-from odradek.node.coordinator.group.group_records import (
+from odradek.node.groups import stored
+from odradek.node.groups.records import (
     GroupMetadataRecord,
     GroupTombstone,
     OffsetCommitRecord,
     OffsetTombstone,
     Record,
 )
-from odradek.node.coordinator.group.stored import StoredGroups, offset_tombstone
+from odradek.node.groups.stored import StoredGroups, offset_tombstone
 
 
 def any_record(random: Random, number: int) -> Record:

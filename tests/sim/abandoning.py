@@ -7,9 +7,9 @@ import asyncio
 from contextlib import suppress
 from itertools import count
 
-from tests.property.kafka_messages import build
 from tests.sim.client import Unanswered
 from tests.sim.transacting import TIMEOUT_MS, Broken, Requests
+from tests.support.kafka_messages import build
 
 from odradek.proto.kafka.api import ApiKey, request_class
 

@@ -18,7 +18,7 @@ from tests.sim.history import History, TopicPartition
 from tests.sim.verdict import Verdict
 
 from odradek.jepsen.history import Event
-from odradek.node.app.calls import PAUSE_MS_MIN
+from odradek.node.requests.router import PAUSE_MS_MIN
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.reassignment import (
     AlterPartitionReassignmentsRequest,

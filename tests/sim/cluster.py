@@ -1,8 +1,8 @@
 """Real brokers on simulated machines: started, stopped, killed, frozen, cut off from power, and started again.
 
 Decides what a node is given (`NodePorts`: disk, syncs, clock, chance, Raft's transport) and how it is configured. The
-node itself is `odradek.node.broker.Broker`, unchanged. A node that gives up (its disk failed, its configuration is
-refused) has ended; starting it again is the caller's business.
+node itself is `odradek.node.server.server.Broker`, unchanged. A node that gives up (its disk failed, its configuration
+is refused) has ended; starting it again is the caller's business.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from tests.sim.loop import HostLoop, Scheduler
 from tests.sim.network import Machine, Network
 from tests.sim.raft_link import RaftDirectory, RaftLink
 
-from odradek.node import quorum as quorum_module
-from odradek.node.broker import Broker
 from odradek.node.config import NodeConfig
 from odradek.node.ports import Address, Batch, NodePorts, OnAsk
+from odradek.node.quorum import quorum as quorum_module
+from odradek.node.server.server import Broker
 from odradek.raft.host import HostSettings
 from odradek.storage.limits import StorageLimits
 

@@ -16,10 +16,10 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 
-from odradek.storage.disk import DiskError, DiskFullError, DiskSyncError
-from odradek.storage.flusher import Flusher, Round, sync_each
-from odradek.storage.memory_disk import MemoryDisk
-from odradek.storage.worker import Post, Worker
+from odradek.storage.disk.flusher import Flusher, Round, sync_each
+from odradek.storage.disk.memory_disk import MemoryDisk
+from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
+from odradek.storage.disk.worker import Post, Worker
 
 _CALLS_PER_EVICTION = 20
 """Memory is scarce: readers that are behind find their records evicted, sometimes again after a warming."""

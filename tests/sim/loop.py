@@ -27,7 +27,7 @@ from heapq import heappop, heappush
 from random import Random
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
-from odradek.proto.slices import FIRST_SLICE_S
+from odradek.common.slices import FIRST_SLICE_S
 
 if TYPE_CHECKING:
     from tests.sim.network import Machine

@@ -9,8 +9,8 @@ from random import Random
 
 from tests.sim.disk import SimDisk
 
-from odradek.raft.wal_format import decode_frame
-from odradek.storage.checkpoints import RECOVERY_POINTS, read_offsets
+from odradek.raft.store.wal_format import decode_frame
+from odradek.storage.log.checkpoints import RECOVERY_POINTS, read_offsets
 
 
 def lose_of_raft(disk: SimDisk, random: Random) -> str | None:

@@ -41,8 +41,8 @@ class Mutant(NamedTuple):
         return self.plant.__name__.replace("_", " ")
 
 
-_SHARD = "tests/unit/node/coordinator/transaction/test_transaction_shard.py"
-_HANDLERS = "tests/unit/node/kafka_api/handlers/test_transactions.py"
+_SHARD = "tests/unit/node/transactions/test_shard.py"
+_HANDLERS = "tests/unit/node/api/kafka/handlers/test_transactions.py"
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
 MUTANTS = [
@@ -97,7 +97,7 @@ MUTANTS = [
     Mutant(transactions.last_stable_offset_one_too_high, 40, conditions=("transactions",)),
     Mutant(transactions.batches_not_verified, 40, conditions=("transactions",), incident="KAFKA-14402"),
     Mutant(
-        transactions.late_end_txn_of_v1_taken,  # in the simulation, `app/request_order` refuses it first
+        transactions.late_end_txn_of_v1_taken,  # in the simulation, `requests/request_order` refuses it first
         scenario=f"{_SHARD}::test_end_txn_of_v1_on_an_older_connection_is_refused_once",
         incident="KAFKA-17754",
     ),
@@ -144,12 +144,12 @@ MUTANTS = [
     ),
     Mutant(
         transactions.resigned_leader_counts_as_having_done_nothing,
-        scenario="tests/unit/node/app/test_calls.py::test_what_is_sent_again",
+        scenario="tests/unit/node/requests/test_router.py::test_what_is_sent_again",
         incident="KAFKA-13574",
     ),
     Mutant(
         transactions.only_the_last_batch_recognised,
-        scenario="tests/unit/storage/test_producer_state.py::test_the_last_five_batches_are_recognised",
+        scenario="tests/unit/storage/producers/test_producer_state.py::test_the_last_five_batches_are_recognised",
         incident="Redpanda 3038, 3039",
     ),
     Mutant(

@@ -8,15 +8,15 @@ from typing import Any
 
 from tests.sim.cluster import Patches
 
-from odradek.node import quorum as node_quorum
 from odradek.node.net.controller_requests import ControllerRequests
+from odradek.node.quorum import quorum as node_quorum
 from odradek.raft import group as raft_group
 from odradek.raft.core import election, following, quorum, raft, replication
 from odradek.raft.core.damage import GroupRecord
 from odradek.raft.core.election import Election
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.types import NO_NODE
-from odradek.raft.wal import Wal
+from odradek.raft.store.wal import Wal
 
 
 def vote_not_persisted(patch: Patches) -> None:

@@ -7,12 +7,12 @@ from typing import Any
 from tests.sim.cluster import Patches, everywhere
 
 from odradek.node.controller.sessions import Sessions
-from odradek.node.interbroker.voters import VoterChanges
 from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged import must_step_aside
+from odradek.node.quorum.voters import VoterChanges
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.log_dirs import LogDirs
-from odradek.storage.writability import Writability
+from odradek.storage.disk.writability import Writability
+from odradek.storage.manager.log_dirs import LogDirs
 
 
 def sessions_of_the_controllers_own_setting(patch: Patches) -> None:

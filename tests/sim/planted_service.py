@@ -6,24 +6,25 @@ from typing import Any
 
 from tests.sim.cluster import Patches, everywhere
 
-from odradek.node.app.fetch_reader import FetchReader
-from odradek.node.controller import elections, partition_changes, producer_ids
-from odradek.node.controller.image import PartitionImage
-from odradek.node.controller.metadata_records import Result
-from odradek.node.coordinator.group.commands import NO_MEMBER_ID, CommitOffsets
-from odradek.node.coordinator.group.offsets import GroupOffsets
-from odradek.node.coordinator.group.shard import GroupShard
-from odradek.node.interbroker.lease import Lease
-from odradek.node.partition import truncation
-from odradek.node.partition.fetch_schedule import FetchSchedule
-from odradek.node.partition.follower import SourceFetcher
+from odradek.node.cluster.lease import Lease
+from odradek.node.controller import elections, producer_ids
+from odradek.node.dataplane.fetch_reader import FetchReader
+from odradek.node.groups.commands import NO_MEMBER_ID, CommitOffsets
+from odradek.node.groups.offsets import GroupOffsets
+from odradek.node.groups.shard import GroupShard
+from odradek.node.metadata import partition_changes
+from odradek.node.metadata.image import PartitionImage
+from odradek.node.metadata.records import Result
 from odradek.node.partition.partition import Partition
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
+from odradek.node.replication.follower import truncation
+from odradek.node.replication.follower.fetch_schedule import FetchSchedule
+from odradek.node.replication.follower.follower import SourceFetcher
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.partition_offsets import PartitionOffsets
-from odradek.storage.producer_snapshots import StoredProducers
-from odradek.storage.producer_state import ProducerState
+from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.log.producer_snapshots import StoredProducers
+from odradek.storage.producers.producer_state import ProducerState
 
 # -- partitions
 

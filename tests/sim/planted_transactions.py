@@ -2,27 +2,29 @@
 
 from tests.sim.cluster import everywhere
 
-from odradek.client.consumer_exactly_once import ExactlyOnceState
-from odradek.node.app import calls, fetch_reader, verification
-from odradek.node.app.context import RequestContext
-from odradek.node.app.markers import Markers
-from odradek.node.app.request_order import RequestOrder
-from odradek.node.coordinator.group.pending import PendingOffsets
-from odradek.node.coordinator.group.shard import GroupShard
-from odradek.node.coordinator.transaction import states
-from odradek.node.coordinator.transaction.shard import TransactionShard
-from odradek.node.kafka_api import session
-from odradek.node.kafka_api.handlers import markers, transactions
+from odradek.client.consumer.exactly_once import ExactlyOnceState
+from odradek.common.slices import finish
+from odradek.node.api.kafka import session
+from odradek.node.api.kafka.handlers import markers, transactions
+from odradek.node.dataplane import fetch_reader
+from odradek.node.groups.pending import PendingOffsets
+from odradek.node.groups.shard import GroupShard
 from odradek.node.partition.partition import Partition
 from odradek.node.partition.sequence_gaps import SequenceGaps
+from odradek.node.requests import router as calls
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.request_order import RequestOrder
+from odradek.node.transactions import states, verification
+from odradek.node.transactions.markers import Markers
+from odradek.node.transactions.shard import TransactionShard
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
-from odradek.storage import compaction_plan, producer_state
-from odradek.storage.batch_cleaner import BatchCleaner
-from odradek.storage.compaction_loop import DROP, KeyMap
-from odradek.storage.fetch_reads import aborted_transactions
-from odradek.storage.log import PartitionLog
-from odradek.storage.partition_offsets import PartitionOffsets
+from odradek.storage.compaction import plan as compaction_plan
+from odradek.storage.compaction.batch_cleaner import BatchCleaner
+from odradek.storage.compaction.loop import DROP, KeyMap
+from odradek.storage.log.fetch_reads import aborted_transactions
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.producers import producer_state
 
 
 def aborted_transactions_not_told(patch):

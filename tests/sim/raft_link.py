@@ -20,9 +20,9 @@ from tests.sim.loop import HostLoop
 from tests.sim.network import Machine, Network, SimServer
 
 from odradek.node.ports import Address, Batch, OnAsk
-from odradek.raft.greeting import History
 from odradek.raft.ports import NotAskedError, Relay
-from odradek.storage.disk import DiskError
+from odradek.raft.transport.handshake import History
+from odradek.storage.disk.port import DiskError
 
 _ASK_PORT = 9099
 _RECONNECT_US = 200_000

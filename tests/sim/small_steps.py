@@ -5,7 +5,7 @@ from importlib import import_module
 
 from tests.sim.cluster import everywhere
 
-from odradek.node.kafka_api.handlers.fetch import _FetchReply, _PendingFetch
+from odradek.node.api.kafka.handlers.fetch import _FetchReply, _PendingFetch
 
 LIMITS = {
     "node.app.envelope": {"_PLAIN_BYTES_MAX": 50},

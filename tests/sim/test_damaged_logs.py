@@ -2,7 +2,7 @@
 
 Each row is one loss. It comes after a kill, a clean stop or a power cut: of one node, while the others go on, or of all
 three, and then the damaged one is back before the others. What a log does with the loss is in
-`tests/unit/storage/test_damage.py`.
+`tests/unit/storage/log/test_damage.py`.
 """
 
 from __future__ import annotations

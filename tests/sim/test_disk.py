@@ -7,7 +7,7 @@ from random import Random
 from tests.sim.disk import SimDisk
 from tests.sim.loop import HostLoop, Scheduler
 
-from odradek.storage.disk import DiskError
+from odradek.storage.disk.port import DiskError
 
 
 class Log:

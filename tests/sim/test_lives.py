@@ -12,8 +12,8 @@ from tests.sim.producing import Producer
 from tests.sim.setup_and_end import create_topics
 from tests.sim.world import World
 
-from odradek.node import quorum as quorum_module
 from odradek.node.partition.replica import Replica
+from odradek.node.quorum import quorum as quorum_module
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.record_batch import Record, build_batch
 

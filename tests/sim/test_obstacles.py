@@ -11,7 +11,7 @@ from tests.sim.producing import Producer
 from tests.sim.setup_and_end import create_topics
 from tests.sim.world import World
 
-from odradek.storage.disk import DiskError
+from odradek.storage.disk.port import DiskError
 
 TP = ("orders", 0)
 

@@ -8,9 +8,9 @@ on a connection that it then gives up, so they arrive during a later transaction
 import asyncio
 from contextlib import suppress
 
-from tests.property.kafka_messages import build
 from tests.sim.client import Unanswered
 from tests.sim.ledger import PARTITIONS, STATE, Entry
+from tests.support.kafka_messages import build
 
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.errors import ErrorCode as E

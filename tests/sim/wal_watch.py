@@ -5,7 +5,7 @@ Reads the durable bytes of the write-ahead log, each of them once in the life of
 
 from collections import defaultdict
 
-from odradek.raft.wal_format import ENTRIES, decode_entries, decode_frame
+from odradek.raft.store.wal_format import ENTRIES, decode_entries, decode_frame
 
 
 class WalWatch:

@@ -31,7 +31,7 @@ from tests.sim.setup_and_end import check_end, create_topics
 from tests.sim.verdict import InvariantError, Verdict
 
 from odradek.node.config import ConfigError
-from odradek.storage.disk import DiskError
+from odradek.storage.disk.port import DiskError
 
 GROUP = "readers"
 SIZES = [1, 3, 3, 3, 3, 3, 3, 5]

@@ -2,7 +2,7 @@ from itertools import count
 
 import pytest
 
-from odradek.proto import slices
+from odradek.common import slices
 
 
 @pytest.fixture(autouse=True)

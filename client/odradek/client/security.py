@@ -14,7 +14,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.errors import AuthenticationError
-from odradek.proto import text_files
+from odradek.common import text_files
 
 if TYPE_CHECKING:
     import grpc

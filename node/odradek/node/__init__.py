@@ -1,0 +1,5 @@
+"""A node: a broker, a controller or both.
+
+Each folder owns one subject, and `api` translates the protocols. Start with `node`, which constructs the parts, and
+`server/server`, which starts and stops them.
+"""

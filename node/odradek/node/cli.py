@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from odradek.client.cli.commands import CommandParser, mount
+from odradek.client.cli.main import CommandParser, mount
 
 if TYPE_CHECKING:
     from odradek.node.config import Loaded, NodeConfig
@@ -166,7 +166,7 @@ def _start(options: argparse.Namespace) -> int:
 
 
 def _open_broker(config: NodeConfig, *, force_voters: bool, lost_directories: Sequence[str]) -> Node:
-    from odradek.node.broker import Broker
+    from odradek.node.server.server import Broker
 
     return Broker(config, force_voters=force_voters, lost_directories=lost_directories)
 
@@ -179,7 +179,7 @@ def run_node(
     `explain` adds to a message where its settings were given."""
     import asyncio
 
-    from odradek.storage.descriptors import raise_limit
+    from odradek.storage.disk.descriptors import raise_limit
 
     raise_limit()
     with asyncio.Runner(loop_factory=_loop_factory()) as runner:
@@ -208,7 +208,7 @@ async def _live(
     from odradek.node.runtime.long_turns import LongTurns
     from odradek.node.runtime.output import STDOUT, Output
     from odradek.node.runtime.signals import StopSignals
-    from odradek.storage.disk import DiskError
+    from odradek.storage.disk.port import DiskError
 
     log = logging.getLogger("odradek.node")
     loop = asyncio.get_running_loop()

@@ -15,14 +15,14 @@ from typing import Protocol
 
 from odradek.node.runtime.clock import elapsed_ms, wall_ms
 from odradek.raft.core.messages import Message
-from odradek.raft.greeting import History
 from odradek.raft.host import HostSettings
 from odradek.raft.ports import Relay
-from odradek.storage.disk import Disk
-from odradek.storage.flusher import FlusherFactory
+from odradek.raft.transport.handshake import History
+from odradek.storage.disk.flusher import FlusherFactory
+from odradek.storage.disk.os_disk import OsDisk
+from odradek.storage.disk.port import Disk
+from odradek.storage.disk.ring_flusher import ring_or_thread
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
-from odradek.storage.os_disk import OsDisk
-from odradek.storage.ring_flusher import ring_or_thread
 
 Address = tuple[str, int]
 Batch = Sequence[tuple[int, Message]]
@@ -111,6 +111,6 @@ def _grpc_transport(
     on_ask: OnAsk,
 ) -> RaftTransport:
     # Why here: a node on its own never loads gRPC.
-    from odradek.raft.grpc_transport import GrpcTransport
+    from odradek.raft.transport.grpc_transport import GrpcTransport
 
     return GrpcTransport(node_id, cluster_id, peers, on_batch, on_peer_lost, on_peer_found, on_ask=on_ask)

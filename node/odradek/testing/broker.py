@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any, Final, Unpack
 
 from odradek.client.errors import from_reason
 from odradek.client.records import ConsumerRecord, K, V
-from odradek.node.app.api import Route, settled
-from odradek.node.app.context import RequestContext
-from odradek.node.broker import Broker as Node
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.names import note_on_unknown
 from odradek.node.ports import NodePorts
+from odradek.node.requests.api import Route, settled
+from odradek.node.requests.context import RequestContext
+from odradek.node.server.server import Broker as Node
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from odradek.client import Admin, Consumer, Producer
     from odradek.client.consumer import ConsumerSettings
     from odradek.client.producer import ProducerSettings
-    from odradek.node.grpc_api.methods import Servicer
+    from odradek.node.api.grpc.methods import Servicer
 
 HOST: Final = "127.0.0.1"
 Setting = str | int | float | bool
@@ -260,7 +260,8 @@ class Broker:
 
 
 class _Seam:
-    """`odradek.node.broker.Between`: faults in both listeners, and a way in that they do not affect. For one start."""
+    """`odradek.node.server.server.Between`: faults in both listeners, and a way in that they do not affect. For one
+    start."""
 
     def __init__(self, faults: Faults, topic_name: TopicName) -> None:
         self.pauses = Pauses()
@@ -301,6 +302,6 @@ def _import_grpc_listener() -> None:
     """What the node would import when it starts: it costs a tenth of a second, once for the process."""
     import email.parser  # noqa: F401  (for the version in GetCluster)
 
-    import odradek.node.grpc_api.server
-    import odradek.node.grpc_api.services
+    import odradek.node.api.grpc.server
+    import odradek.node.api.grpc.services
     import odradek.testing.grpc_faults  # noqa: F401

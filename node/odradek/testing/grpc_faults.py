@@ -16,9 +16,9 @@ from typing import Any, Final
 from google.protobuf.message import Message
 from grpc import StatusCode
 
-from odradek.node.grpc_api.log_messages import ProduceBatches
-from odradek.node.grpc_api.methods import Call, Method, Servicer, Shape, Stream
-from odradek.node.grpc_api.refusal import RefusalError, refused
+from odradek.node.api.grpc.log_messages import ProduceBatches
+from odradek.node.api.grpc.methods import Call, Method, Servicer, Shape, Stream
+from odradek.node.api.grpc.refusal import RefusalError, refused
 from odradek.testing.faults import NO_PLAN, Fault, Faults, Plan
 from odradek.testing.pauses import Pauses
 from odradek.v1.record_service_pb2 import ConsumeResponse

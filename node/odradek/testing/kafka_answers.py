@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, TypeVar
 
-from odradek.node.kafka_api.table import TABLE
+from odradek.node.api.kafka.table import TABLE
 from odradek.proto.kafka.api import APIS
 from odradek.proto.kafka.schema import ZERO_UUID, Message
 

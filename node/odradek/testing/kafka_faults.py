@@ -12,15 +12,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from odradek.node.app.api import (
-    Answer,
-    CloseConnection,
-    EncodedResponse,
-    Outcome,
-    Route,
-    settled,
-)
-from odradek.node.app.context import RequestContext
+from odradek.node.requests.api import Answer, CloseConnection, EncodedResponse, Outcome, Route, settled
+from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.api import APIS
 from odradek.proto.kafka.error_responses import error_response

@@ -13,8 +13,8 @@ from typing import Any
 
 from odradek.node.ports import NodePorts, RaftTransport, system_ports
 from odradek.node.runtime.clock import wall_ms
-from odradek.storage.flusher import SteppedFlusher
-from odradek.storage.memory_disk import MemoryDisk
+from odradek.storage.disk.flusher import SteppedFlusher
+from odradek.storage.disk.memory_disk import MemoryDisk
 
 ROOT = "/memory"
 """Where the data is, on such a disk."""

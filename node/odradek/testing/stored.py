@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from odradek.client.errors import OdradekError, UnknownTopicError, from_reason
 from odradek.client.records import ConsumerRecord
-from odradek.node.app.consume.reading import Reader
+from odradek.node.gateway.consume.reading import Reader
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message

@@ -9,10 +9,9 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from odradek.proto.slices import Steps
-
-from .core.types import NORMAL, Entry
-from .ports import ApplyError, StateMachine
+from odradek.common.slices import Steps
+from odradek.raft.core.types import NORMAL, Entry
+from odradek.raft.ports import ApplyError, StateMachine
 
 _ENTRY_OVERHEAD_BYTES: Final = 64
 """What an entry costs beside its data, in memory and on disk."""

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from heapq import heappop, heappush
 
-from .group import RaftGroup
+from odradek.raft.group import RaftGroup
 
 
 class Deadlines:

@@ -13,16 +13,15 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from odradek.proto.slices import Steps, hurry, release
-
-from .applied import Applied
-from .core.messages import Message, TimeoutNow
-from .core.quorum import Configuration
-from .core.raft import Raft
-from .core.ready import ChunkToSend, Ready
-from .core.status import Status, status_of
-from .core.types import NO_NODE, Role, SnapshotMeta
-from .ports import (
+from odradek.common.slices import Steps, hurry, release
+from odradek.raft.applied import Applied
+from odradek.raft.core.messages import Message, TimeoutNow
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.raft import Raft
+from odradek.raft.core.ready import ChunkToSend, Ready
+from odradek.raft.core.status import Status, status_of
+from odradek.raft.core.types import NO_NODE, Role, SnapshotMeta
+from odradek.raft.ports import (
     ApplyError,
     MembershipChangeError,
     NotLeaderError,
@@ -31,11 +30,11 @@ from .ports import (
     StateMachine,
     TransferError,
 )
-from .requests import Requests, stopped
-from .snapshot_queue import SnapshotQueue
-from .snapshot_store import SnapshotStore
-from .wal import Wal
-from .wal_writer import WalWriter
+from odradek.raft.requests import Requests, stopped
+from odradek.raft.store.snapshot_queue import SnapshotQueue
+from odradek.raft.store.snapshot_store import SnapshotStore
+from odradek.raft.store.wal import Wal
+from odradek.raft.store.wal_writer import WalWriter
 
 logger = logging.getLogger(__name__)
 

@@ -13,29 +13,18 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
-from odradek.proto import slices
-from odradek.proto.durations import Durations
-from odradek.proto.slices import Steps
-from odradek.storage.disk import (
-    Disk,
-    DiskError,
-    Lock,
-    MissingFileError,
-    make_directory,
-    replace_file,
-)
-from odradek.storage.flusher import Flusher, FlusherFactory, SteppedFlusher, ThreadFlusher
-
-from .core.config import MIB, RaftConfig
-from .core.log_view import LogView
-from .core.membership import make_only_member
-from .core.messages import Message
-from .core.raft import Raft
-from .core.types import HardState, Random, SnapshotMeta
-from .deadlines import Deadlines
-from .greeting import History, founded_alone
-from .group import GroupServices, RaftGroup
-from .ports import (
+from odradek.common import slices
+from odradek.common.durations import Durations
+from odradek.common.slices import Steps
+from odradek.raft.core.config import MIB, RaftConfig
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.membership import make_only_member
+from odradek.raft.core.messages import Message
+from odradek.raft.core.raft import Raft
+from odradek.raft.core.types import HardState, Random, SnapshotMeta
+from odradek.raft.deadlines import Deadlines
+from odradek.raft.group import GroupServices, RaftGroup
+from odradek.raft.ports import (
     ApplyError,
     GivenUpError,
     NoTransport,
@@ -43,11 +32,14 @@ from .ports import (
     StateMachine,
     Transport,
 )
-from .snapshot_queue import SnapshotQueue
-from .snapshot_store import SnapshotStore
-from .wal import DEFAULT_SEGMENT_BYTES, Wal
-from .wal_format import is_blank
-from .wal_writer import WalWriter
+from odradek.raft.store.snapshot_queue import SnapshotQueue
+from odradek.raft.store.snapshot_store import SnapshotStore
+from odradek.raft.store.wal import DEFAULT_SEGMENT_BYTES, Wal
+from odradek.raft.store.wal_format import is_blank
+from odradek.raft.store.wal_writer import WalWriter
+from odradek.raft.transport.handshake import History, founded_alone
+from odradek.storage.disk.flusher import Flusher, FlusherFactory, SteppedFlusher, ThreadFlusher
+from odradek.storage.disk.port import Disk, DiskError, Lock, MissingFileError, make_directory, replace_file
 
 logger = logging.getLogger(__name__)
 

@@ -6,8 +6,8 @@ from the event loop, never from inside `send`.
 import asyncio
 from collections.abc import Sequence
 
-from .core.messages import Message
-from .host import RaftHost
+from odradek.raft.core.messages import Message
+from odradek.raft.host import RaftHost
 
 
 class MemoryNetwork:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
-from .core.messages import Message
+from odradek.raft.core.messages import Message
 
 
 class Relay(Protocol):
@@ -30,7 +30,7 @@ class StateMachine(Protocol):
 
     def apply(self, index: int, data: bytes) -> Iterator[None] | None:
         """Take one committed proposal. Indexes grow, not always by one. An iterator does it in steps (see
-        `odradek.proto.slices`). Between them, the only call that the machine may get is the loss of leadership."""
+        `odradek.common.slices`). Between them, the only call that the machine may get is the loss of leadership."""
 
     def snapshot(self) -> bytes | Iterator[bytes]:
         """The whole state, after everything applied so far. In pieces where the state may be large: the event loop

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from heapq import heappop, heappush
 from typing import TypeVar
 
-from .core.quorum import Configuration
-from .core.raft import Raft
-from .core.read_index import ReadResult
-from .core.types import NO_NODE
-from .ports import NotLeaderError, RaftStoppedError, TransferError
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.raft import Raft
+from odradek.raft.core.read_index import ReadResult
+from odradek.raft.core.types import NO_NODE
+from odradek.raft.ports import NotLeaderError, RaftStoppedError, TransferError
 
 _T = TypeVar("_T")
 

@@ -13,8 +13,8 @@ from odradek.client.errors import (
     UnknownTopicError,
 )
 from odradek.client.records import Position, TopicPartition
-from odradek.node.broker import Broker
 from odradek.node.config import load_config
+from odradek.node.server.server import Broker
 
 NOBODY = "127.0.0.1:1"
 

@@ -18,7 +18,7 @@ from odradek.client import (
     TransactionAbortedError,
 )
 from odradek.client.patterns import redrive
-from odradek.node.app.consume.membership import Membership
+from odradek.node.gateway.consume.membership import Membership
 from odradek.testing import Broker
 
 COMMIT, ABORT = "TransactionService/CommitTransaction", "TransactionService/AbortTransaction"

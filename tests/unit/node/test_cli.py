@@ -16,7 +16,7 @@ _CHILD = """
 import asyncio, sys
 from odradek.node.cli import run_node
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.storage.disk import DiskError
+from odradek.storage.disk.port import DiskError
 
 class Quiet:
     addresses = ["127.0.0.1:9092"]

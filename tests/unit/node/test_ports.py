@@ -5,5 +5,5 @@ import sys
 
 
 def test_a_single_node_never_loads_grpc():
-    program = "import sys, odradek.node.broker; sys.exit('grpc' in sys.modules)"
+    program = "import sys, odradek.node.server.server; sys.exit('grpc' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0

@@ -2,11 +2,11 @@
 
 import asyncio
 
-from tests.compat.servers import quiet_ports
+from tests.support.servers import quiet_ports
 
 from odradek.raft.core.messages import Heartbeat
-from odradek.raft.grpc_transport import GrpcTransport
-from odradek.raft.transport_limits import TransportLimits
+from odradek.raft.transport.grpc_transport import GrpcTransport
+from odradek.raft.transport.limits import TransportLimits
 
 LOOPBACK = "127.0.0.1"
 LIMITS = TransportLimits(retry_first_ms=10, retry_max_ms=50)

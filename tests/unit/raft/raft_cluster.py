@@ -8,8 +8,8 @@ from odradek.raft.core.config import RaftConfig
 from odradek.raft.host import HostSettings, RaftHost
 from odradek.raft.memory_transport import MemoryNetwork
 from odradek.raft.ports import LaterReleaseError
-from odradek.storage.flusher import SteppedFlusher
-from odradek.storage.memory_disk import MemoryDisk
+from odradek.storage.disk.flusher import SteppedFlusher
+from odradek.storage.disk.memory_disk import MemoryDisk
 
 SETTINGS = HostSettings()
 SMALL = HostSettings(

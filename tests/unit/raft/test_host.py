@@ -31,10 +31,10 @@ from odradek.raft.ports import (
     NotLeaderError,
     RaftStoppedError,
 )
-from odradek.storage.disk import DiskError, DiskLockedError
-from odradek.storage.flusher import SteppedFlusher
-from odradek.storage.os_disk import OsDisk
-from odradek.storage.ring_flusher import ring_or_thread
+from odradek.storage.disk.flusher import SteppedFlusher
+from odradek.storage.disk.os_disk import OsDisk
+from odradek.storage.disk.port import DiskError, DiskLockedError
+from odradek.storage.disk.ring_flusher import ring_or_thread
 
 
 def host_of_three(node_id, network):

@@ -1,5 +1,5 @@
 import pytest
-from tests.unit.storage.kit import Storage
+from tests.support.storage_kit import Storage
 
 
 @pytest.fixture

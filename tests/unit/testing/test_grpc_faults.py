@@ -6,8 +6,8 @@ import pytest
 from grpc import StatusCode
 
 from odradek.client import TopicPartition, UnknownTopicError
-from odradek.node.grpc_api.methods import Method, Servicer, Shape
-from odradek.node.grpc_api.refusal import RefusalError
+from odradek.node.api.grpc.methods import Method, Servicer, Shape
+from odradek.node.api.grpc.refusal import RefusalError
 from odradek.testing import Broker
 from odradek.testing.faults import Faults
 from odradek.testing.grpc_faults import GrpcFaults, topics_of

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from odradek.node.app.api import Api, CloseConnection, Owner, Route, settled
-from odradek.node.app.context import RequestContext
+from odradek.node.requests.api import Api, CloseConnection, Owner, Route, settled
+from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from odradek.client.cli import exits
-from odradek.proto import text_files
+from odradek.common import text_files
 
 if TYPE_CHECKING:
     from odradek.client.security import Security

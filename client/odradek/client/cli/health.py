@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple
 
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
-from odradek.client.cli.commands import complain, open_admin, show
 from odradek.client.cli.diagnosis import VOTER_SILENT_MS, PartitionFact, few
+from odradek.client.cli.main import complain, open_admin, show
 from odradek.client.cli.margins import METADATA, Loss, RaftGroupFact, lagging_voters, loss_without
 from odradek.client.cli.placement import cluster_counts, partition_facts
 from odradek.client.cli.rendering import properties

@@ -21,11 +21,11 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
 
-from odradek.client.cli.commands import complain
 from odradek.client.cli.header_text import parse_headers
+from odradek.client.cli.main import complain
 from odradek.client.cli.record_format import split_template
 from odradek.client.cli.times import parse_timestamp_ms
-from odradek.proto import text_files
+from odradek.common import text_files
 
 LETTERS: Final = "tpksThKSR"
 _SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}

@@ -17,11 +17,11 @@ from decimal import Decimal
 from functools import cache
 from typing import Any, Final
 
-from odradek.client.cli.commands import complain
 from odradek.client.cli.input_format import InputRecord, Read, lines_with_keys, parse_timestamp, reason
+from odradek.client.cli.main import complain
 from odradek.client.cli.times import LIKE_SECONDS
 from odradek.client.records import ConsumerRecord
-from odradek.proto import text_files
+from odradek.common import text_files
 
 _NAMES: Final = frozenset(
     {"topic", "partition", "offset", "timestamp_ms", "key", "key_base64", "value", "value_base64", "headers"}

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.client.cli.commands import target_of
+from odradek.client.cli.main import target_of
 from odradek.client.cli.rendering import Table
 
 if TYPE_CHECKING:
@@ -22,7 +22,7 @@ _READ_S: Final = 5.0
 
 async def topics_lost(admin: Admin, names: Iterable[str]) -> Table:
     """Topics with the number of their records, which is None while a leader does not answer."""
-    from odradek.client.cli.topic import edges
+    from odradek.client.cli.commands.topic import edges
     from odradek.client.errors import OdradekError, UnknownTopicError
     from odradek.client.records import TopicPartition
 
@@ -45,8 +45,8 @@ async def records_lost(
     options: argparse.Namespace, admin: Admin, before: Mapping[TopicPartition, int]
 ) -> Table:
     """The records before an offset of each partition. One behind the end is refused by the node: it is left out."""
+    from odradek.client.cli.commands.topic import edges
     from odradek.client.cli.times import format_time_ms
-    from odradek.client.cli.topic import edges
 
     start, end = await edges(admin, list(before))
     lost = {tp: offset for tp, offset in before.items() if start[tp] < offset <= end[tp]}

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from odradek.client.admin import Admin
-from odradek.client.cli.commands import complain
 from odradek.client.cli.confirming import confirm, is_shown
 from odradek.client.cli.diagnosis import few
+from odradek.client.cli.main import complain
 from odradek.client.cli.placement import min_in_sync_of
 from odradek.client.cli.progress import Progress
 from odradek.client.cli.rendering import Table

@@ -21,7 +21,7 @@ from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from odradek.client.cli.credentials import SECRETS, SETTINGS, Settings, masked
-from odradek.proto import text_files
+from odradek.common import text_files
 
 DEFAULT_SERVER: Final = "localhost:50051"
 DEFAULT_CLIENT_ID: Final = "odradek-cli"

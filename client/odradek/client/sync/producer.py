@@ -18,7 +18,7 @@ from typing import Any, Final, Generic, Unpack
 
 from odradek.client import producer
 from odradek.client.errors import ClosedError
-from odradek.client.producer_arguments import Checked
+from odradek.client.record_checks import Checked
 from odradek.client.records import Headers, K, RecordMetadata, V
 from odradek.client.sync.background import Background, Blocking
 from odradek.client.sync.consumer import Consumer

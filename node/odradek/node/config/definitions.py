@@ -161,15 +161,13 @@ def closest_name(name: str, among: Iterable[str] | None = None, cutoff: float = 
 
 @cache
 def _rows() -> Mapping[str, Row]:
-    from odradek.node.config import (
-        table_access,
-        table_cluster,
-        table_groups,
-        table_log,
-        table_logins,
-        table_network,
-        table_tls,
-    )
+    from odradek.node.config.tables import access as table_access
+    from odradek.node.config.tables import cluster as table_cluster
+    from odradek.node.config.tables import groups as table_groups
+    from odradek.node.config.tables import log as table_log
+    from odradek.node.config.tables import logins as table_logins
+    from odradek.node.config.tables import network as table_network
+    from odradek.node.config.tables import tls as table_tls
 
     tables = (table_access, table_cluster, table_groups, table_log, table_logins, table_network, table_tls)
     return {row[0]: row for table in tables for row in table.ROWS}

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from odradek.common import text_files
 from odradek.node.config import jvm
 from odradek.node.config.definitions import definition_of, is_password
 from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
@@ -21,7 +22,6 @@ from odradek.node.config.origins import Given, hints, with_places
 from odradek.node.config.properties import is_damaged, read_properties
 from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided, fill_in
 from odradek.node.config.security import OWN_LISTENERS
-from odradek.proto import text_files
 from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
 
 GRPC_LISTENER: Final = "odradek.grpc.listener"

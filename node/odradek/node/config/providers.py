@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from odradek.common import text_files
 from odradek.node.config.properties import is_damaged, parse_properties
-from odradek.proto import text_files
 from odradek.proto.kafka.config_types import ConfigError, Secret, split_list
 
 PROVIDERS: Final = "config.providers"

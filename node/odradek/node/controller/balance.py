@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from odradek.common.slices import Steps
 from odradek.node.controller.elections import Election, Electorate, RulesOf, next_state
-from odradek.node.controller.image import PARTITIONS_PER_STEP, MetadataImage
-from odradek.node.controller.metadata_records import Result
-from odradek.node.controller.partition_changes import PartitionChanges
-from odradek.proto.slices import Steps
+from odradek.node.metadata.image import PARTITIONS_PER_STEP, MetadataImage
+from odradek.node.metadata.partition_changes import PartitionChanges
+from odradek.node.metadata.records import Result
 
 ELECTIONS_PER_ENTRY_MAX: Final = 100
 

@@ -30,6 +30,7 @@ from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from odradek.common.slices import Steps
 from odradek.node.controller.elections import (
     Electorate,
     RulesOf,
@@ -39,8 +40,8 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
-from odradek.node.controller.image import NO_LEADER, BrokerImage, MetadataImage, PartitionImage
-from odradek.node.controller.metadata_records import (
+from odradek.node.metadata.image import NO_LEADER, BrokerImage, MetadataImage, PartitionImage
+from odradek.node.metadata.records import (
     BrokerChangeRecord,
     ClusterRecord,
     FeatureLevelRecord,
@@ -50,7 +51,6 @@ from odradek.node.controller.metadata_records import (
     UnregisterBrokerRecord,
 )
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps
 
 NOBODY: Final[frozenset[int]] = frozenset()
 

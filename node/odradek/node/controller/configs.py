@@ -14,12 +14,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 
+from odradek.common.slices import Steps
 from odradek.node.controller.effective import EffectiveConfigs
-from odradek.node.controller.image import ConfigResource, MetadataImage, ResourceType
-from odradek.node.controller.metadata_records import ConfigRecord, Record, Result
+from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
+from odradek.node.metadata.records import ConfigRecord, Record, Result
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, split_list
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps
 
 
 class ConfigOperation(IntEnum):

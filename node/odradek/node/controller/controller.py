@@ -16,6 +16,8 @@ from dataclasses import replace
 from random import Random
 from typing import TypeVar
 
+from odradek.common import slices
+from odradek.common.slices import Steps
 from odradek.node.controller import (
     brokers,
     configs,
@@ -28,12 +30,9 @@ from odradek.node.controller import (
     topics,
 )
 from odradek.node.controller.balance import balance_leaders, needs_balance
-from odradek.node.controller.delta import MetadataDelta
 from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.elections import RulesOf
-from odradek.node.controller.image import BrokerImage, MetadataImage
 from odradek.node.controller.membership import Membership, NewAlarm
-from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.operations import (
     ENTRY_BYTES_MAX,
     TIMEOUT_MS,
@@ -42,13 +41,14 @@ from odradek.node.controller.operations import (
     Operation,
     Operations,
 )
-from odradek.node.controller.publisher import ImageListener, Publisher
 from odradek.node.controller.rule_changes import follow_rules, touched_topics
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import BrokerImage, MetadataImage
+from odradek.node.metadata.publisher import ImageListener, Publisher
+from odradek.node.metadata.records import Result
 from odradek.node.net.controller_requests import ControllerRequests
-from odradek.proto import slices
-from odradek.proto.slices import Steps
 from odradek.raft.group import RaftGroup
 
 __all__ = [

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from operator import attrgetter
 
+from odradek.common.slices import Steps, in_order
 from odradek.node.controller.elections import (
     Electorate,
     RulesOf,
@@ -27,12 +28,11 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
-from odradek.node.controller.image import LOST_DIRECTORY, MetadataImage, PartitionImage
 from odradek.node.controller.isr import broker_epoch_error
-from odradek.node.controller.metadata_records import Result
-from odradek.node.controller.partition_changes import PartitionChanges
+from odradek.node.metadata.image import LOST_DIRECTORY, MetadataImage, PartitionImage
+from odradek.node.metadata.partition_changes import PartitionChanges
+from odradek.node.metadata.records import Result
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, in_order
 
 
 @dataclass(frozen=True, slots=True)

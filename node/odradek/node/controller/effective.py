@@ -20,7 +20,6 @@ from odradek.node.config.definitions import broker_definition
 from odradek.node.config.intent import check_intent
 from odradek.node.config.names import notes_on_names
 from odradek.node.controller.elections import TopicRules
-from odradek.node.controller.image import ConfigResource, Configs, MetadataImage, ResourceType
 from odradek.node.controller.resource_definitions import (
     GroupConfig,
     check_match,
@@ -29,6 +28,7 @@ from odradek.node.controller.resource_definitions import (
     group_configs,
 )
 from odradek.node.controller.topics import TopicDefaults
+from odradek.node.metadata.image import ConfigResource, Configs, MetadataImage, ResourceType
 from odradek.proto.kafka.config_types import ConfigDefinition
 from odradek.storage.log_config import LogConfig, topic_definitions
 

@@ -28,7 +28,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, NamedTuple
 
-from odradek.node.controller.image import (
+from odradek.common.slices import Steps, in_order
+from odradek.node.metadata.image import (
     LOST_DIRECTORY,
     NO_LEADER,
     PARTITIONS_PER_STEP,
@@ -38,10 +39,9 @@ from odradek.node.controller.image import (
     PartitionImage,
     TopicImage,
 )
-from odradek.node.controller.metadata_records import Record, Result
-from odradek.node.controller.partition_changes import PartitionChanges
+from odradek.node.metadata.partition_changes import PartitionChanges
+from odradek.node.metadata.records import Record, Result
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, in_order
 
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
 

@@ -18,6 +18,7 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
+from odradek.common.slices import Steps
 from odradek.node.controller.elections import (
     ELR_FEATURE,
     Electorate,
@@ -26,10 +27,9 @@ from odradek.node.controller.elections import (
     change_partitions,
     next_state,
 )
-from odradek.node.controller.image import MetadataImage, PartitionImage
-from odradek.node.controller.metadata_records import FeatureLevelRecord, Record, Result
+from odradek.node.metadata.image import MetadataImage, PartitionImage
+from odradek.node.metadata.records import FeatureLevelRecord, Record, Result
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps
 from odradek.raft.ports import LaterReleaseError
 
 METADATA_VERSION: Final = "metadata.version"
@@ -37,7 +37,7 @@ KRAFT_VERSION: Final = "kraft.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 """From level 2 on, clients that can do so follow KIP-890's second protocol. Lower levels permit transactions too."""
 DATA_VERSION: Final = "odradek.data.version"
-"""The data format that nodes may write (`app/data_format`). Level 3 has transactions and compacted logs, level 4
+"""The data format that nodes may write (`cluster/data_format`). Level 3 has transactions and compacted logs, level 4
 the `tables`. Format 5 needs no level."""
 ACL_CHANGES_LEVEL: Final = 6
 """From this level of the data format on, a record has only the ACLs that change, not all of their resource."""

@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from odradek.common.slices import Steps, in_order
 from odradek.node.controller.elections import (
     Electorate,
     RulesOf,
@@ -23,11 +24,10 @@ from odradek.node.controller.elections import (
     has_directory,
     next_state,
 )
-from odradek.node.controller.image import MetadataImage, PartitionImage
-from odradek.node.controller.metadata_records import Result
-from odradek.node.controller.partition_changes import PartitionChanges
+from odradek.node.metadata.image import MetadataImage, PartitionImage
+from odradek.node.metadata.partition_changes import PartitionChanges
+from odradek.node.metadata.records import Result
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, in_order
 
 RECOVERED: Final = 0
 RECOVERING: Final = 1

@@ -19,6 +19,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from odradek.common.slices import Steps, finish
 from odradek.node.controller import brokers
 from odradek.node.controller.brokers import (
     BrokerHeartbeat,
@@ -28,16 +29,15 @@ from odradek.node.controller.brokers import (
     UnregisterOutcome,
 )
 from odradek.node.controller.elections import RulesOf
-from odradek.node.controller.image import BrokerImage, MetadataImage
-from odradek.node.controller.metadata_records import Result
 from odradek.node.controller.operations import ControllerError, Operations, not_controller
 from odradek.node.controller.sessions import Session, Sessions
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
+from odradek.node.metadata.image import BrokerImage, MetadataImage
+from odradek.node.metadata.records import Result
 from odradek.node.net.controller_requests import ControllerRequests
-from odradek.node.runtime.alarm import Alarm
+from odradek.node.runtime.deadline_timer import Alarm
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, finish
 
 log = logging.getLogger(__name__)
 

@@ -21,12 +21,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from odradek.node.controller.image import MetadataImage
-from odradek.node.controller.metadata_records import EMPTY_FRAME, Record, Result, append_records
+from odradek.common import slices
+from odradek.common.slices import Steps
 from odradek.node.controller.state import MetadataState
-from odradek.proto import slices
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.records import EMPTY_FRAME, Record, Result, append_records
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps
 from odradek.raft.group import RaftGroup
 from odradek.raft.ports import ProposalQueueFullError, ProposalTooLargeError, RaftError
 

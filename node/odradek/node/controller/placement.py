@@ -17,8 +17,8 @@ from collections.abc import Iterable, Mapping
 from random import Random
 from typing import Final
 
-from odradek.node.controller.image import BrokerImage
-from odradek.proto.slices import Steps
+from odradek.common.slices import Steps
+from odradek.node.metadata.image import BrokerImage
 
 
 class PlacementError(Exception):

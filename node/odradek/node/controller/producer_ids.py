@@ -11,9 +11,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.node.controller.image import MetadataImage
 from odradek.node.controller.isr import broker_epoch_error
-from odradek.node.controller.metadata_records import ProducerIdsRecord, Result
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.records import ProducerIdsRecord, Result
 from odradek.proto.kafka.errors import ErrorCode
 
 PRODUCER_IDS_PER_BLOCK: Final = 1000

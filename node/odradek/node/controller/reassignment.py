@@ -18,6 +18,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
+from odradek.common.slices import Steps, collect, in_order
 from odradek.node.controller.elections import (
     Electorate,
     RulesOf,
@@ -27,11 +28,10 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
-from odradek.node.controller.image import MetadataImage, PartitionImage
-from odradek.node.controller.metadata_records import Result
-from odradek.node.controller.partition_changes import PartitionChanges
+from odradek.node.metadata.image import MetadataImage, PartitionImage
+from odradek.node.metadata.partition_changes import PartitionChanges
+from odradek.node.metadata.records import Result
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, collect, in_order
 
 Ids = tuple[int, ...]
 

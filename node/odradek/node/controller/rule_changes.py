@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from odradek.common.slices import Steps
 from odradek.node.controller.elections import (
     Electorate,
     RulesOf,
@@ -20,9 +21,8 @@ from odradek.node.controller.elections import (
     next_state,
     unclean_if_allowed,
 )
-from odradek.node.controller.image import MetadataImage, PartitionImage, ResourceType
-from odradek.node.controller.metadata_records import ConfigRecord, Record
-from odradek.proto.slices import Steps
+from odradek.node.metadata.image import MetadataImage, PartitionImage, ResourceType
+from odradek.node.metadata.records import ConfigRecord, Record
 
 RULES: Final = frozenset(("min.insync.replicas", "unclean.leader.election.enable"))
 

@@ -13,11 +13,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from odradek.node.controller.acl_table import whole_record
-from odradek.node.controller.delta import Interned, MetadataDelta, delta_between
+from odradek.common.slices import Steps, collect, in_order
 from odradek.node.controller.features import check_levels
-from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
-from odradek.node.controller.metadata_records import (
+from odradek.node.metadata.acl_table import whole_record
+from odradek.node.metadata.delta import Interned, MetadataDelta, delta_between
+from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.node.metadata.records import (
     EMPTY_FRAME,
     ClusterRecord,
     ConfigRecord,
@@ -32,8 +33,7 @@ from odradek.node.controller.metadata_records import (
     read_records,
     runs_of,
 )
-from odradek.node.controller.tables import NO_SCRAM_USER, TABLES
-from odradek.proto.slices import Steps, collect, in_order
+from odradek.node.metadata.tables import NO_SCRAM_USER, TABLES
 
 _PARTITIONS_PER_RECORD: Final = 2_000
 """In a snapshot. A node of an earlier release replays a record in one turn."""

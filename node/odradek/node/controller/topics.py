@@ -17,7 +17,9 @@ from dataclasses import dataclass, field
 from random import Random
 from typing import Final
 
-from odradek.node.controller.image import (
+from odradek.common.slices import Steps, collect
+from odradek.node.controller.placement import Load, PlacementError, place_replicas
+from odradek.node.metadata.image import (
     MetadataImage,
     PartitionImage,
     ResourceType,
@@ -25,7 +27,7 @@ from odradek.node.controller.image import (
     collision_key,
     may_collide,
 )
-from odradek.node.controller.metadata_records import (
+from odradek.node.metadata.records import (
     ConfigRecord,
     PartitionRun,
     PartitionsRecord,
@@ -35,14 +37,8 @@ from odradek.node.controller.metadata_records import (
     TopicRecord,
     runs_of,
 )
-from odradek.node.controller.placement import Load, PlacementError, place_replicas
-from odradek.node.controller.topic_names import (
-    INTERNAL_TOPIC_IDS,
-    METADATA_LOG_NAME,
-    name_error,
-)
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS, METADATA_LOG_NAME, name_error
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, collect
 
 PARTITIONS_PER_REQUEST_MAX: Final = 10_000
 

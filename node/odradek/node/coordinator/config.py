@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.node.config import NodeConfig
-from odradek.node.controller.image import MetadataImage
+from odradek.node.metadata.image import MetadataImage
 
 DAY_MS = 24 * 60 * 60 * 1000
 _FIELDS: Final = {

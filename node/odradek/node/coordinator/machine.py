@@ -15,11 +15,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import ClassVar
 
-from odradek.node.controller.delta import MetadataDelta
+from odradek.common.slices import Steps
 from odradek.node.coordinator.result import Instant, Result
+from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
-from odradek.proto.slices import Steps
 
 
 class Machine(ABC):

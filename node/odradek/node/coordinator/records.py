@@ -16,9 +16,9 @@ import struct
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
+from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.codec import decode, decode_steps, encode_steps
 from odradek.proto.kafka.schema import Buffer, Message
-from odradek.proto.slices import Steps, finish
 from odradek.raft.ports import LaterReleaseError
 
 LAYOUT: Final = 0

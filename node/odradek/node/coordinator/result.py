@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Generic, NamedTuple, TypeVar
 
-from odradek.node.controller.image import MetadataImage
+from odradek.node.metadata.image import MetadataImage
 from odradek.proto.kafka.schema import Message
 
 R_co = TypeVar("R_co", covariant=True)

@@ -27,17 +27,17 @@ from functools import lru_cache, partial
 from itertools import chain, islice, starmap
 from typing import Any, Final, TypeVar
 
-from odradek.node.controller.delta import MetadataDelta
-from odradek.node.controller.image import EMPTY_IMAGE, MetadataImage
+from odradek.common.slices import Steps, finish, spawn
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.records import encode_entry, encode_entry_steps, record_types, replay_entry
 from odradek.node.coordinator.result import Instant, Result, Token
 from odradek.node.coordinator.timers import Timers
-from odradek.node.runtime.alarm import LATE_MS, Alarm
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.node.runtime.deadline_timer import LATE_MS, Alarm
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.codec import EncodeError
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, finish, spawn
 from odradek.raft.group import RaftGroup
 from odradek.raft.ports import ProposalTooLargeError, RaftError
 

@@ -14,7 +14,7 @@ import heapq
 from collections.abc import Hashable
 from typing import Final, Generic, TypeVar
 
-from odradek.proto.slices import Steps, release
+from odradek.common.slices import Steps, release
 
 K = TypeVar("K", bound=Hashable)
 

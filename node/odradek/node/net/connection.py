@@ -14,15 +14,15 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
+from odradek.common import slices
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
 from odradek.node.net.presence import Presence
 from odradek.node.net.tcp_progress import is_sending
 from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
-from odradek.proto import slices
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.frames import FrameError, FrameReader
-from odradek.storage.region import RegionGoneError
+from odradek.storage.log.region import RegionGoneError
 
 if TYPE_CHECKING:
     from odradek.node.net.listener import Listener

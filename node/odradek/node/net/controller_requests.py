@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from odradek.common import slices
 from odradek.node.net.peer import (
     CLIENT_ID,
     Address,
@@ -17,7 +18,6 @@ from odradek.node.net.peer import (
     decode_response,
     encode_request,
 )
-from odradek.proto import slices
 from odradek.proto.kafka.schema import Message
 from odradek.raft.ports import CannotBeAskedError, NotAskedError
 

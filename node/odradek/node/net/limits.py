@@ -9,8 +9,8 @@ import socket
 from typing import cast
 
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.machine_memory import allowed_bytes
 from odradek.node.net.listener import UNLIMITED, ConnectionLimits
+from odradek.node.runtime.machine_memory import allowed_bytes
 from odradek.node.runtime.memory_limit import MemoryLimit
 
 

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from itertools import islice
 from time import perf_counter
 
+from odradek.common.rate_limited_log import Repeats
 from odradek.node.net.connection import Connection, FrameHandler
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.runtime.token_bucket import TokenBucket
-from odradek.storage.descriptors import refusal
-from odradek.storage.repeats import Repeats
+from odradek.storage.disk.descriptors import refusal
 
 UNLIMITED = 2**31 - 1
 _RATE_WAIT_MS_MAX = 10_000

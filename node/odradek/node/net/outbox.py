@@ -12,7 +12,7 @@ from typing import Final
 
 from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
 from odradek.proto.kafka.schema import Buffer
-from odradek.storage.region import Region
+from odradek.storage.log.region import Region
 
 Part = Buffer | Region
 

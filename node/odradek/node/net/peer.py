@@ -17,8 +17,9 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import cast
 
+from odradek.common import slices
+from odradek.common.slices import Steps
 from odradek.node.runtime.memory_limit import Claim
-from odradek.proto import slices
 from odradek.proto.kafka.api import ApiKey, response_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.frames import FrameError, FrameReader, keep
@@ -29,7 +30,6 @@ from odradek.proto.kafka.headers import (
 )
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.schema import Buffer, Message
-from odradek.proto.slices import Steps
 
 Address = tuple[str, int]
 
@@ -190,7 +190,8 @@ class Peers:
         connect_timeout_ms: int = 2_000,
         greeting: str = "",
     ) -> None:
-        """Only `is_listening` needs no `connect`. `greeting` is the client id of this broker: see `app/context`."""
+        """Only `is_listening` needs no `connect`. `greeting` is the client id of this broker: see
+        `requests/context`."""
         self._greeting = greeting
         self._open = connect
         self._resolve = resolve

@@ -1,4 +1,4 @@
-"""Whether a client still waits for its responses, and when it last did. `app/request_order` needs that.
+"""Whether a client still waits for its responses, and when it last did. `requests/request_order` needs that.
 
 The event loop reports a close only after all bytes before it, and not while reading is paused. So the kernel is asked.
 Source: `struct tcp_info` in linux/tcp.h.

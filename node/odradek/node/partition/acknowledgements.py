@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.common.slices import Steps, begin
 from odradek.node.partition.partition import OffsetWaiter, Partition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.work_queue import WorkQueue
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, begin
 
 _UNPAUSED_STEPS: Final = 24
 

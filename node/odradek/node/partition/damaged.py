@@ -1,6 +1,6 @@
 """A replica whose log lost a part: whether it may lead, and how it becomes whole. Pure.
 
-What counts as a loss, and what the log does with it, is in `odradek.storage.damage`. Of the replica:
+What counts as a loss, and what the log does with it, is in `odradek.storage.log.damage`. Of the replica:
 
 1. While another replica is in the ISR or eligible to lead, that one has what is missing here. This one does not lead,
    and tells the controller that it is LOST (`directories`): so it leaves the ISR and the eligible leader replicas.
@@ -15,7 +15,7 @@ The controller keeps the last replica that counts, whatever is said of it: sever
 
 from __future__ import annotations
 
-from odradek.node.controller.image import PartitionImage
+from odradek.node.metadata.image import PartitionImage
 
 
 def must_step_aside(place: PartitionImage, node_id: int, damaged_offset: int) -> bool:

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from odradek.node.controller.image import TopicImage
+from odradek.common.slices import Steps, finish
+from odradek.node.metadata.image import TopicImage
 from odradek.node.partition.work_queue import WorkQueue
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps, finish
-from odradek.storage.deleted_topics import DeletedTopics
+from odradek.storage.manager.deleted_topics import DeletedTopics
 
 
 class Deletions:

@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from odradek.node.controller.image import PartitionImage
+from odradek.common.slices import Steps
+from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.partition.waiters import OffsetWaiters
 from odradek.node.runtime.metrics import TopicTraffic
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import Steps
-from odradek.storage.log import PartitionLog
-from odradek.storage.purge_point import PurgePoint
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.purge_point import PurgePoint
 
 
 class OffsetWaiter(Protocol):

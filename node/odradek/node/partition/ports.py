@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
-from odradek.node.controller.image import MetadataImage
+from odradek.node.metadata.image import MetadataImage
 from odradek.node.net.peer import Peers
-from odradek.node.runtime.alarm import Alarm
+from odradek.node.runtime.deadline_timer import Alarm
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest, AlterPartitionResponse
 from odradek.storage.log_config import LogConfig

@@ -27,7 +27,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from odradek.node.controller.image import PartitionImage
+from odradek.node.metadata.image import PartitionImage
 from odradek.node.partition.isr import (
     ANY_BROKER_EPOCH,
     FollowerProgress,
@@ -39,7 +39,7 @@ from odradek.node.partition.isr import (
     outcome_of,
 )
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.partition_offsets import PartitionOffsets
+from odradek.storage.log.partition_offsets import PartitionOffsets
 
 
 class Replica:

@@ -15,7 +15,8 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, Protocol
 
-from odradek.node.controller.image import PartitionImage, TopicImage, assigned_directory
+from odradek.common.slices import Steps, begin
+from odradek.node.metadata.image import PartitionImage, TopicImage, assigned_directory
 from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged import must_step_aside
 from odradek.node.partition.deletions import Deletions
@@ -28,10 +29,9 @@ from odradek.node.partition.work_queue import WorkQueue
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker
-from odradek.proto.slices import Steps, begin
-from odradek.storage.batch_validator import Rejected, Validated
-from odradek.storage.log import AppendResult, PartitionLog
-from odradek.storage.log_dirs import LogDirs
+from odradek.storage.log.partition_log import AppendResult, PartitionLog
+from odradek.storage.manager.log_dirs import LogDirs
+from odradek.storage.validation.batch_validator import Rejected, Validated
 
 __all__ = ["Partition", "Replicas"]
 

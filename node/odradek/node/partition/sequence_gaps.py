@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, parse_header
-from odradek.storage.producer_entry import FIRST_SPARSE_PRODUCER_ID
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 REPEATED_WITHIN_MS: Final = 2_000
 """A batch that was refused comes again within this time, after those that were under way behind it."""

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Final, Generic, TypeVar
 
-from odradek.proto.slices import Steps
+from odradek.common.slices import Steps
 
 W = TypeVar("W")
 P = TypeVar("P")

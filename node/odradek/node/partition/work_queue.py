@@ -1,4 +1,4 @@
-"""Long work whose order matters, and which is usually short. See `odradek.proto.slices`."""
+"""Long work whose order matters, and which is usually short. See `odradek.common.slices`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
-from odradek.proto.slices import Steps, begin
+from odradek.common.slices import Steps, begin
 
 
 class WorkQueue(deque[Steps[None]]):

@@ -14,7 +14,7 @@ import gc
 import sys
 from typing import Final
 
-from odradek.proto import slices
+from odradek.common import slices
 
 INTERVAL_S: Final = 0.02
 BUSY_INTERVAL_S: Final = 0.003

@@ -23,7 +23,12 @@ LONG_TURN_S: Final = 0.1
 TICK_S: Final = 0.02
 """A turn is measured from the tick before it, so it can seem longer by this much."""
 _SAMPLED_FROM_S: Final = 0.06
-_PLUMBING: Final = ("odradek.node.cli", "odradek.proto.slices", "odradek.node.runtime.alarm", __name__)
+_PLUMBING: Final = (
+    "odradek.node.cli",
+    "odradek.common.slices",
+    "odradek.node.runtime.deadline_timer",
+    __name__,
+)
 _FUNCTIONS_SHOWN: Final = 4
 
 log = logging.getLogger(__name__)

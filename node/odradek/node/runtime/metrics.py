@@ -12,7 +12,7 @@ import gc
 from time import perf_counter_ns
 from typing import Final
 
-from odradek.proto.durations import SUM, Durations, new_durations
+from odradek.common.durations import SUM, Durations, new_durations
 
 LAG_PROBE_INTERVAL_S: Final = 0.25
 """Stalls much shorter than this are met by chance only, so what the histogram shows is their share of the time."""

@@ -6,14 +6,14 @@ import asyncio
 import logging
 from typing import Any
 
+from odradek.common.rate_limited_log import Repeats
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.net import tls
 from odradek.node.net.peer import Address, PeerConnection
-from odradek.node.security.own_login import OwnLogin
-from odradek.node.security.sasl import LoginError
-from odradek.node.security.tls import Certificates
+from odradek.node.security.authentication.own_login import OwnLogin
+from odradek.node.security.authentication.sasl import LoginError
+from odradek.node.security.tls import transport as tls
+from odradek.node.security.tls.certificates import Certificates
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
-from odradek.storage.repeats import Repeats
 
 _LOGIN_CLIENT_ID = "odradek-login"
 """The first request with CLIENT_ID makes the other node decide whether this is a node, which needs the principal."""

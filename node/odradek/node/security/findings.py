@@ -19,7 +19,7 @@ from odradek.node.config.security import GRPC_LISTENER, HTTP_LISTENER, OWN_LISTE
 from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:
-    from odradek.node.security.contexts import Tls
+    from odradek.node.security.tls.contexts import Tls
 
 SETTING: Final = "odradek.security.findings"
 EXPIRES_SOON: Final = timedelta(days=30)

@@ -24,7 +24,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from odradek.proto.slices import Steps, finish
+from odradek.common.slices import Steps, finish
 
 if TYPE_CHECKING:
     from zstandard import ZstdDecompressor

@@ -11,11 +11,11 @@ from collections.abc import Container
 from functools import cache
 from typing import Any, Final
 
+from odradek.common.slices import Steps, collect, finish
 from odradek.proto.kafka.api import ApiKey, response_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message, Struct, resolve
 from odradek.proto.kafka.source import ELEMENTS_PER_STEP
-from odradek.proto.slices import Steps, collect, finish
 
 _ALSO_MIRRORED: Final = {
     ApiKey.FETCH,

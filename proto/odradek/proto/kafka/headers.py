@@ -11,11 +11,11 @@ from __future__ import annotations
 from struct import Struct, error
 from typing import NamedTuple
 
+from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.api import APIS, ApiKey
 from odradek.proto.kafka.codec import encode_steps
 from odradek.proto.kafka.primitives import DecodeError, EncodeError, decode_failure, skip_tags
 from odradek.proto.kafka.schema import NO_VERSION, Buffer, Message
-from odradek.proto.slices import Steps, finish
 
 _REQUEST = Struct(">hhih")
 _SIZE_AND_CORRELATION = Struct(">ii")

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 import google_crc32c
 
+from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.compression import (
     INPUT_CHUNK,
     Buffer,
@@ -37,7 +38,6 @@ from odradek.proto.kafka.records import (
 from odradek.proto.kafka.records import Entry as Entry
 from odradek.proto.kafka.records import Header as Header
 from odradek.proto.kafka.records import Record as Record
-from odradek.proto.slices import Steps, finish
 
 HEADER_SIZE: Final = 61
 LOG_OVERHEAD: Final = 12

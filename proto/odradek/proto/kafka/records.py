@@ -23,7 +23,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from typing import Final, NamedTuple
 
-from odradek.proto.slices import Steps
+from odradek.common.slices import Steps
 
 COMPILED: Final = not __file__.endswith(".py")
 

@@ -10,7 +10,7 @@ acknowledged, or a vote. A torn end that was never synced is no damage.
    sends it answers that its log was lost, and how far it is refilled (`following`).
 4. The leader sends everything again. It lets the node count once no older promise of it can matter (`may_count_again`),
    and says so by telling it that an entry of the leader's term is committed (`is_refilled`).
-5. Without another voter there is no leader to refill it. The node does not start (`node/quorum`), until the
+5. Without another voter there is no leader to refill it. The node does not start (`node/quorum/quorum`), until the
    operator restores the log, or goes on with what is left of it (`only_here` of `RaftHost.open_group`).
 
 A disk that was replaced by an empty one knows of no loss: see `election`.
@@ -20,9 +20,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from .log_view import LogView
-from .quorum import Configuration, quorum_size
-from .types import NO_NODE, Entry, HardState, SnapshotMeta
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.quorum import Configuration, quorum_size
+from odradek.raft.core.types import NO_NODE, Entry, HardState, SnapshotMeta
 
 _UNKNOWN_LAST: Final = 1 << 63
 

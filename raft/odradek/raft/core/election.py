@@ -19,11 +19,11 @@ Source: Raft thesis 3.4, 3.6, 4.2.3, 9.6.
 from collections.abc import Iterator
 from typing import Final
 
-from .config import RaftConfig
-from .log_view import LogView
-from .messages import PreVoteRequest, VoteRequest
-from .quorum import Configuration, VoteResult
-from .types import NO_NODE, HardState, Random
+from odradek.raft.core.config import RaftConfig
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.messages import PreVoteRequest, VoteRequest
+from odradek.raft.core.quorum import Configuration, VoteResult
+from odradek.raft.core.types import NO_NODE, HardState, Random
 
 BACK_OFF_MAX: Final = 16
 """The longest timeout, as a multiple of the configured one."""

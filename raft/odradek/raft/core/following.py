@@ -10,11 +10,11 @@ Source: Raft thesis 3.5, 5.1.
 
 from dataclasses import replace
 
-from .config import RaftConfig
-from .damage import is_refilled
-from .log_view import LogView
-from .membership import Membership
-from .messages import (
+from odradek.raft.core.config import RaftConfig
+from odradek.raft.core.damage import is_refilled
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.membership import Membership
+from odradek.raft.core.messages import (
     AppendAccepted,
     AppendRejected,
     AppendRequest,
@@ -23,9 +23,9 @@ from .messages import (
     SnapshotChunk,
     SnapshotProgress,
 )
-from .ready import InstalledSnapshot
-from .snapshot_transfer import IncomingSnapshot
-from .types import WAITING_ENTRY_BYTES, SnapshotMeta
+from odradek.raft.core.ready import InstalledSnapshot
+from odradek.raft.core.snapshot_transfer import IncomingSnapshot
+from odradek.raft.core.types import WAITING_ENTRY_BYTES, SnapshotMeta
 
 Words = AppendRequest | Heartbeat | SnapshotChunk
 Answer = AppendAccepted | AppendRejected | HeartbeatResponse | SnapshotProgress

@@ -13,11 +13,11 @@ Source: Raft thesis 3.4, 3.10, 4.2.2, 4.3, 6.4.
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 
-from .config import RaftConfig
-from .following import Answer
-from .log_view import LogView
-from .membership import Membership, changed, encode_configuration, left
-from .messages import (
+from odradek.raft.core.config import RaftConfig
+from odradek.raft.core.following import Answer
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.membership import Membership, changed, encode_configuration, left
+from odradek.raft.core.messages import (
     AppendAccepted,
     AppendRejected,
     Heartbeat,
@@ -27,10 +27,10 @@ from .messages import (
     ReadIndexRequest,
     TimeoutNow,
 )
-from .quorum import Configuration
-from .read_index import PendingReads, ReadRounds
-from .replication import Replication
-from .types import CONFIGURATION, NO_NODE, NOOP, NORMAL, WAITING_ENTRY_BYTES, Entry
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.read_index import PendingReads, ReadRounds
+from odradek.raft.core.replication import Replication
+from odradek.raft.core.types import CONFIGURATION, NO_NODE, NOOP, NORMAL, WAITING_ENTRY_BYTES, Entry
 
 
 class Leadership:

@@ -8,7 +8,7 @@ committed entry is never truncated. Source: Raft thesis 3.5 and 5.1.
 from collections import deque
 from collections.abc import Sequence
 
-from .types import Entry
+from odradek.raft.core.types import Entry
 
 
 class LogView:

@@ -11,9 +11,9 @@ import struct
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from .log_view import LogView
-from .quorum import Configuration
-from .types import CONFIGURATION, Entry, SnapshotMeta
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.types import CONFIGURATION, Entry, SnapshotMeta
 
 _HEADER: Final = struct.Struct("<BHHH")
 _VERSION: Final = 1

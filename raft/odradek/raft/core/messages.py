@@ -7,8 +7,8 @@ which the candidate would campaign. Source: Raft figures 3.1 and 5.3, thesis 9.6
 
 from dataclasses import dataclass
 
-from .quorum import Configuration
-from .types import Entry
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.types import Entry
 
 
 @dataclass(frozen=True, slots=True)

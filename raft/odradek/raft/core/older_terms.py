@@ -4,7 +4,7 @@ A leader of an older term gets one too. With pre-vote and leases, a node whose t
 join the group nor end the older term.
 """
 
-from .messages import (
+from odradek.raft.core.messages import (
     FromLeader,
     HeartbeatResponse,
     Message,

@@ -11,7 +11,7 @@ log. Source: Raft thesis 3.5, 10.2.1; state names after etcd's `tracker`.
 from collections import deque
 from enum import IntEnum
 
-from .types import SnapshotMeta
+from odradek.raft.core.types import SnapshotMeta
 
 
 class ProgressState(IntEnum):

@@ -14,13 +14,20 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from .config import RaftConfig
-from .election import Election, accepts_log, may_found, may_vote, pre_vote_requests, vote_requests
-from .following import Answer, Following
-from .leadership import Leadership
-from .log_view import LogView
-from .membership import Membership
-from .messages import (
+from odradek.raft.core.config import RaftConfig
+from odradek.raft.core.election import (
+    Election,
+    accepts_log,
+    may_found,
+    may_vote,
+    pre_vote_requests,
+    vote_requests,
+)
+from odradek.raft.core.following import Answer, Following
+from odradek.raft.core.leadership import Leadership
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.membership import Membership
+from odradek.raft.core.messages import (
     AppendAccepted,
     AppendRejected,
     AppendRequest,
@@ -39,12 +46,12 @@ from .messages import (
     VoteRequest,
     VoteResponse,
 )
-from .older_terms import answer_to_older_term
-from .quorum import Configuration, VoteResult
-from .read_index import PendingReads
-from .ready import ChunkToSend, Ready
-from .replication import Replication
-from .types import NO_NODE, HardState, Random, Role, SnapshotMeta
+from odradek.raft.core.older_terms import answer_to_older_term
+from odradek.raft.core.quorum import Configuration, VoteResult
+from odradek.raft.core.read_index import PendingReads
+from odradek.raft.core.ready import ChunkToSend, Ready
+from odradek.raft.core.replication import Replication
+from odradek.raft.core.types import NO_NODE, HardState, Random, Role, SnapshotMeta
 
 
 class Raft:

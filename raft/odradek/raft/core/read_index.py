@@ -10,8 +10,8 @@ answer never serves a new read. Source: Raft thesis 6.4.
 from collections import deque
 from dataclasses import dataclass
 
-from .quorum import Configuration
-from .types import Random
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.types import Random
 
 READ_ID_MAX = 1 << 62
 

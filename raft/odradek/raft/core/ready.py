@@ -15,10 +15,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from .messages import Message, SnapshotChunk
-from .quorum import Configuration
-from .read_index import ReadResult
-from .types import Entry, HardState
+from odradek.raft.core.messages import Message, SnapshotChunk
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.read_index import ReadResult
+from odradek.raft.core.types import Entry, HardState
 
 
 @dataclass(frozen=True, slots=True)

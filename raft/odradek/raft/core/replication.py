@@ -14,14 +14,14 @@ Source: Raft thesis 3.5, 3.6.2, 6.2 (check quorum), 10.2.1.
 from collections.abc import Iterator
 from functools import partial
 
-from .config import RaftConfig
-from .damage import may_count_again
-from .log_view import LogView
-from .membership import Membership
-from .messages import AppendRejected, AppendRequest, Heartbeat
-from .progress import Progress, ProgressState
-from .ready import ChunkToSend
-from .types import SnapshotMeta
+from odradek.raft.core.config import RaftConfig
+from odradek.raft.core.damage import may_count_again
+from odradek.raft.core.log_view import LogView
+from odradek.raft.core.membership import Membership
+from odradek.raft.core.messages import AppendRejected, AppendRequest, Heartbeat
+from odradek.raft.core.progress import Progress, ProgressState
+from odradek.raft.core.ready import ChunkToSend
+from odradek.raft.core.types import SnapshotMeta
 
 
 class Replication:

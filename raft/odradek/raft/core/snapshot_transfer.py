@@ -6,7 +6,7 @@ thesis 5.1, figure 5.3.
 
 from io import BytesIO
 
-from .messages import SnapshotChunk
+from odradek.raft.core.messages import SnapshotChunk
 
 
 class IncomingSnapshot:

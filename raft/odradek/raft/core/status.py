@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from .progress import ProgressState
-from .quorum import Configuration
-from .raft import Raft
-from .replication import Replication
-from .types import NO_NODE, Role
+from odradek.raft.core.progress import ProgressState
+from odradek.raft.core.quorum import Configuration
+from odradek.raft.core.raft import Raft
+from odradek.raft.core.replication import Replication
+from odradek.raft.core.types import NO_NODE, Role
 
 CAUGHT_UP_MS: Final = 1_000
 """A voter that had all committed entries so recently counts as current."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final, NamedTuple, Protocol
 
-from .quorum import Configuration
+from odradek.raft.core.quorum import Configuration
 
 NO_NODE: Final = -1
 """No vote, no leader. (0 is a valid node id in Kafka's configuration.)"""

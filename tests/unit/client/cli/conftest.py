@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from odradek.node.broker import Broker
 from odradek.node.cli import main
 from odradek.node.config import load_config
+from odradek.node.server.server import Broker
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 from tests.unit.client.cli.conftest import running_node
-from tests.unit.node.kafka_api.handlers.permissions import AUTHORIZER
+from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER
 
 from odradek.client import Admin
 from odradek.client.cli import exits, objections

@@ -27,7 +27,7 @@ def test_an_installed_package_keeps_them_for_the_user(tmp_path):
 
 
 def test_tests_and_package_mean_the_same_cache():
-    from tests.compat.places import CACHE
+    from tests.support.places import CACHE
 
     assert kafka_jars.CACHE == CACHE
 

@@ -1,10 +1,10 @@
 """Which reading the backslashes of a variable get, and what the log says of it."""
 
 import pytest
-from tests.logins import PLAIN
+from tests.support.logins import PLAIN
 
 from odradek.node.config import ConfigError, jaas_syntax, load_config
-from odradek.node.security.subjects import MappingRules
+from odradek.node.security.tls.subjects import MappingRules
 
 SILENT, WRITTEN, ESCAPES = None, "count as written", "read as escapes"
 

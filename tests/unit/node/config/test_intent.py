@@ -3,11 +3,11 @@
 import pytest
 
 from odradek.node.config import load_config
-from odradek.node.config.identity import claim_directories
 from odradek.node.config.intent import check_intent
 from odradek.node.config.node_config import NodeConfig
+from odradek.node.log_dirs.identity import claim_directories
 from odradek.proto.kafka.config_types import ConfigError
-from odradek.storage.memory_disk import MemoryDisk
+from odradek.storage.disk.memory_disk import MemoryDisk
 
 
 @pytest.mark.parametrize(

@@ -4,13 +4,13 @@ import json
 import ssl
 
 import pytest
-from tests.logins import PLAIN, Provider
-from tests.pki import PASSWORD, Authority
+from tests.support.logins import PLAIN, Provider
+from tests.support.pki import PASSWORD, Authority
 
 from odradek.node.config import ConfigError, load_config
-from odradek.node.security import contexts
-from odradek.node.security.mechanisms import Mechanisms
-from odradek.node.security.provider import Endpoint
+from odradek.node.security.authentication.mechanisms import Mechanisms
+from odradek.node.security.authentication.provider import Endpoint
+from odradek.node.security.tls import contexts
 
 JAAS = "-Djava.security.auth.login.config"
 URL = "sasl.oauthbearer.jwks.endpoint.url"

@@ -5,8 +5,8 @@ import pytest
 from odradek.node.config import ConfigError, load_config
 from odradek.node.config.describe import broker_entries
 from odradek.node.controller.configs import ConfigChange
-from odradek.node.controller.metadata_records import ConfigRecord
-from odradek.node.controller.tables import ScramRecord
+from odradek.node.metadata.records import ConfigRecord
+from odradek.node.metadata.tables import ScramRecord
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.kafka.messages.controller import EnvelopeRequest
 from odradek.proto.kafka.messages.delegation_tokens import RenewDelegationTokenRequest

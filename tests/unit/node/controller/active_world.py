@@ -3,9 +3,10 @@
 import asyncio
 from random import Random
 
-from tests.unit.node.controller.image_world import broker, shown
+from tests.support.image_world import broker, shown
 from tests.unit.node.controller.manual_alarm import ManualClock
 
+from odradek.common.slices import finish
 from odradek.node.config import NodeConfig
 from odradek.node.controller.brokers import (
     BrokerHeartbeat,
@@ -16,7 +17,6 @@ from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.topics import NewTopic
-from odradek.proto.slices import finish
 
 
 class Listeners:

@@ -1,8 +1,9 @@
 from dataclasses import replace
 
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld, broker, directory, encode_records
+from tests.support.image_world import ImageWorld, broker, directory, encode_records
 
+from odradek.common.slices import finish
 from odradek.node.controller.brokers import (
     BrokerHeartbeat,
     ClusterMismatchError,
@@ -16,12 +17,8 @@ from odradek.node.controller.brokers import (
     unregister_broker,
 )
 from odradek.node.controller.elections import ELR_FEATURE, TopicRules, elect_leaders
-from odradek.node.controller.metadata_records import (
-    PartitionChangesRecord,
-    RegisterBrokerRecord,
-)
+from odradek.node.metadata.records import PartitionChangesRecord, RegisterBrokerRecord
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 
 def test_a_log_with_a_cluster_keeps_it(image):

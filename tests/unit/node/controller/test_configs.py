@@ -1,11 +1,11 @@
 import pytest
 
+from odradek.common.slices import finish
 from odradek.node.controller import configs
 from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
-from odradek.node.controller.image import ResourceType
-from odradek.node.controller.metadata_records import ConfigRecord, PartitionRun, TopicRecord
+from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.records import ConfigRecord, PartitionRun, TopicRecord
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 TOPIC, BROKER, GROUP, METRICS = (
     ResourceType.TOPIC,

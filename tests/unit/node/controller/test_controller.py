@@ -5,11 +5,11 @@ from random import Random
 
 from tests.unit.node.controller.active_world import ActiveWorld
 
+from odradek.common.slices import finish
 from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
 from odradek.node.controller.controller import Controller
-from odradek.node.controller.image import ResourceType
 from odradek.node.controller.topics import MorePartitions, NewTopic
-from odradek.proto.slices import finish
+from odradek.node.metadata.image import ResourceType
 
 
 def log_of(controller):

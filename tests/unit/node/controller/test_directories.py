@@ -1,7 +1,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld, broker, directory
+from tests.support.image_world import ImageWorld, broker, directory
 
 from odradek.node.controller.directories import (
     AssignReplicas,
@@ -9,7 +9,7 @@ from odradek.node.controller.directories import (
     assign_replicas,
 )
 from odradek.node.controller.elections import elect_leaders
-from odradek.node.controller.image import LOST_DIRECTORY
+from odradek.node.metadata.image import LOST_DIRECTORY
 from odradek.proto.kafka.errors import ErrorCode
 
 NEW = b"\x77" * 16

@@ -2,8 +2,8 @@ import pytest
 
 from odradek.node.config import NodeConfig
 from odradek.node.controller.effective import EffectiveConfigs
-from odradek.node.controller.image import ResourceType
-from odradek.node.controller.metadata_records import ConfigRecord
+from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.records import ConfigRecord
 
 TOPIC, BROKER, GROUP, METRICS = (
     ResourceType.TOPIC,

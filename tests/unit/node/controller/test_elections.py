@@ -1,6 +1,7 @@
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld, broker, directory
+from tests.support.image_world import ImageWorld, broker, directory
 
+from odradek.common.slices import finish
 from odradek.node.controller.elections import (
     Election,
     Electorate,
@@ -10,9 +11,8 @@ from odradek.node.controller.elections import (
     elect_leaders,
     next_state,
 )
-from odradek.node.controller.image import PartitionImage
+from odradek.node.metadata.image import PartitionImage
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 
 def electorate(*fenced, elr=True):

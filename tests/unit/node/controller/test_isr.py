@@ -1,8 +1,9 @@
 from dataclasses import replace
 
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld, broker
+from tests.support.image_world import ImageWorld, broker
 
+from odradek.common.slices import finish
 from odradek.node.controller.isr import (
     RECOVERING,
     AlterPartitions,
@@ -12,7 +13,6 @@ from odradek.node.controller.isr import (
     broker_epoch_error,
 )
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 
 def proposal(world, **fields):

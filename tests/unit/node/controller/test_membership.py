@@ -2,12 +2,12 @@ import asyncio
 from dataclasses import replace
 
 import pytest
+from tests.support.image_world import broker, directory
 from tests.unit.node.controller.active_world import ActiveWorld
-from tests.unit.node.controller.image_world import broker, directory
 
 from odradek.node.controller.brokers import Registration
 from odradek.node.controller.controller import ControllerError
-from odradek.node.controller.metadata_records import Result
+from odradek.node.metadata.records import Result
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import NotLeaderError
 

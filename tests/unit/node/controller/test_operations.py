@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from odradek.node.controller.image import ResourceType
-from odradek.node.controller.metadata_records import ConfigRecord, Result
 from odradek.node.controller.operations import ENTRY_BYTES_MAX, WAITING_OPERATIONS_MAX, ControllerError
 from odradek.node.controller.topics import NewTopic
+from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.records import ConfigRecord, Result
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import NotLeaderError, ProposalQueueFullError, ProposalTooLargeError
 

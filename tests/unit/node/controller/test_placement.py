@@ -3,8 +3,8 @@ from random import Random
 
 import pytest
 
+from odradek.common.slices import finish
 from odradek.node.controller.placement import Load, PlacementError, place_replicas
-from odradek.proto.slices import finish
 
 
 def test_without_a_live_broker_nobody_can_lead(make_broker, random):

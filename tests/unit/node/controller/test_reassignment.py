@@ -4,11 +4,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld
+from tests.support.image_world import ImageWorld
 
+from odradek.common.slices import finish
 from odradek.node.controller.reassignment import Reassignment, alter_reassignments, list_reassignments
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 
 class Wanted(NamedTuple):

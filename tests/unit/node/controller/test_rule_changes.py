@@ -1,8 +1,8 @@
-from tests.unit.node.controller.image_world import ImageWorld
+from tests.support.image_world import ImageWorld
 
-from odradek.node.controller.metadata_records import ConfigRecord, RemoveTopicRecord
+from odradek.common.slices import finish
 from odradek.node.controller.rule_changes import follow_rules, touched_topics
-from odradek.proto.slices import finish
+from odradek.node.metadata.records import ConfigRecord, RemoveTopicRecord
 
 
 def test_which_topics_a_change_touches():

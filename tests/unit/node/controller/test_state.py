@@ -1,7 +1,9 @@
 import pytest
-from tests.unit.node.controller.image_world import encode_records
+from tests.support.image_world import encode_records
 
-from odradek.node.controller.metadata_records import (
+from odradek.common.slices import finish
+from odradek.node.controller.state import MetadataState
+from odradek.node.metadata.records import (
     ClusterRecord,
     ConfigRecord,
     FeatureLevelRecord,
@@ -12,8 +14,6 @@ from odradek.node.controller.metadata_records import (
     SnapshotRecord,
     TopicRecord,
 )
-from odradek.node.controller.state import MetadataState
-from odradek.proto.slices import finish
 from odradek.raft.ports import LaterReleaseError
 
 ENTRIES = [

@@ -4,12 +4,12 @@ import sys
 from random import Random
 
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld
+from tests.support.image_world import ImageWorld
 
+from odradek.common.slices import collect
 from odradek.node.controller import brokers, elections, topics
-from odradek.node.controller.metadata_records import EMPTY_FRAME, append_records
 from odradek.node.controller.state import MetadataState
-from odradek.proto.slices import collect
+from odradek.node.metadata.records import EMPTY_FRAME, append_records
 
 
 def life(world, names, partitions):

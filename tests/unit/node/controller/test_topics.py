@@ -2,13 +2,13 @@ from collections import Counter
 from random import Random
 
 import pytest
-from tests.unit.node.controller.image_world import ImageWorld
+from tests.support.image_world import ImageWorld
 
+from odradek.common.slices import finish
 from odradek.node.controller import topics
-from odradek.node.controller.metadata_records import TopicRecord
 from odradek.node.controller.topics import MorePartitions, NewTopic, TopicDefaults
+from odradek.node.metadata.records import TopicRecord
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.slices import finish
 
 
 def check(configs):

@@ -1,6 +1,6 @@
 from odradek.node.config import NodeConfig
-from odradek.node.controller.image import BrokerImage, MetadataImage
 from odradek.node.coordinator.config import GroupConfig, settings_to_register
+from odradek.node.metadata.image import BrokerImage, MetadataImage
 
 BROKER = {
     "process.roles": "broker",

@@ -1,11 +1,11 @@
 import pytest
 
-from odradek.node.coordinator.group.group_records import GroupTombstone
-from odradek.node.coordinator.group.shard import GroupShard
+from odradek.common.slices import finish
 from odradek.node.coordinator.records import CorruptEntryError, encode_entry, record_types, replay_entry
-from odradek.node.coordinator.transaction.shard import TransactionShard
+from odradek.node.groups.records import GroupTombstone
+from odradek.node.groups.shard import GroupShard
+from odradek.node.transactions.shard import TransactionShard
 from odradek.proto.kafka.schema import Message
-from odradek.proto.slices import finish
 from odradek.raft.ports import LaterReleaseError
 
 TYPES = record_types([*GroupShard.RECORD_TYPES, *TransactionShard.RECORD_TYPES])

@@ -9,9 +9,14 @@ from types import SimpleNamespace
 import pytest
 from tests.unit.raft.raft_cluster import in_virtual_time
 
-from odradek.node.controller.image import EMPTY_IMAGE
+from odradek.common.slices import finish
 from odradek.node.coordinator.config import GroupConfig
-from odradek.node.coordinator.group.commands import (
+from odradek.node.coordinator.machine import Machine
+from odradek.node.coordinator.records import encode_entry, encode_pieces
+from odradek.node.coordinator.result import Result
+from odradek.node.coordinator.runtime import CoordinatorRuntime, java_hash, shard_of
+from odradek.node.coordinator.timers import Timers
+from odradek.node.groups.commands import (
     CommitOffsets,
     CommitResult,
     DeleteGroup,
@@ -20,16 +25,11 @@ from odradek.node.coordinator.group.commands import (
     JoinResult,
     OffsetToCommit,
 )
-from odradek.node.coordinator.group.shard import GroupShard
-from odradek.node.coordinator.group.stored import offset_tombstone
-from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.records import encode_entry, encode_pieces
-from odradek.node.coordinator.result import Result
-from odradek.node.coordinator.runtime import CoordinatorRuntime, java_hash, shard_of
-from odradek.node.coordinator.timers import Timers
+from odradek.node.groups.shard import GroupShard
+from odradek.node.groups.stored import offset_tombstone
+from odradek.node.metadata.image import EMPTY_IMAGE
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message, int32, string
-from odradek.proto.slices import finish
 from odradek.raft.ports import NotLeaderError, ProposalQueueFullError, ProposalTooLargeError
 
 

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from tests.descriptors import no_descriptors
+from tests.support.descriptors import no_descriptors
 
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError

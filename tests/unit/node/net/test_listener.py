@@ -9,8 +9,8 @@ from unittest.mock import Mock
 
 import pytest
 import uvloop
-from tests.descriptors import no_descriptors
-from tests.garbage import left_in_cycles
+from tests.support.descriptors import no_descriptors
+from tests.support.garbage import left_in_cycles
 
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.listener import ConnectionLimits, Listener

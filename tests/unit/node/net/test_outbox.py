@@ -6,16 +6,16 @@ import sys
 from functools import partial
 
 import pytest
-from tests.unit.node.app.data_path import CONTEXT, World, at, batch, fetch_request
+from tests.support.data_path import CONTEXT, World, at, batch, fetch_request
 from tests.unit.node.net.test_listener import until
 
-from odradek.node.app.api import Route
-from odradek.node.kafka_api.session import Session
-from odradek.node.kafka_api.table import TABLE
+from odradek.common.durations import new_durations
+from odradek.node.api.kafka.session import Session
+from odradek.node.api.kafka.table import TABLE
 from odradek.node.net.listener import ConnectionLimits, Listener
 from odradek.node.net.tcp_progress import is_sending
+from odradek.node.requests.api import Route
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
-from odradek.proto.durations import new_durations
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.fetch import FetchResponse

@@ -1,9 +1,1 @@
-import pytest
-from tests.unit.node.partition.cluster import ClusterWorld
-
-
-@pytest.fixture
-async def cluster():
-    world = ClusterWorld()
-    yield world
-    world.stop()
+from tests.support.replication_world import cluster  # noqa: F401

@@ -1,9 +1,9 @@
 """A replica whose log lost a part does not lead, nor count as in sync, while another one has the records."""
 
 import pytest
-from tests.unit.node.partition.cluster import ClusterWorld, Place, batch
+from tests.support.replication_world import ClusterWorld, Place, batch
 
-from odradek.node.controller.image import LOST_DIRECTORY
+from odradek.node.metadata.image import LOST_DIRECTORY
 from odradek.node.partition.damaged import must_step_aside
 from odradek.proto.kafka.errors import ErrorCode
 

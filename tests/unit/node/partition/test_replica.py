@@ -7,7 +7,7 @@ import pytest
 from odradek.node.partition.isr import IsrAnswer, IsrOutcome
 from odradek.node.partition.replica import Replica
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.partition_offsets import PartitionOffsets
+from odradek.storage.log.partition_offsets import PartitionOffsets
 
 LAG_MS = 100
 

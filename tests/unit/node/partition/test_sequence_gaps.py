@@ -2,7 +2,7 @@
 
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.proto.kafka.record_batch import Record, build_batch, parse_header
-from odradek.storage.producer_entry import FIRST_SPARSE_PRODUCER_ID
+from odradek.storage.producers.producer_entry import FIRST_SPARSE_PRODUCER_ID
 
 
 def batch(pid=7, sequence=5, epoch=0):

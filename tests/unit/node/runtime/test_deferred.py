@@ -1,7 +1,7 @@
 import asyncio
 
 import pytest
-from tests.garbage import left_in_cycles
+from tests.support.garbage import left_in_cycles
 
 from odradek.node.runtime.deferred import Deferred
 

@@ -18,14 +18,14 @@ def _restored():
 
 
 def _record(text, *arguments):
-    record = logging.LogRecord("odradek.node.broker", logging.INFO, "", 0, text, arguments, None)
+    record = logging.LogRecord("odradek.node.server.server", logging.INFO, "", 0, text, arguments, None)
     record.created, record.msecs = 1_769_860_800.5, 500.0
     return record
 
 
 def test_one_event_is_one_line_in_utc():
     line = LineFormatter().format(_record("partition %s\nforged", "t-0"))
-    assert line == "2026-01-31T12:00:00.500Z INFO    node.broker: partition t-0\\nforged"
+    assert line == "2026-01-31T12:00:00.500Z INFO    node.server.server: partition t-0\\nforged"
 
 
 def test_a_traceback_follows_indented():

@@ -3,8 +3,8 @@
 import asyncio
 import gc
 
+from odradek.common.durations import SUM
 from odradek.node.runtime.metrics import LAG_PROBE_INTERVAL_S, GcPauses, LoopLag, Traffic
-from odradek.proto.durations import SUM
 
 
 def test_the_total_of_all_topics_never_goes_back():

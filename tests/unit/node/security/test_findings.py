@@ -3,12 +3,12 @@
 import time
 
 import pytest
-from tests.pki import Authority
+from tests.support.pki import Authority
 
 from odradek.node.config import NodeConfig
 from odradek.node.config.providers import Provided
-from odradek.node.security.contexts import load
 from odradek.node.security.findings import findings
+from odradek.node.security.tls.contexts import load
 
 DAY_MS = 86_400_000
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.codec import (
     Buffer,
     DecodeError,
@@ -41,7 +42,6 @@ from odradek.proto.kafka.schema import (
     uint16,
     uuid,
 )
-from odradek.proto.slices import finish
 
 PartitionProduceData = ProduceRequest.PartitionProduceData
 TopicProduceData = ProduceRequest.TopicProduceData

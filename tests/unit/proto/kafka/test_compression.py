@@ -8,6 +8,7 @@ import lz4.frame
 import pytest
 import zstandard
 
+from odradek.common.slices import finish
 from odradek.proto.kafka.compression import (
     GZIP,
     LZ4,
@@ -20,7 +21,6 @@ from odradek.proto.kafka.compression import (
     decompress,
     decompress_prefix,
 )
-from odradek.proto.slices import finish
 
 CODECS = [NONE, GZIP, SNAPPY, LZ4, ZSTD]
 COMPRESSED = CODECS[1:]

@@ -2,7 +2,8 @@
 
 import pytest
 
-from odradek.node.kafka_api.table import TABLE
+from odradek.common.slices import finish
+from odradek.node.api.kafka.table import TABLE
 from odradek.proto.kafka.api import APIS, request_class, response_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.error_responses import error_response, with_errors
@@ -17,7 +18,6 @@ from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.messages.reassignment import AlterPartitionReassignmentsRequest, ElectLeadersRequest
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest, DeleteTopicsRequest
 from odradek.proto.kafka.schema import Struct, parse_versions
-from odradek.proto.slices import finish
 
 ERROR = ErrorCode.NOT_LEADER_OR_FOLLOWER
 KEYS = {APIS[api.key].name: api.key for api in TABLE}

@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from odradek.common.slices import finish
 from odradek.proto.kafka import record_batch as rb
 from odradek.proto.kafka.record_batch import (
     InvalidBatchError,
@@ -18,7 +19,6 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.proto.kafka.records import RecordError, read_records, scan_records, skip_records
-from odradek.proto.slices import finish
 
 NOW = 1_700_000_000_000
 RECORDS = [

@@ -116,7 +116,7 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     cluster_id: str = string("0+")
     has_log: bool = boolean("0+")
     history: str = string("0+")
-    """See `odradek.raft.greeting.History`."""
+    """See `odradek.raft.transport.handshake.History`."""
     leader_id: int = int32("0+", default=-1)
     voters: list[int] = array(int32, "0+")
     """Without a log: those that it would found a quorum with."""

@@ -1,0 +1,4 @@
+"""One module for each command, with a function `fill(parser)`.
+
+`cli/main` lists them, and imports each only when it is used.
+"""

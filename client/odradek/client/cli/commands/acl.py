@@ -1,0 +1,175 @@
+"""`odradek acl`: list, add, delete ACLs."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from odradek.client.cli import exits, objections
+from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.main import CommandParser, Verbs, completes, open_admin, say, show_rows
+from odradek.client.cli.objections import Objection
+from odradek.client.cli.quantities import counted
+
+if TYPE_CHECKING:
+    from odradek.client.descriptions import Acl
+
+_COLUMNS: Final = ("principal", "operation", "resource_type", "resource_name", "prefixed", "deny", "host")
+_OPERATIONS: Final = (
+    *("all", "read", "write", "create", "delete", "alter", "describe", "cluster_action", "describe_configs"),
+    *("alter_configs", "idempotent_write", "create_tokens", "describe_tokens", "two_phase_commit"),
+)
+_RESOURCES: Final = {
+    "topic": "topic",
+    "group": "group",
+    "transactional_id": "transaction",
+    "user": "",
+    "delegation_token": "",
+}
+"""With what completes their names."""
+_CONFIGS: Final = ("describe_configs", "alter_configs")
+_CHECKED: Final = {
+    "topic": ("read", "write", "create", "delete", "alter", "describe", *_CONFIGS),
+    "group": ("read", "delete", "describe", *_CONFIGS),
+    "transactional_id": ("write", "describe", "two_phase_commit"),
+    "user": ("create_tokens", "describe_tokens"),
+    "delegation_token": ("describe",),
+    "cluster": ("create", "delete", "alter", "describe", "cluster_action", "idempotent_write", *_CONFIGS),
+}
+"""The operations that a request can need on each type of resource."""
+_IMPLY_DESCRIBE: Final = ("read", "write", "delete", "alter")
+_ROLES: Final = {
+    "producer": {"topic": ("write", "describe", "create"), "transactional_id": ("write", "describe")},
+    "consumer": {"topic": ("read", "describe"), "group": ("read",)},
+}
+"""As those of `kafka-acls`."""
+_EXAMPLES: Final = """\
+  odradek acl add alice --producer --topic orders
+  odradek acl add bob --consumer --topic orders --group billing
+  odradek acl add User:ops --operation describe --cluster
+  odradek acl add '*' --deny --operation delete --topic prod. --prefixed"""
+
+
+def fill(parser: CommandParser) -> None:
+    verbs = Verbs(parser)
+    listing = verbs.add("list", _list, "list ACLs", output=True)
+    listing.add_argument(
+        "principal", nargs="?", type=_principal, metavar="PRINCIPAL", help="only those that name it"
+    )
+    add = verbs.add("add", _add, "allow or deny operations", examples=_EXAMPLES)
+    delete = verbs.add("delete", _delete, "delete the ACLs that `add` makes of the same arguments")
+    add_yes(delete)
+    for verb in (add, delete):
+        verb.add_argument(
+            "principal", type=_principal, metavar="PRINCIPAL", help="alice or User:alice; * is everyone"
+        )
+        verb.add_argument(
+            "--operation",
+            choices=_OPERATIONS,
+            action="append",
+            default=[],
+            metavar="NAME",
+            help=f"repeatable: {', '.join(_OPERATIONS)}",
+        )
+        verb.add_argument(
+            "--producer", action="store_true", help="what a producer needs on topics and transactional ids"
+        )
+        verb.add_argument(
+            "--consumer", action="store_true", help="what a consumer needs on topics and groups"
+        )
+        for kind, words in _RESOURCES.items():
+            flag = f"--{kind.replace('_', '-')}"
+            completes(
+                verb.add_argument(
+                    flag, action="append", default=[], metavar="NAME", help="repeatable; * is all"
+                ),
+                words,
+            )
+        verb.add_argument(
+            "--cluster", action="store_const", const=["kafka-cluster"], default=[], help="the cluster itself"
+        )
+        verb.add_argument("--prefixed", action="store_true", help="all names that begin with those given")
+        verb.add_argument("--deny", action="store_true", help="deny, which counts before allow")
+        verb.add_argument(
+            "--host", default="*", metavar="IP", help="only for clients at this address or in this range"
+        )
+
+
+def _principal(text: str) -> str:
+    if not text:
+        raise argparse.ArgumentTypeError("it is empty")
+    return text if ":" in text else f"User:{text}"
+
+
+def _acls(options: argparse.Namespace) -> list[Acl]:
+    from odradek.client.descriptions import Acl
+
+    roles = [needs for role, needs in _ROLES.items() if getattr(options, role)]
+    if not (roles or options.operation):
+        raise exits.usage("give --operation, --producer or --consumer")
+    acls = []
+    for kind in (*_RESOURCES, "cluster"):
+        operations = [*options.operation, *(one for needs in roles for one in needs.get(kind, ()))]
+        if getattr(options, kind) and not operations:
+            raise exits.usage(f"--{kind.replace('_', '-')} is not a part of this role: give --operation")
+        is_prefixed = options.prefixed and kind != "cluster"
+        acls += [
+            Acl(options.principal, operation, kind, name, is_prefixed, options.deny, options.host)
+            for name in getattr(options, kind)
+            for operation in operations
+        ]
+    if not acls:
+        raise exits.usage("give a resource, such as --topic NAME")
+    return list(dict.fromkeys(acls))
+
+
+def _to_operations(acls: list[Acl]) -> Iterator[Objection]:
+    """Each --operation goes with each resource. So some pairs without effect are no reason to refuse the others."""
+    odd = [acl for acl in acls if acl.operation not in ("all", *_CHECKED[acl.resource_type])]
+    for acl in odd:
+        known = _CHECKED[acl.resource_type]
+        text = f"a {acl.resource_type.replace('_', ' ')} has no operation {acl.operation}, only {', '.join(known)}"
+        if not acl.deny and acl.operation in _IMPLY_DESCRIBE and "describe" in known:
+            yield Objection(f"{text}. This ACL allows only describe")
+        else:
+            yield Objection(text, len(odd) == len(acls))
+
+
+async def _list(options: argparse.Namespace) -> int:
+    async with open_admin(options) as admin:
+        acls = [acl async for acl in admin.list_acls(options.principal or "")]
+    show_rows(options, [acl._asdict() for acl in acls], _COLUMNS)
+    objections.warn(one for acl in acls for one in objections.to_acl(acl) if one.is_certain)
+    if options.principal and not acls:
+        objections.warn([objections.to_principal(options.principal)])
+    return exits.OK
+
+
+async def _add(options: argparse.Namespace) -> int:
+    acls = _acls(options)
+    objections.refuse_or_warn(
+        [*(one for acl in acls for one in objections.to_acl(acl)), *_to_operations(acls)]
+    )
+    async with open_admin(options) as admin:
+        await admin.create_acls(acls)
+    say(f"{options.principal}: {counted(len(acls), 'ACL')} added")
+    return exits.OK
+
+
+async def _delete(options: argparse.Namespace) -> int:
+    """Takes any name, because other tools store any."""
+    from odradek.client.cli.rendering import Table
+
+    acls = _acls(options)
+    async with open_admin(options) as admin:
+        if is_shown(options):
+            confirm(options, Table([acl._asdict() for acl in acls], _COLUMNS), "Delete these ACLs?")
+        deleted = await admin.delete_acls(acls)
+    objections.warn(one for acl in acls if acl not in deleted for one in objections.to_acl(acl))
+    if not deleted:
+        raise exits.CommandError(
+            f"{options.principal} has no such ACL: see odradek acl list", exits.NOT_FOUND
+        )
+    say(f"{options.principal}: {counted(len(deleted), 'ACL')} deleted")
+    return exits.OK

@@ -1,0 +1,247 @@
+"""`odradek completion bash|zsh|fish`: shell completion, names of topics and groups from the cluster included.
+
+The scripts are short: they ask `odradek completion words -- WORD...` what the last word may become. What that is
+follows from the same parsers that parse the command line."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from odradek.client.cli import credentials, exits
+from odradek.client.cli.main import CommandParser, Verbs, say
+
+#: The cluster is asked no longer than that: a shell waits.
+LOOK_UP_S: Final = 1.5
+
+_BASH: Final = """\
+_odradek() {
+    local IFS=$'\\n' words=() word cur file rest=" $COMP_LINE"
+    # Bash cuts words at = and : too: put them together, and complete only the last piece.
+    for word in "${COMP_WORDS[@]:0:COMP_CWORD+1}"; do
+        case $rest in
+            "" | [[:space:]]*) words+=("$word") ;;
+            *) words[${#words[@]}-1]+=$word ;;
+        esac
+        rest=${rest#"${rest%%[![:space:]]*}"}
+        rest=${rest#"$word"}
+    done
+    cur=${words[${#words[@]}-1]}
+    COMPREPLY=($(odradek completion words -- "${words[@]:1}" 2>/dev/null))
+    if [ "${COMPREPLY[0]}" = "<files>" ]; then
+        case $cur in --*=*) file=${cur#*=} ;; *) file=${cur#[\\"\\']} ;; esac
+        COMPREPLY=($(compgen -f -- "${file//\\\\/}"))
+        compopt -o filenames 2>/dev/null
+    fi
+    case "${COMPREPLY[0]}" in *[:/=]) compopt -o nospace 2>/dev/null ;; esac
+    case $word in [=:]) word= ;; esac
+    COMPREPLY=("${COMPREPLY[@]#"${cur%"$word"}"}")
+}
+complete -F _odradek odradek
+"""
+
+_ZSH: Final = """\
+#compdef odradek
+_odradek() {
+    local -a found
+    found=("${(@f)$(odradek completion words -- "${(@)words[2,CURRENT]}" 2>/dev/null)}")
+    if [[ "${found[1]}" == "<files>" ]]; then
+        _files
+    elif [[ -n "${found[1]}" ]]; then
+        compadd -- "${found[@]}"
+    fi
+}
+compdef _odradek odradek
+"""
+
+_FISH: Final = """\
+function __odradek_words
+    set -l words (commandline -opc) (commandline -ct)
+    set -l found (odradek completion words -- $words[2..-1] 2>/dev/null)
+    if test "$found[1]" = "<files>"
+        __fish_complete_path (commandline -ct)
+    else
+        printf '%s\\n' $found
+    end
+end
+complete -c odradek -f -a '(__odradek_words)'
+"""
+
+SCRIPTS: Final = {"bash": _BASH, "zsh": _ZSH, "fish": _FISH}
+FILES: Final = "<files>"
+
+_EXAMPLES = """\
+  bash: odradek completion bash > ~/.local/share/bash-completion/completions/odradek
+  zsh:  odradek completion zsh > "${fpath[1]}/_odradek"
+  fish: odradek completion fish > ~/.config/fish/completions/odradek.fish"""
+
+
+def fill(parser: CommandParser) -> None:
+    parser.epilog = f"examples:\n{_EXAMPLES}"
+    verbs = Verbs(parser)
+    for shell in SCRIPTS:
+        verbs.add(shell, _script, f"print the script for {shell}").set_defaults(shell=shell)
+    words = verbs.add("words", _words, "print completions of the last word")
+    words.add_argument("words", nargs=argparse.REMAINDER, metavar="-- WORD")
+
+
+def _script(options: argparse.Namespace) -> int:
+    say(SCRIPTS[options.shell])
+    return exits.OK
+
+
+def _words(options: argparse.Namespace) -> int:
+    words = options.words[1:] if options.words[:1] == ["--"] else options.words
+    wanted = wanted_by(options.root, words)
+    typed = words[-1] if words else ""
+    possible = words_of(wanted, os.environ)
+    # The shell itself compares the names of files with what is typed.
+    full = possible if possible == [FILES] else [wanted.prefix + word for word in possible]
+    found = sorted(word for word in full if word == FILES or word.startswith(typed))
+    if found:
+        say("\n".join(found))
+    return exits.OK
+
+
+class Wanted:
+    """What may come next: words, and the kind of a name that only the cluster, or a file, knows."""
+
+    def __init__(
+        self,
+        words: Iterable[Any] = (),
+        kind: str = "",
+        options: dict[str, str] | None = None,
+        prefix: str = "",
+    ) -> None:
+        self.words = [str(word) for word in words]
+        self.kind = kind
+        #: The flags -s and --profile among the words so far.
+        self.options = options or {}
+        #: What is before each of them in the same word, such as `--group=`.
+        self.prefix = prefix
+
+
+def wanted_by(parser: CommandParser, words: Sequence[str]) -> Wanted:
+    """What the last word may be, after those before it."""
+    *before, last = words or [""]
+    flags: dict[str, str] = {}
+    waiting: argparse.Action | None = None
+    taken = 0
+    parser = parser.filled()
+    for word in before:
+        actions = parser._option_string_actions
+        if waiting is not None:
+            _note(flags, waiting, word)
+            waiting = None
+        elif word.startswith("-") and word != "-":
+            name, found, value = word.partition("=")
+            action = actions.get(name)
+            if action is not None and found:
+                _note(flags, action, value)
+            elif action is not None and action.nargs != 0:
+                waiting = action
+        else:
+            below = _subparsers(parser)
+            if below is not None and word in below:
+                parser, taken = below[word].filled(), 0
+            else:
+                taken += 1
+    if waiting is not None:
+        return _wanted(waiting, flags)
+    name, found, _ = last.partition("=")
+    if found and name in parser._option_string_actions:
+        return _wanted(parser._option_string_actions[name], flags, f"{name}=")
+    if last.startswith("-"):
+        return Wanted([name for name in parser._option_string_actions if name.startswith("--")], "", flags)
+    below = _subparsers(parser)
+    if below is not None:
+        return Wanted([name for name in below if name != "words"], "", flags)
+    return _positional(parser, taken, flags)
+
+
+def _positional(parser: CommandParser, taken: int, flags: dict[str, str]) -> Wanted:
+    """What the next argument without a flag is, after `taken` of them."""
+    for action in parser._get_positional_actions():
+        if action.nargs in ("*", "+", argparse.REMAINDER) or taken == 0:
+            return _wanted(action, flags)
+        taken -= 1
+    return Wanted(options=flags)
+
+
+def _wanted(action: argparse.Action, flags: dict[str, str], prefix: str = "") -> Wanted:
+    """The values of an argument."""
+    is_file = action.metavar in ("FILE", "DIR")
+    return Wanted(
+        action.choices or (), "file" if is_file else getattr(action, "completes", ""), flags, prefix
+    )
+
+
+def _subparsers(parser: CommandParser) -> dict[str, Any] | None:
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            return dict(action.choices)
+    return None
+
+
+def _note(flags: dict[str, str], action: argparse.Action, value: str) -> None:
+    if action.dest in ("server", "profile", *credentials.SETTINGS):
+        flags[action.dest] = value
+
+
+def words_of(wanted: Wanted, environ: Any) -> list[str]:
+    """The words themselves. A cluster that does not answer knows none."""
+    words = wanted.words
+    if wanted.kind == "file":
+        return [FILES]
+    if wanted.kind == "profile":
+        from odradek.client.cli.profiles import ProfileError, read_profiles
+
+        try:
+            return [*words, *read_profiles(environ).by_name]
+        except (ProfileError, OSError):
+            return words
+    if wanted.kind in _LOOK_UPS:
+        return [*words, *_looked_up(wanted)]
+    return words
+
+
+_LOOK_UPS: Final = ("topic", "group", "transaction", "node", "resource")
+
+
+def _looked_up(wanted: Wanted) -> list[str]:
+    import asyncio
+
+    from odradek.client.cli.main import cluster_of, reachable
+
+    namespace = argparse.Namespace(**{"server": None, "profile": None, **wanted.options})
+
+    async def ask() -> list[str]:
+        from odradek.client.admin import Admin
+
+        cluster = cluster_of(namespace)
+        settings = credentials.settings_of(namespace, os.environ, cluster.security)
+        security = credentials.security_of(settings, may_ask=False)
+        async with asyncio.timeout(LOOK_UP_S), Admin(reachable(cluster.servers), security=security) as admin:
+            return await _names(admin, wanted.kind)
+
+    try:
+        return asyncio.run(ask())
+    except Exception:
+        # Whatever is wrong, it is not said between the words of a command line.
+        return []
+
+
+async def _names(admin: Any, kind: str) -> list[str]:
+    if kind == "group":
+        return [group.group_id async for group in admin.list_groups()]
+    if kind == "transaction":
+        return [one.transactional_id async for one in admin.list_transactions()]
+    if kind == "node":
+        return [str(node.node_id) for node in (await admin.get_cluster()).nodes]
+    topics = [topic.name async for topic in admin.list_topics()]
+    if kind == "topic":
+        return topics
+    nodes = [f"node:{node.node_id}" for node in (await admin.get_cluster()).nodes]
+    return ["cluster", *nodes, *(f"topic:{topic}" for topic in topics)]

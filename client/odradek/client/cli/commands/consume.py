@@ -1,0 +1,297 @@
+"""`odradek consume TOPIC...`: read records, alone or in a group."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from typing import TYPE_CHECKING, Any
+
+from odradek.client.cli import exits
+from odradek.client.cli.main import (
+    CommandParser,
+    argument,
+    complain,
+    completes,
+    leaf,
+    open_admin,
+    target_of,
+    with_unit,
+)
+from odradek.client.cli.partitions import parse_numbers
+from odradek.client.cli.positions import Place, parse_place
+from odradek.client.cli.record_format import RecordPrinter, compile_format, pretty
+from odradek.client.cli.times import ALLOWED as TIMES
+
+if TYPE_CHECKING:
+    from odradek.client.admin import Admin
+    from odradek.client.cli.piping import TrackedOutput
+    from odradek.client.consumer import Consumer
+    from odradek.client.records import ConsumerRecord, Position, TopicPartition
+
+_POLL_RECORDS = 500
+_POLL_MS = 500
+#: With -e: a member of a group that has no partitions after so many polls leaves them to the others.
+_IDLE_POLLS_UNASSIGNED = 40
+#: With -e: a command that gets no records for so many polls fails. A new leader is there much sooner.
+_IDLE_POLLS = 60
+
+_EXAMPLES = r"""  odradek consume orders -e                                all records, then stop
+  odradek consume orders -o -10 -e -f '%p %o %k %s\n'      the last ten of each partition
+  odradek consume orders -o @-1h --pretty                  since an hour ago
+  odradek consume orders payments -g billing               in a group, from its committed offsets
+format (-f): %t topic %p partition %o offset %k key %s value %T timestamp in ms %h headers
+  %K %S length of key and value (-1: none), %R that of the value as 4 bytes, %%; \n \t \xHH; or json"""
+
+
+def fill(parser: CommandParser) -> None:
+    leaf(parser, _consume, examples=_EXAMPLES)
+    completes(parser.add_argument("topics", nargs="+", metavar="TOPIC"), "topic")
+    parser.add_argument(
+        "-r", "--regex", action="store_true", help="TOPIC is a regular expression that matches whole names"
+    )
+    completes(
+        parser.add_argument(
+            "-g",
+            "--group",
+            metavar="GROUP",
+            help="read as a member of this group, and commit the records that were output",
+        ),
+        "group",
+    )
+    parser.add_argument(
+        "-o", "--offset", metavar="POSITION", default="start",
+        help="start (default), end, an offset N, +N (after the start), -N (before the end), or @TIME: "
+        f"{TIMES}. With -g: start or end, for partitions without a committed offset",
+    )  # fmt: skip
+    parser.add_argument(
+        "-p",
+        "--partitions",
+        metavar="0,2-4",
+        type=argument(parse_numbers),
+        action="extend",
+        help="only these partitions; repeatable; default: all",
+    )
+    parser.add_argument("-n", "--num", type=int, metavar="N", help="stop after N records")
+    parser.add_argument("-e", "--exit", action="store_true", help="stop at the current end of the topic")
+    parser.add_argument(
+        "-f",
+        "--format",
+        default="%s\\n",
+        type=argument(printer_of),
+        help="how to print a record; see below; default: '%%s\\n'",
+    )
+    parser.add_argument(
+        "--pretty",
+        action="store_true",
+        help="print partition, offset, time, key, headers, and the value as indented JSON",
+    )
+    parser.add_argument(
+        "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_uncommitted",
+        help="no records of aborted transactions; a partition ends before its oldest open transaction",
+    )  # fmt: skip
+    parser.add_argument("--no-commit", action="store_true", help="with -g: do not commit")
+
+
+def printer_of(template: str) -> RecordPrinter:
+    """A printer for the argument of -f. Raises ValueError."""
+    if template != "json":
+        return compile_format(template)
+    from odradek.client.cli.json_lines import as_json_line
+
+    return as_json_line
+
+
+def _place(options: argparse.Namespace) -> Place:
+    import time
+
+    try:
+        place = parse_place(with_unit(options.offset), round(time.time() * 1000))
+    except ValueError as error:
+        raise exits.usage(f"argument -o/--offset: {error}") from None
+    if "" in options.topics:
+        raise exits.usage("TOPIC is empty")
+    if options.group == "":
+        complain("the group (-g) is empty: reading without a group")
+    if options.group and (place.kind not in ("start", "end") or place.value):
+        raise exits.usage(
+            "with -g, -o must be start or end; `odradek group seek` changes the offsets of a group"
+        )
+    if options.group and options.partitions:
+        raise exits.usage("-p and -g cannot be used together: the group assigns the partitions")
+    if options.num is not None and options.num < 1:
+        raise exits.usage("-n must be at least 1")
+    return place
+
+
+async def _consume(options: argparse.Namespace) -> int:
+    place = _place(options)
+    servers, client_id, security = target_of(options)
+    from odradek.client.cli.piping import TrackedOutput
+    from odradek.client.consumer import Consumer
+
+    reads: dict[str, Any] = {}
+    ends: dict[TopicPartition, int] = {}
+    async with open_admin(options) as admin:
+        if options.group:
+            reads = _membership(options, place)
+            if options.exit:
+                ends = await _ends(admin, options, await _partitions(admin, options))
+        else:
+            positions = await _positions(admin, options, place)
+            if options.exit:
+                ends = await _ends(admin, options, list(positions))
+                positions = await _not_at_end(admin, positions, ends, place)
+                ends = {tp: ends[tp] for tp in positions}
+            if not positions:
+                return exits.OK
+            if place.kind == "offset":
+                await _check_starts(admin, list(positions), place.value)
+            # An offset that is named and missing is an error; other places have a next record.
+            reads = {
+                "partitions": positions,
+                "offset_reset": "none" if place.kind == "offset" else "earliest",
+            }
+    consumer: Consumer
+    output: TrackedOutput[ConsumerRecord] | None = None
+    if options.group and not options.no_commit:
+        tracked: TrackedOutput[ConsumerRecord] = TrackedOutput(sys.stdout.buffer)
+        output = tracked
+
+        def before_others_read_on(_: object) -> None:
+            _acknowledge(consumer, tracked.read())
+
+        reads["on_revoked"] = before_others_read_on
+    elif options.group:
+        reads["on_revoked"] = lambda _: consumer.release()
+    async with Consumer(
+        servers, client_id=client_id, security=security, isolation_level=options.isolation_level, **reads
+    ) as consumer:
+        try:
+            await _print_records(options, consumer, ends if options.exit else None, output)
+            if output is not None:
+                async for records in output.rest():
+                    _acknowledge(consumer, records)
+                await consumer.commit()
+        except BrokenPipeError:
+            if output is not None:
+                _acknowledge(consumer, output.begun())
+            raise
+    return exits.OK
+
+
+def _acknowledge(consumer: Consumer, records: list[ConsumerRecord]) -> None:
+    for last in {record.topic_partition: record for record in records}.values():
+        consumer.acknowledge(last)
+
+
+def _membership(options: argparse.Namespace, place: Place) -> dict[str, Any]:
+    """The arguments of a consumer in a group."""
+    topics = {"topic_pattern": "|".join(options.topics)} if options.regex else {"topics": options.topics}
+    return {
+        **topics,
+        "group_id": options.group,
+        "offset_reset": "earliest" if place.kind == "start" else "latest",
+        "auto_commit": False,
+    }
+
+
+async def _partitions(admin: Admin, options: argparse.Namespace) -> list[TopicPartition]:
+    """The partitions that are read. Raises CommandError if there are none."""
+    from odradek.client.cli.resolving import partitions_of
+
+    topics = options.topics
+    if options.regex:
+        topics = [topic.name async for topic in admin.list_topics("|".join(options.topics))]
+        if not topics:
+            raise exits.CommandError(f"no topic matches {'|'.join(options.topics)}", exits.NOT_FOUND)
+    return [tp for topic in topics for tp in await partitions_of(admin, topic, options.partitions)]
+
+
+async def _positions(
+    admin: Admin, options: argparse.Namespace, place: Place
+) -> dict[TopicPartition, Position]:
+    from odradek.client.cli.resolving import positions_of
+
+    return await positions_of(admin, dict.fromkeys(await _partitions(admin, options), place))
+
+
+async def _ends(
+    admin: Admin, options: argparse.Namespace, partitions: list[TopicPartition]
+) -> dict[TopicPartition, int]:
+    from odradek.client.records import Position
+
+    return await admin.list_offsets(
+        dict.fromkeys(partitions, Position.latest()), isolation_level=options.isolation_level
+    )
+
+
+async def _check_starts(admin: Admin, partitions: list[TopicPartition], offset: int) -> None:
+    """Raises CommandError for partitions whose records at the offset are deleted."""
+    from odradek.client.records import Position
+
+    starts = await admin.list_offsets(dict.fromkeys(partitions, Position.earliest()))
+    late = [f"{tp.topic}/{tp.partition} begins at {start}" for tp, start in starts.items() if offset < start]
+    if late:
+        raise exits.CommandError(f"there is no offset {offset}: {', '.join(late)} (OFFSET_OUT_OF_RANGE)")
+
+
+async def _not_at_end(
+    admin: Admin, positions: dict[TopicPartition, Position], ends: dict[TopicPartition, int], place: Place
+) -> dict[TopicPartition, Position]:
+    """Those that hold something to read before their end; as offsets, so that they mean the same when they are
+    read. Complains of partitions that end before a named offset."""
+    from odradek.client.records import Position
+
+    offsets = {tp: one.value for tp, one in positions.items() if one.kind == "offset"}
+    asked = {tp: one for tp, one in positions.items() if tp not in offsets}
+    offsets |= await admin.list_offsets(asked) if asked else {}
+    short = [f"{tp.topic}/{tp.partition} ends at {ends[tp]}" for tp in offsets if place.value > ends[tp]]
+    if place.kind == "offset" and short:
+        complain(f"there is no offset {place.value}: {', '.join(short)}")
+    return {tp: Position.at(offset) for tp, offset in offsets.items() if 0 <= offset < ends[tp]}
+
+
+async def _print_records(
+    options: argparse.Namespace,
+    consumer: Consumer,
+    ends: dict[TopicPartition, int] | None,
+    output: TrackedOutput[ConsumerRecord] | None,
+) -> None:
+    """Print what comes until there is enough; with `ends`, until these are reached. With `output`, acknowledge what
+    its reader has taken."""
+    printer = (lambda record: pretty(record).encode()) if options.pretty else options.format
+    left = options.num
+    idle, passed = 0, 0
+    out = sys.stdout.buffer
+    while left is None or left > 0:
+        records = await consumer.poll(
+            max_records=_POLL_RECORDS if left is None else min(left, _POLL_RECORDS), timeout_ms=_POLL_MS
+        )
+        printed = [printer(record) for record in records]
+        if output is None:
+            out.write(b"".join(printed))
+            out.flush()
+        else:
+            output.write(records, printed)
+            _acknowledge(consumer, output.taken())
+        if left is not None:
+            left -= len(records)
+        if ends is None:
+            continue
+        before, passed = passed, sum(map(consumer.position, consumer.assignment))
+        idle = 0 if records or passed != before else idle + 1
+        for record in records:
+            if record.offset + 1 >= ends.get(record.topic_partition, 0):
+                ends.pop(record.topic_partition, None)
+        assigned = consumer.assignment
+        reading = [tp for tp in assigned if tp in ends and consumer.position(tp) < ends[tp]]
+        if (assigned and not reading) or not ends:
+            return
+        if options.group and not assigned and idle >= _IDLE_POLLS_UNASSIGNED:
+            return
+        if idle >= _IDLE_POLLS:
+            missing = ", ".join(f"{tp.topic}/{tp.partition}" for tp in sorted(reading or ends))
+            raise exits.CommandError(
+                f"the output is incomplete: no records came for {_IDLE_POLLS * _POLL_MS // 1000} s from {missing}",
+                exits.UNREACHABLE,
+            )

@@ -1,0 +1,337 @@
+"""`odradek produce TOPIC [FILE...]`: write records from stdin or files."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal
+
+from odradek.client.cli import exits
+from odradek.client.cli.input_format import (
+    InputFormat,
+    InputRecord,
+    lines_with_keys,
+    parse_header,
+    parse_timestamp,
+)
+from odradek.client.cli.main import (
+    CommandParser,
+    argument,
+    complain,
+    completes,
+    leaf,
+    open_admin,
+    period_ms,
+    report,
+    target_of,
+)
+from odradek.client.cli.record_format import unescape
+from odradek.client.cli.times import ALLOWED as TIMES
+
+if TYPE_CHECKING:
+    from odradek.client.cli.feeding import Cut
+    from odradek.client.producer import Producer
+
+COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
+
+_EXAMPLES = r"""  echo hello | odradek produce greetings
+  odradek produce orders -K: -z zstd < orders.txt           lines such as KEY:VALUE
+  odradek produce orders -H source=import -k 42 --whole-files order.json
+  odradek produce orders -f '%k\t%h\t%s\n' dump.tsv
+  odradek consume orders -e -f json | odradek produce copy -f json
+  odradek produce users -k 42 --tombstone
+format (-f): %t topic %p partition %k key %s value %T timestamp, as for -T %h headers name=value,...
+  %K %S length of the key or value that follows, %R that of the value as 4 bytes; \n \t \xHH
+  json: lines as `odradek consume -f json` writes them; their topics are used if TOPIC is -"""
+
+
+def fill(parser: CommandParser) -> None:
+    leaf(parser, _produce, examples=_EXAMPLES)
+    completes(
+        parser.add_argument(
+            "topic", metavar="TOPIC", help="or - if the input names the topic of each record (%%t or json)"
+        ),
+        "topic",
+    )
+    completes(
+        parser.add_argument("files", nargs="*", default=[], metavar="FILE", help="default: stdin"), "file"
+    )
+    parser.add_argument("-k", "--key", metavar="KEY", help="the key of every record")
+    parser.add_argument(
+        "-K",
+        "--key-delimiter",
+        metavar="TEXT",
+        type=argument(unescape),
+        help="each line is a key, this text, and a value",
+    )
+    # As kcat reads it. To argparse, -K= has an empty value.
+    parser.add_argument("-K=", dest="key_delimiter", action="store_const", const=b"=", help=argparse.SUPPRESS)
+    parser.add_argument(
+        "-H", "--header", metavar="NAME=VALUE", type=argument(parse_header), action="append", default=[],
+        help="add a header to every record; repeatable",
+    )  # fmt: skip
+    parser.add_argument(
+        "-f", "--format", type=argument(input_format), help="how to read records from the input; see below"
+    )
+    parser.add_argument(
+        "-p", "--partition", type=int, metavar="N", help="of every record; default: chosen by the key"
+    )
+    parser.add_argument(
+        "-T", "--timestamp", type=argument(parse_timestamp), metavar="TIME",
+        help=f"the timestamp of every record: {TIMES} (ms if below 1000000000); -1: none; default: now",
+    )  # fmt: skip
+    parser.add_argument("-z", "--compression", choices=COMPRESSIONS, default="none", help="default: none")
+    parser.add_argument(
+        "--acks",
+        choices=("all", "leader"),
+        default="all",
+        help="wait for all in-sync replicas (default), or only for the leader",
+    )
+    parser.add_argument(
+        "--tombstone", action="store_true", help="write one record with the key of -k and no value"
+    )
+    parser.add_argument(
+        "--empty-is-tombstone", action="store_true", help="write records with an empty value as tombstones"
+    )
+    parser.add_argument("--whole-files", action="store_true", help="write each file as one record")
+    parser.add_argument(
+        "--skip-bad", action="store_true", help="skip records that do not match -f, and count them"
+    )
+    parser.add_argument("-v", "--verbose", action="store_true", help="print a line for each written record")
+    parser.add_argument(
+        "--delivery-timeout",
+        metavar="DURATION",
+        type=period_ms,
+        default=30_000,
+        help="give up on a record after this time; default: 30s",
+    )
+
+
+def input_format(template: str) -> InputFormat | Literal["json"]:
+    """The argument of -f. Raises ValueError."""
+    return "json" if template == "json" else InputFormat(template)
+
+
+def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Cut:
+    """How the input becomes records."""
+    from odradek.client.cli.feeding import whole
+
+    chosen = [options.format is not None, options.key_delimiter is not None, options.whole_files]
+    if sum(chosen) > 1:
+        raise exits.usage("-f, -K and --whole-files cannot be used together")
+    if options.key is not None and options.key_delimiter is not None:
+        raise exits.usage(
+            "-k and -K cannot be used together: -k is the key of every record, -K finds a key in each line"
+        )
+    if options.key_delimiter == b"":
+        raise exits.usage("the key delimiter (-K) is empty")
+    if options.format == "json":
+        from odradek.client.cli.json_lines import read_json_lines
+
+        if options.skip_bad:
+            raise exits.usage("--skip-bad needs a template in -f, not json")
+        return read_json_lines
+    if options.skip_bad and options.format is None:
+        raise exits.usage("--skip-bad needs a template in -f: without one, every line is a record")
+    if options.format is not None:
+        return lambda read: options.format.records(read, on_bad if options.skip_bad else None)
+    return whole if options.whole_files else lambda read: lines_with_keys(read, options.key_delimiter)
+
+
+async def _produce(options: argparse.Namespace) -> int:
+    from odradek.client.cli.feeding import feed, only
+    from odradek.client.cli.progress import Progress
+
+    written = _Written(options.verbose)
+    cut = _cut(options, written.on_bad)
+    if options.tombstone and (options.key is None or options.files):
+        raise exits.usage("--tombstone needs -k KEY, and takes no FILE")
+    if options.delivery_timeout < 1:
+        raise exits.usage("--delivery-timeout must be at least 1 ms")
+    servers, client_id, security = target_of(options)
+    if options.topic != "-":
+        is_compacted = await _check_topic(options, options.topic, options.partition)
+        if is_compacted and options.key_delimiter is not None:
+            cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
+    from odradek.client.producer import Producer
+
+    is_typed = not options.tombstone and not options.files and os.isatty(0)
+    if is_typed:
+        sys.stderr.write("Reading records from the terminal: Ctrl-D ends the input.\n")
+    done_bytes = 0
+    with Progress("writing", _size_of(options.files), hidden=is_typed) as progress:
+
+        def on_read(count: int) -> None:
+            nonlocal done_bytes
+            done_bytes += count
+            progress.update(done_bytes, f"{written.count} records")
+
+        batches = only(InputRecord(None)) if options.tombstone else feed(options.files, cut, on_read)
+        async with Producer(
+            servers,
+            client_id=client_id,
+            security=security,
+            acks=options.acks,
+            compression=options.compression,
+            delivery_timeout_ms=options.delivery_timeout,
+        ) as producer:
+            await _send_all(options, producer, batches, _Places(options), written)
+    if written.skipped:
+        complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
+    if written.error is None:
+        return exits.OK
+    code = report(written.error)
+    complain(f"records written: {written.count}")
+    return exits.PARTLY if written.count else code
+
+
+async def _check_topic(options: argparse.Namespace, topic: str, partition: int | None) -> bool:
+    """Whether the topic is compacted. Raises CommandError if the topic, or this partition of it, does not exist and
+    writing does not create it: the producer would wait for it."""
+    from odradek.client.cli.resolving import partitions_of
+    from odradek.client.descriptions import ConfigResource
+    from odradek.client.errors import AccessDeniedError, UnknownTopicError
+
+    setting = "auto.create.topics.enable"
+    async with open_admin(options) as admin:
+        try:
+            await partitions_of(admin, topic, [] if partition is None else [partition])
+            return "compact" in (await admin.get_topic(topic)).configs.get("cleanup.policy", "")
+        except UnknownTopicError:
+            values = []
+            with suppress(AccessDeniedError):  # to write needs no permission on the cluster
+                resource = ConfigResource.node((await admin.get_cluster()).answered_by)
+                values = [config.value async for config in admin.list_configs(resource, [setting])]
+            if "false" in values:
+                raise exits.CommandError(
+                    f"there is no topic {topic!r}, and the cluster does not create topics automatically"
+                    f" ({setting}=false): `odradek topic create {topic}`",
+                    exits.NOT_FOUND,
+                ) from None
+            return False
+
+
+class _Places:
+    """Sends records only to topics and partitions that exist: the producer would wait for others to be created."""
+
+    def __init__(self, options: argparse.Namespace) -> None:
+        self._options = options
+        self._counts: dict[str, int] = {}
+        self._moved: set[str] = set()
+
+    async def placed(self, record: InputRecord) -> InputRecord:
+        """The record with what counts of its place. Raises CommandError for a partition that %p names and the topic
+        does not have. A line of JSON only tells where the record was: there the key chooses another partition."""
+        options = self._options
+        is_json = options.format == "json"
+        if is_json:
+            # Every line has these, so what the command names goes before them.
+            record = record._replace(
+                topic=record.topic if options.topic == "-" else None,
+                partition=record.partition if options.partition is None else None,
+                timestamp_ms=record.timestamp_ms if options.timestamp is None else None,
+            )
+        topic = record.topic or options.topic
+        if record.partition is None or topic == "-":
+            return record
+        if topic not in self._counts:
+            self._counts[topic] = await _partition_count(options, topic)
+        if record.partition < self._counts[topic]:
+            return record
+        missing = f"topic {topic} has no partition {record.partition}"
+        if not is_json:
+            raise exits.CommandError(f"{missing}: it has 0 to {self._counts[topic] - 1}", exits.NOT_FOUND)
+        if topic not in self._moved:
+            self._moved.add(topic)
+            complain(f"{missing}: the keys of its records choose other partitions")
+        return record._replace(partition=None)
+
+
+async def _partition_count(options: argparse.Namespace, topic: str) -> int:
+    """How many partitions a topic has. One that would be created by being written to is created first."""
+    from odradek.client.errors import TopicExistsError, UnknownTopicError
+
+    await _check_topic(options, topic, None)
+    async with open_admin(options) as admin:
+        with suppress(UnknownTopicError):
+            return (await admin.get_topic(topic)).partition_count
+        with suppress(TopicExistsError):
+            return (await admin.create_topic(topic)).partition_count
+        # Another client was faster.
+        return (await admin.get_topic(topic)).partition_count
+
+
+class _Written:
+    """Counts written and skipped records, and keeps the first error."""
+
+    def __init__(self, verbose: bool) -> None:
+        self.count = 0
+        self.error: Exception | None = None
+        self.skipped = 0
+        self.first_skipped: ValueError | None = None
+        self._verbose = verbose
+
+    def on_bad(self, error: ValueError) -> None:
+        self.skipped += 1
+        self.first_skipped = self.first_skipped or error
+
+    def on_done(self, future: Any) -> None:
+        error = None if future.cancelled() else future.exception()
+        if error is not None:
+            self.error = self.error or error
+        elif not future.cancelled():
+            self.count += 1
+            if self._verbose:
+                where = future.result()
+                sys.stdout.write(f"{where.topic}/{where.partition}@{where.offset}\n")
+
+
+async def _send_all(
+    options: argparse.Namespace,
+    producer: Producer,
+    batches: AsyncIterator[list[InputRecord]],
+    places: _Places,
+    written: _Written,
+) -> None:
+    """Send everything, until the input ends or a record is refused."""
+    from odradek.client.errors import OdradekError
+
+    key = None if options.key is None else options.key.encode(errors="surrogateescape")
+    headers = tuple(options.header)
+    try:
+        async for batch in batches:
+            for read in batch:
+                record = await places.placed(read)
+                if not record.topic and options.topic == "-":
+                    raise exits.usage(
+                        "TOPIC is -, but the input does not name a topic: use %t or json in -f, or name a topic"
+                    )
+                future = await producer.send(
+                    record.topic or options.topic,
+                    None if options.empty_is_tombstone and not record.value else record.value,
+                    key=key if record.key is None else record.key,
+                    headers=record.headers + headers,
+                    partition=options.partition if record.partition is None else record.partition,
+                    timestamp_ms=options.timestamp if record.timestamp_ms is None else record.timestamp_ms,
+                )
+                future.add_done_callback(written.on_done)
+            if written.error is not None:
+                return
+    except (exits.CommandError, OdradekError, OSError, ValueError) as error:
+        # Of the input, or of a record that cannot be taken: what was sent before is still waited for.
+        written.error = written.error or (
+            exits.CommandError(str(error)) if isinstance(error, ValueError) else error
+        )
+    await producer.flush()
+
+
+def _size_of(files: list[str]) -> int | None:
+    """How many bytes there are to read, if that is known."""
+    try:
+        return sum(os.stat(name).st_size for name in files) or None
+    except OSError:
+        return None

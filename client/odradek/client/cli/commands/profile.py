@@ -1,0 +1,167 @@
+"""`odradek profile`: create, use, list, show, delete, edit named clusters. `profiles` reads and writes the file."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from typing import Any
+
+from odradek.client.cli import credentials, exits
+from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.main import (
+    CommandParser,
+    Verbs,
+    argument,
+    cluster_of,
+    completes,
+    say,
+    show,
+    show_rows,
+)
+from odradek.client.cli.profiles import (
+    DEFAULT_CLIENT_ID,
+    DEFAULT_SERVER,
+    Profile,
+    Profiles,
+    format_profiles,
+    parse_profiles,
+    parse_servers,
+    profiles_path,
+    read_profiles,
+    write_profiles,
+)
+from odradek.common import text_files
+
+_COLUMNS = ("name", "in_use", "servers", "client_id")
+
+
+def fill(parser: CommandParser) -> None:
+    verbs = Verbs(parser)
+    create = verbs.add(
+        "create",
+        _create,
+        "save the addresses of a cluster and the security settings under a name, and use them",
+        examples="  odradek profile create staging --servers staging-1:50051,staging-2:50051",
+    )
+    create.add_argument("name", metavar="NAME")
+    create.add_argument(
+        "--servers",
+        metavar="HOST:PORT,...",
+        type=argument(parse_servers),
+        help="gRPC addresses; default: those of -s",
+    )
+    create.add_argument(
+        "--client-id",
+        default=DEFAULT_CLIENT_ID,
+        help=f"name of the client in the cluster; default: {DEFAULT_CLIENT_ID}",
+    )
+    create.add_argument("--no-use", action="store_true", help="do not change the current profile")
+    create.add_argument("--force", action="store_true", help="replace a profile of the same name")
+    use = verbs.add("use", _use, "make a profile the current one")
+    completes(use.add_argument("name", metavar="NAME"), "profile")
+    verbs.add("list", _list, "list the profiles", output=True)
+    shown = verbs.add(
+        "show", _show, "show a profile, or without a name the addresses that commands use", output=True
+    )
+    completes(shown.add_argument("name", nargs="?", metavar="NAME"), "profile")
+    delete = verbs.add("delete", _delete, "delete a profile")
+    completes(delete.add_argument("name", metavar="NAME"), "profile")
+    add_yes(delete)
+    verbs.add("edit", _edit, "open the file in $VISUAL or $EDITOR, and check it afterwards")
+
+
+def _create(options: argparse.Namespace) -> int:
+    servers = options.servers or parse_servers(
+        options.server or os.environ.get("ODRADEK_SERVER") or DEFAULT_SERVER
+    )
+    profiles = read_profiles(os.environ)
+    if options.name in profiles.by_name and not options.force:
+        raise exits.CommandError(f"profile {options.name!r} exists: --force replaces it")
+    security = credentials.with_absolute_paths(credentials.settings_of(options, os.environ, {}))
+    profiles = profiles.put(options.name, Profile(servers, options.client_id, security))
+    if not options.no_use:
+        profiles = profiles.using(options.name)
+    write_profiles(os.environ, profiles)
+    say(f"{options.name}: created in {profiles_path(os.environ)}{'' if options.no_use else ', and in use'}")
+    return exits.OK
+
+
+def _use(options: argparse.Namespace) -> int:
+    write_profiles(os.environ, read_profiles(os.environ).using(options.name))
+    say(f"{options.name}: in use")
+    return exits.OK
+
+
+def _row(name: str, profile: Profile, profiles: Profiles) -> dict[str, Any]:
+    return {
+        "name": name,
+        "in_use": name == profiles.current,
+        "servers": list(profile.servers),
+        "client_id": profile.client_id,
+        **credentials.masked(profile.security),
+    }
+
+
+def _list(options: argparse.Namespace) -> int:
+    profiles = read_profiles(os.environ)
+    rows = [_row(name, profile, profiles) for name, profile in sorted(profiles.by_name.items())]
+    show_rows(options, rows, _COLUMNS)
+    return exits.OK
+
+
+def _show(options: argparse.Namespace) -> int:
+    from odradek.client.cli.rendering import properties
+
+    profiles = read_profiles(os.environ)
+    if options.name:
+        data = _row(options.name, profiles.get(options.name), profiles)
+    else:
+        chosen = cluster_of(options)
+        data = {
+            "servers": list(chosen.servers),
+            "client_id": chosen.client_id,
+            **credentials.masked(credentials.settings_of(options, os.environ, chosen.security)),
+            "file": profiles_path(os.environ),
+        }
+    show(options, data, [properties(data)])
+    return exits.OK
+
+
+def _delete(options: argparse.Namespace) -> int:
+    profiles = read_profiles(os.environ)
+    rest = profiles.without(options.name)
+    if is_shown(options):
+        from odradek.client.cli.rendering import Table
+
+        row = _row(options.name, profiles.get(options.name), profiles)
+        confirm(options, Table([row], _COLUMNS), "Delete this?")
+    write_profiles(os.environ, rest)
+    say(f"{options.name}: deleted")
+    return exits.OK
+
+
+def _edit(options: argparse.Namespace) -> int:
+    """Edit a copy; the file is replaced only by one that can be read."""
+    import shlex
+    import subprocess
+    import tempfile
+
+    editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+    before = format_profiles(read_profiles(os.environ))
+    with tempfile.NamedTemporaryFile("w", suffix=".toml", delete=False, encoding="utf-8") as copy:
+        copy.write(before)
+    try:
+        try:
+            code = subprocess.call([*shlex.split(editor), copy.name])
+        except OSError as error:
+            raise exits.CommandError(f"cannot start the editor {editor!r}: {error.strerror}") from None
+        if code:
+            raise exits.CommandError(
+                f"the editor {editor!r} failed with exit code {code}: the profiles are unchanged"
+            )
+        text = text_files.read(copy.name)
+    finally:
+        os.unlink(copy.name)
+    write_profiles(os.environ, parse_profiles(text))
+    say("unchanged" if text == before else f"{profiles_path(os.environ)}: written")
+    return exits.OK

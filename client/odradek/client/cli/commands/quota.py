@@ -1,0 +1,117 @@
+"""`odradek quota`: list, set, delete the quotas of users, client ids and addresses."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from odradek.client.cli import exits, objections
+from odradek.client.cli.main import CommandParser, Verbs, argument, open_admin, say, show_rows
+from odradek.client.cli.objections import Objection
+from odradek.client.cli.quantities import parse_size_bytes
+
+if TYPE_CHECKING:
+    from odradek.client.descriptions import QuotaEntity
+
+_KINDS: Final = ("user", "client_id", "ip")
+_DEFAULT: Final = "<default>"
+_NAMES: Final = (
+    "producer_byte_rate",
+    "consumer_byte_rate",
+    "request_percentage",
+    "controller_mutation_rate",
+    "connection_creation_rate",
+)
+_EXAMPLES: Final = f"""\
+  odradek quota set --user alice producer_byte_rate=10MiB request_percentage=50
+  odradek quota set --ip '{_DEFAULT}' connection_creation_rate=100"""
+
+
+def fill(parser: CommandParser) -> None:
+    verbs = Verbs(parser)
+    verbs.add("list", _list, "list quotas", output=True)
+    change = verbs.add("set", _set, "set quotas, which count for each node", examples=_EXAMPLES)
+    change.add_argument(
+        "values", nargs="+", type=argument(_parse), metavar="NAME=VALUE", help=", ".join(_NAMES)
+    )
+    delete = verbs.add("delete", _delete, "delete quotas")
+    delete.add_argument("names", nargs="+", choices=_NAMES, metavar="NAME", help=", ".join(_NAMES))
+    for verb in (change, delete):
+        for kind in _KINDS:
+            verb.add_argument(
+                f"--{kind.replace('_', '-')}",
+                metavar="NAME",
+                help=f"{_DEFAULT}: each one without a quota of its own",
+            )
+
+
+def _parse(text: str) -> tuple[str, float]:
+    name, _, value = text.partition("=")
+    if name not in _NAMES or not value:
+        raise ValueError(f"{text!r} is not NAME=VALUE with one of the names {', '.join(_NAMES)}")
+    return name, parse_size_bytes(value) if name.endswith("_byte_rate") else float(value)
+
+
+async def _list(options: argparse.Namespace) -> int:
+    async with open_admin(options) as admin:
+        quotas = [quota async for quota in admin.list_quotas()]
+    rows = [
+        {kind: _DEFAULT if one == "" else one for kind, one in quota.entity._asdict().items()}
+        | {"name": name, "value": int(value) if value.is_integer() else value}
+        for quota in quotas
+        for name, value in sorted(quota.values.items())
+    ]
+    show_rows(options, rows, (*_KINDS, "name", "value"))
+    objections.warn(
+        one for quota in quotas if _meant(quota.entity) != quota.entity for one in _objections(quota.entity)
+    )
+    return exits.OK
+
+
+async def _set(options: argparse.Namespace) -> int:
+    entity, values = _meant(_entity(options)), dict(options.values)
+    objections.refuse_or_warn(_objections(entity))
+    async with open_admin(options) as admin:
+        await admin.update_quotas(entity, values)
+    say(f"{', '.join(values)}: set")
+    return exits.OK
+
+
+async def _delete(options: argparse.Namespace) -> int:
+    """A quota that is stored under the name as it was typed counts first, because other tools store any name."""
+    entity, values = _entity(options), dict.fromkeys(options.names)
+    async with open_admin(options) as admin:
+        if any(_objections(entity)) and entity not in [quota.entity async for quota in admin.list_quotas()]:
+            entity = _meant(entity)
+            objections.refuse_or_warn(_objections(entity))
+        await admin.update_quotas(entity, values)
+    say(f"{', '.join(values)}: deleted")
+    return exits.OK
+
+
+def _entity(options: argparse.Namespace) -> QuotaEntity:
+    from odradek.client.descriptions import QuotaEntity
+
+    names = {kind: name for kind in _KINDS if (name := getattr(options, kind)) is not None}
+    if not names or "" in names.values():
+        raise exits.usage(f"give --user, --client-id or --ip, with a name or '{_DEFAULT}'")
+    return QuotaEntity(**{kind: "" if name == _DEFAULT else name for kind, name in names.items()})
+
+
+def _meant(entity: QuotaEntity) -> QuotaEntity:
+    """User:alice is alice, as for `odradek acl`."""
+    user = objections.without_type(entity.user or "")
+    return entity._replace(user="" if user == _DEFAULT else user) if user else entity
+
+
+def _objections(entity: QuotaEntity) -> Iterator[Objection | None]:
+    advice = f". For each one without a quota of its own, give '{_DEFAULT}'"
+    if "default" in (entity.user, entity.client_id):
+        yield Objection(f"'default' is only a name{advice}")
+    if entity.user:
+        yield objections.to_user(entity.user, advice)
+    if entity.client_id:
+        yield objections.to_name("client id", entity.client_id, advice=advice)
+    if entity.ip:
+        yield objections.to_quota_address(entity.ip)

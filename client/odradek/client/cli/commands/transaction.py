@@ -1,0 +1,108 @@
+"""`odradek transaction`: list, describe, abort."""
+
+from __future__ import annotations
+
+import argparse
+from typing import TYPE_CHECKING, Any
+
+from odradek.client.cli import exits
+from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.main import CommandParser, Verbs, completes, each, open_admin, report, show, show_rows
+from odradek.client.cli.times import format_time_ms
+
+if TYPE_CHECKING:
+    from odradek.client.descriptions import Transaction
+
+STATES = ("empty", "ongoing", "prepare_commit", "prepare_abort", "complete_commit", "complete_abort")
+_COLUMNS = ("transactional_id", "state", "started", "timeout_ms", "producer_id", "coordinator")
+
+
+def fill(parser: CommandParser) -> None:
+    verbs = Verbs(parser)
+    listing = verbs.add(
+        "list",
+        _list,
+        "list transactional ids, each with its latest transaction",
+        examples="  odradek transaction list --state ongoing",
+        output=True,
+    )
+    listing.add_argument(
+        "--state", choices=STATES, action="append", default=[], help="only in this state; repeatable"
+    )
+    describe = verbs.add("describe", _describe, "describe transactions with their partitions", output=True)
+    abort = verbs.add("abort", _abort, "abort open transactions, and fence their producers")
+    for verb in (describe, abort):
+        completes(verb.add_argument("ids", nargs="+", metavar="TRANSACTIONAL_ID"), "transaction")
+    add_yes(abort)
+
+
+def _row(one: Transaction) -> dict[str, Any]:
+    return {
+        "transactional_id": one.transactional_id,
+        "state": one.state,
+        "started": None if one.start_time_ms < 0 else format_time_ms(one.start_time_ms),
+        "timeout_ms": one.timeout_ms,
+        "producer_id": one.producer_id,
+        "producer_epoch": one.producer_epoch,
+        "coordinator": one.coordinator_id,
+        "has_offsets": one.has_offsets,
+    }
+
+
+def _details(one: Transaction) -> dict[str, Any]:
+    return _row(one) | {"partitions": [f"{topic}/{partition}" for topic, partition in sorted(one.partitions)]}
+
+
+async def _list(options: argparse.Namespace) -> int:
+    rows: list[dict[str, Any]] = []
+    code = exits.OK
+    async with open_admin(options) as admin:
+        try:
+            async for one in admin.list_transactions(options.state):
+                rows.append(_row(one))  # noqa: PERF401  what came before an error is shown
+        except Exception as error:
+            if not rows:
+                raise
+            report(error)
+            code = exits.PARTLY
+    show_rows(options, rows, _COLUMNS)
+    return code
+
+
+async def _describe(options: argparse.Namespace) -> int:
+    from odradek.client.cli.rendering import properties
+
+    described, codes = [], []
+    async with open_admin(options) as admin:
+        for name in options.ids:
+            try:
+                described.append(_details(await admin.get_transaction(name)))
+                codes.append(exits.OK)
+            except Exception as error:
+                codes.append(report(error, name))
+    if described:
+        show(options, described, map(properties, described))
+    return exits.worst(codes)
+
+
+async def _abort(options: argparse.Namespace) -> int:
+    from odradek.client.cli.rendering import Table
+    from odradek.client.errors import OdradekError
+
+    async with open_admin(options) as admin:
+        if is_shown(options):
+            rows = []
+            for name in options.ids:
+                try:
+                    rows.append(_details(await admin.get_transaction(name)))
+                except OdradekError as error:
+                    if error.reason != "TRANSACTIONAL_ID_NOT_FOUND":  # the abort reports that
+                        raise
+            lost = Table(rows, ("transactional_id", "state", "started", "partitions"))
+            confirm(options, lost, "Abort these transactions, and fence their producers?")
+
+        async def abort(name: str) -> str:
+            await admin.terminate_transaction(name)
+            return f"{name}: aborted, and its producer is fenced"
+
+        return await each(options.ids, abort)

@@ -1,0 +1,138 @@
+"""`odradek user`: list, set, delete SCRAM users."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from typing import TYPE_CHECKING, Final
+
+from odradek.client.cli import exits, objections
+from odradek.client.cli.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.credentials import ask_password, secret_in
+from odradek.client.cli.main import (
+    CommandParser,
+    Verbs,
+    complain,
+    each,
+    open_admin,
+    say,
+    show_rows,
+    target_of,
+)
+from odradek.common import text_files
+
+if TYPE_CHECKING:
+    from odradek.client.admin import Admin
+
+_FEW_USERS: Final = 5
+
+
+def fill(parser: CommandParser) -> None:
+    verbs = Verbs(parser)
+    verbs.add("list", _list, "list the users that have SCRAM credentials", output=True)
+    change = verbs.add(
+        "set",
+        _set,
+        "create a user or change its password, which is asked for or read from stdin",
+        examples="  odradek user set alice\n  odradek user set alice < alice.password",
+    )
+    change.add_argument("name", metavar="NAME")
+    delete = verbs.add("delete", _delete, "delete users; their ACLs and quotas stay")
+    delete.add_argument("names", nargs="+", metavar="NAME")
+    add_yes(delete)
+
+
+async def _list(options: argparse.Namespace) -> int:
+    async with open_admin(options) as admin:
+        rows = [{"name": one.name, "mechanisms": list(one.mechanisms)} async for one in admin.list_users()]
+    show_rows(options, rows, ("name", "mechanisms"))
+    return exits.OK
+
+
+async def _set(options: argparse.Namespace) -> int:
+    async with open_admin(options) as admin:
+        objection = objections.to_user(options.name)
+        if objection and options.name not in [one.name async for one in admin.list_users()]:
+            is_principal = objections.without_type(options.name) != options.name
+            objections.refuse_or_warn([objection._replace(is_certain=is_principal)])
+        await admin.set_user(options.name, _new_password(options.name))
+    say(f"{options.name}: password set")
+    return exits.OK
+
+
+def _new_password(name: str) -> str:
+    if os.isatty(0):
+        password = ask_password(f"New password of {name}: ")
+        if password != ask_password("The same again: "):
+            raise exits.CommandError("the passwords differ: nothing was changed")
+    else:
+        password = secret_in(text_files.decode(sys.stdin.buffer.read()), "stdin")
+    if not password or "\n" in password:
+        raise exits.usage("expected the password as one line on stdin")
+    return password
+
+
+async def _super_users(admin: Admin) -> set[str]:
+    """The super users with a usable SCRAM password; without an authorizer, all users. Raises OdradekError."""
+    from odradek.client.descriptions import ConfigResource
+    from odradek.proto.kafka.config_types import trim
+
+    node = ConfigResource.node((await admin.get_cluster()).answered_by)
+    settings = {one.name: one.value or "" async for one in admin.list_configs(node)}
+    enabled = ",".join(value for name, value in settings.items() if name.endswith("sasl.enabled.mechanisms"))
+    principals = {trim(one) for one in settings.get("super.users", "").split(";")}
+    return {
+        one.name
+        async for one in admin.list_users()
+        if any(mechanism in enabled for mechanism in one.mechanisms)
+        and (f"User:{one.name}" in principals or not settings.get("authorizer.class.name"))
+    }
+
+
+async def _lockout(admin: Admin, names: set[str], own: str | None) -> tuple[str, bool]:
+    """The warning for deleting `names`, and whether that may lock everybody out. `own` is the command's user."""
+    from odradek.client.errors import OdradekError
+
+    way_back = "until a controller restarts with odradek.scram.recovery.users (docs/recovery.md)."
+    try:
+        able = await _super_users(admin)
+    except OdradekError as error:
+        unknown = (
+            f"The command could not check whether a super user remains ({error}). Without one, nobody can"
+            f" set passwords {way_back}"
+        )
+        return (unknown, True) if own in names else ("", False)
+    gone, kept = ", ".join(sorted(able & names)), sorted(able - names)
+    if not kept and (gone or own in names):
+        return (
+            f"Without {gone or own} no super user has a SCRAM password. Unless one logs in another way, nobody can"
+            f" set passwords {way_back}"
+        ), own in names
+    if gone and len(kept) <= _FEW_USERS:
+        return (
+            f"Of the users who may do everything, only {', '.join(kept)} will have a SCRAM password. Make sure that"
+            f" somebody knows one, and that no node logs in as {gone}."
+        ), False
+    return "", False
+
+
+async def _delete(options: argparse.Namespace) -> int:
+    from odradek.client.cli.rendering import Table
+
+    async with open_admin(options) as admin:
+        security = target_of(options).security
+        warning, is_last = await _lockout(admin, {*options.names}, security.username if security else None)
+        if is_last and not is_shown(options):
+            raise exits.CommandError(f"{warning} Nothing was changed: --yes deletes without a question")
+        if warning and (options.yes or not is_shown(options)):
+            complain(f"warning: {warning}")
+        if is_shown(options):
+            question = f"{warning}\nDelete these users?".lstrip()
+            confirm(options, Table([{"name": name} for name in options.names], ("name",)), question)
+
+        async def delete(name: str) -> str:
+            await admin.delete_user(name)
+            return f"{name}: deleted"
+
+        return await each(options.names, delete)

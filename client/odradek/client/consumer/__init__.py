@@ -1,0 +1,5 @@
+"""The consumer: its stream to a node, buffered records, positions and commits. Start with `consumer`, then `state`."""
+
+from odradek.client.consumer.consumer import Consumer, ConsumerSettings
+
+__all__ = ["Consumer", "ConsumerSettings"]

@@ -1,0 +1,500 @@
+"""The consumer: an iterator over records that continues at another node when its node fails.
+
+Decides: which arguments are valid, and when a record counts as done. Does not decide which requests the node gets
+(`consumer_state`), or when a stream is opened (`consumer_stream`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import uuid
+import warnings
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from types import TracebackType
+from typing import Any, Final, Generic, Self, TypeAlias, TypedDict, Unpack
+
+from odradek.client.connection import DEFAULT_CLIENT_ID, Connection
+from odradek.client.consumer.exactly_once import ExactlyOnceState
+from odradek.client.consumer.plan import TOPICS_ARE_A_LIST, Plan
+from odradek.client.consumer.state import ConsumerState, Event
+from odradek.client.consumer.stream import StreamKeeper
+from odradek.client.errors import CallTimeoutError, ClosedError, DeserializationError, InvalidRequestError
+from odradek.client.event_loop import check_loop, check_process, let_others_run, steady_ms
+from odradek.client.records import (
+    ConsumerRecord,
+    K,
+    OutputRecord,
+    Position,
+    TopicPartition,
+    V,
+    check_settings,
+)
+from odradek.client.security import Security
+from odradek.client.serializers import converter_of, deserialized
+
+Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
+
+IDLE_RELEASE_S: Final = 5.0
+"""A program that asks for records during a rebalance may need them to reach its next commit. Its partitions are
+released after so long, unless it is known to work in the background."""
+SLOW_REBALANCE_S: Final = 10.0
+"""A consumer that holds up a rebalance for so long logs a warning."""
+
+log = logging.getLogger(__name__)
+
+
+class ConsumerSettings(TypedDict, Generic[V, K], total=False):
+    """The keyword arguments of `Consumer`."""
+
+    topics: Sequence[str]
+    topic_pattern: str | None
+    partitions: Mapping[TopicPartition, Position | int | None] | None
+    group_id: str | None
+    instance_id: str | None
+    offset_reset: str
+    auto_commit: bool
+    isolation_level: str
+    exactly_once: bool
+    session_timeout_ms: int
+    rebalance_timeout_ms: int
+    credit: int
+    max_buffered_bytes: int
+    key_deserializer: Callable[[bytes], K] | None
+    value_deserializer: Callable[[bytes], V] | None
+    on_assigned: Callback | None
+    on_revoked: Callback | None
+    client_id: str
+    security: Security | None
+
+
+class Consumer(Generic[V, K]):
+    """Reads records. An async context manager and async iterator for one event loop.
+
+        async with Consumer("localhost:50051", topics=["greetings"], group_id="readers") as consumer:
+            async for record in consumer:
+                print(record.value)
+
+    `bootstrap` is `host:port[,host:port...]`. Settings:
+
+    * `topics`, or `topic_pattern` (a regular expression for whole names), or `partitions` (a mapping from each
+      partition to its start: a Position, an offset, or None for the committed offset of the group, else
+      `offset_reset`).
+    * `group_id`: the partitions of the topics are divided among the members of the group, and offsets are committed to
+      it. Without it, this consumer reads all partitions alone. With `partitions`, the group only stores offsets.
+    * `instance_id`: a unique name of this member. The default is new for each consumer, and lets it keep its partitions
+      when a stream breaks. With a fixed name, a process that crashes and is back within 2 s keeps them too.
+    * `offset_reset` ("earliest"): where to begin without a committed offset: "earliest", "latest", or "none" for
+      OffsetOutOfRangeError.
+    * `auto_commit` (True): asking for the next record, or the next `poll`, acknowledges the records before it. So does
+      leaving the `async with` block without an error. False: call `acknowledge` or `commit`.
+    * `isolation_level` ("read_uncommitted"): "read_committed" hides open and aborted transactions.
+    * `exactly_once` (False): only `transact` or `Producer.transaction` commits. It reads only committed records.
+    * `session_timeout_ms` (10000): after the node that serves this member dies, the group removes it after so long.
+    * `rebalance_timeout_ms` (60000): how long a rebalance waits until the records that were handed out are
+      acknowledged or committed. The consumer hands out no further records meanwhile. If it is not given, a program that
+      asks for more records gets only 5 s, unless it has acknowledged or committed from another task before.
+    * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes may be on their way to this consumer or
+      wait in it.
+    * `key_deserializer`, `value_deserializer`: functions that make an object of bytes, such as `json_deserializer`.
+    * `on_assigned`, `on_revoked`: functions or coroutine functions, called with partitions. No record is handed out
+      while they run, so they must not ask for records. A rebalance calls `on_revoked` with all partitions, and waits
+      for it; if they were lost without a warning, with the lost ones. Then `on_assigned` gets the new assignment.
+    * `security`: TLS and the login, as a `Security`.
+
+    When its node fails, the consumer continues at another one, behind the last record that it handed out.
+    """
+
+    _stream: StreamKeeper | None = None
+
+    def __init__(self, bootstrap: str, **settings: Unpack[ConsumerSettings[V, K]]) -> None:
+        check_settings("Consumer", settings, ConsumerSettings.__annotations__)
+        implied = {"auto_commit": False, "isolation_level": "read_committed"}
+        chosen = {**implied, **settings} if settings.get("exactly_once") else dict(settings)
+        self._callbacks: dict[str, Callback | None] = {
+            "assigned": settings.get("on_assigned"),
+            "revoked": settings.get("on_revoked"),
+        }
+        self._of_key = converter_of(settings, "key_deserializer")
+        self._of_value = converter_of(settings, "value_deserializer")
+        chosen = {name: value for name, value in chosen.items() if name in Plan.__dataclass_fields__}
+        client_id = settings.get("client_id", DEFAULT_CLIENT_ID)
+        topics = settings.get("topics", ())
+        if isinstance(topics, str):
+            raise ValueError(TOPICS_ARE_A_LIST)
+        chosen["topics"] = tuple(topics)
+        chosen["instance_id"] = settings.get("instance_id") or f"{client_id}-{uuid.uuid4().hex}"
+        self._plan = Plan(**chosen)  # type: ignore[arg-type]
+        self._connection = Connection(bootstrap, client_id=client_id, security=settings.get("security"))
+        self._state = (ExactlyOnceState if self._plan.exactly_once else ConsumerState)(self._plan)
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._turn_ends_ms = 0
+        self._rebalance_timers: dict[Callable[[], None], asyncio.TimerHandle] = {}
+        self._reading_task: asyncio.Task[Any] | None = None
+        self._works_in_background = "rebalance_timeout_ms" in settings
+        self._is_stopped = False
+        self._is_closed = False
+        self._waiting: set[asyncio.Future[None]] = set()
+        self._events: deque[Event] = deque()
+        self._calling: asyncio.Task[None] | None = None
+        self._callback_error: BaseException | None = None
+
+    async def __aenter__(self) -> Self:
+        self.start()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if kind is None and self._plan.auto_commit:
+            self._state.acknowledge_handed(steady_ms())
+        await self.close()
+
+    def __del__(self) -> None:
+        if self._stream is not None and not self._is_closed:
+            text = "unclosed Consumer: use `async with Consumer(...)`, or call close()"
+            warnings.warn(text, ResourceWarning, stacklevel=1, source=self)
+
+    def start(self) -> None:
+        """Start to read, on the running event loop."""
+        if self._is_closed:
+            raise ClosedError("the consumer is closed")
+        if self._stream is None:
+            check_process()
+            self._loop = asyncio.get_running_loop()
+            self._stream = StreamKeeper(self._connection, self._state, self._plan, self._on_change)
+
+    def stop(self) -> None:
+        """End the iteration after the record in progress, which can still be acknowledged. For signal handlers."""
+        self._is_stopped = True
+        self._wake_waiting()
+
+    async def close(self) -> None:
+        """Commit the acknowledged records, leave the group, and close. This does not acknowledge further records."""
+        if self._is_closed:
+            return
+        check_loop(self._loop)
+        self._is_closed = True
+        try:
+            if self._stream is not None:
+                await self._stream.close()
+        finally:
+            if self._calling is not None:
+                self._calling.cancel()
+            for timer in self._rebalance_timers.values():
+                timer.cancel()
+            self._stream = None  # its cancelled tasks refer to the channels, which would keep gRPC running
+            self._state.fail(ClosedError("the consumer is closed"))
+            self._wake_waiting()
+            await self._connection.close()
+
+    # -- records
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> ConsumerRecord[V, K]:
+        """Wait for the next record. The iteration ends when the consumer is stopped or closed.
+
+        Raises DeserializationError for one record, and another OdradekError when the consumer cannot continue.
+        """
+        if self._begin_read() >= self._turn_ends_ms:
+            self._turn_ends_ms = await let_others_run()
+        while not self._is_closed and not self._is_stopped:
+            if (record := self._take()) is not None:
+                return record
+            await self._wait(None)
+        raise StopAsyncIteration
+
+    async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord[V, K]]:
+        """Return the available records, at most `max_records`. Waits for the first one for at most `timeout_ms`.
+
+        The list is empty if none came. Raises ClosedError, and the errors of the iteration.
+        """
+        if max_records < 1:
+            raise ValueError("max_records must be at least 1")
+        now_ms = self._begin_read()
+        if now_ms >= self._turn_ends_ms:
+            self._turn_ends_ms = await let_others_run()
+        while True:
+            self._check_open()
+            records = self._take_many(max_records)
+            left_ms = now_ms + timeout_ms - steady_ms()
+            if records or left_ms <= 0:
+                return records
+            await self._wait(left_ms)
+
+    def _begin_read(self) -> int:
+        """The program asks for records. Returns the time."""
+        if asyncio.get_running_loop() is not self._loop:
+            check_loop(self._loop)
+        now_ms = steady_ms()
+        if self._plan.auto_commit:
+            self._state.acknowledge_handed(now_ms)
+        else:
+            self._reading_task = asyncio.current_task(self._loop)
+        return now_ms
+
+    def _take(self) -> ConsumerRecord[Any, Any] | None:
+        if self._callback_error is not None:
+            error, self._callback_error = self._callback_error, None
+            raise error
+        stream = self._stream
+        if stream is None:
+            raise ClosedError(
+                "the consumer is not started: use `async with Consumer(...) as consumer`, or call start()"
+            )
+        if stream.failure is not None:
+            raise stream.failure
+        record = self._state.take() if self._calling is None else None
+        if record is None:
+            self._tell(wants_more=True)
+            return None
+        stream.wake()
+        return (
+            deserialized(record, self._of_key, self._of_value) if self._of_key or self._of_value else record
+        )
+
+    def _take_many(self, most: int) -> list[ConsumerRecord[Any, Any]]:
+        if (first := self._take()) is None:
+            return []
+        records, state = [first], self._state
+        if self._of_key or self._of_value:
+            with suppress(DeserializationError):  # the record stays, and the next call raises for it
+                while len(records) < most and (record := state.peek()) is not None:
+                    records.append(deserialized(record, self._of_key, self._of_value))
+                    state.take()
+        else:
+            while len(records) < most and (record := state.take()) is not None:
+                records.append(record)
+        self._tell()
+        return records
+
+    def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
+        """Mark this record, and all before it in its partition, as done. The node commits that within about a second.
+
+        Nothing is committed if the partition now belongs to another member. Raises InvalidRequestError without a group.
+        """
+        self._check_group()
+        self._note_background_work()
+        self._state.acknowledge(record, steady_ms())
+        self._tell()
+
+    def release(self) -> None:
+        """Let the rebalance in progress continue, although records are not acknowledged. Does nothing at other times.
+
+        For a program that does not acknowledge every record: call it in `on_revoked`, or later.
+        """
+        self._state.release()
+        self._tell()
+
+    async def commit(
+        self, offsets: Mapping[TopicPartition, int] | None = None, *, timeout_ms: int | None = None
+    ) -> None:
+        """Commit offsets and wait for the answer. `offsets` are those of the next records to read.
+
+        Without `offsets`: the acknowledged records. With `auto_commit=False`, and if `acknowledge` was never called:
+        all records that were handed out. Raises CommitFailedError, ClosedError, and InvalidRequestError without a
+        group. Raises CallTimeoutError after `timeout_ms`; the offsets may still be committed later.
+        """
+        self._check_group()
+        self._note_background_work()
+        self._check_open()
+        promise: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._state.commit(offsets, promise)
+        self._tell()
+        await self._outcome("commit", promise, timeout_ms)
+
+    async def transact(self, records: Iterable[OutputRecord]) -> bool:
+        """With `exactly_once`: write `records`, and commit all that was handed out, in one transaction.
+
+        False: a rebalance or a broken stream came between. The consumer continues at the committed offsets, so the
+        input comes again unless its output is written. The same holds after an error, such as InvalidRecordError.
+        """
+        self._check_open()
+        state, promise = self._exactly_once(), asyncio.get_running_loop().create_future()
+        claim, is_committed = state.claim(), False
+        try:
+            state.transact(claim, records, promise)
+            self._tell()
+            await self._outcome("transaction", promise, None)
+            is_committed = bool(promise.result())
+        finally:
+            self._settle(is_committed=is_committed)
+        return is_committed
+
+    def _exactly_once(self) -> ExactlyOnceState:
+        if not isinstance(self._state, ExactlyOnceState):
+            raise ValueError("a transaction needs a consumer with exactly_once=True")
+        return self._state
+
+    def _settle(self, *, is_committed: bool) -> None:
+        if self._exactly_once().settle(is_committed=is_committed) and self._stream is not None:
+            self._stream.reopen()
+        self._on_change()
+
+    async def seek(
+        self, tp: TopicPartition, position: Position | int, *, timeout_ms: int | None = None
+    ) -> int:
+        """Continue a partition from another place, and return its offset.
+
+        Raises InvalidRequestError if the partition is not assigned. If it does not hold the offset and `offset_reset`
+        is "none", this and all further reading raise OffsetOutOfRangeError. Raises CallTimeoutError after `timeout_ms`;
+        the seek still takes effect when a node answers.
+        """
+        self._check_open()
+        promise: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._state.seek(TopicPartition(*tp), Position.of(position), promise)
+        self._tell()
+        await self._outcome("seek", promise, timeout_ms)
+        return promise.result()
+
+    def pause(self, *tps: TopicPartition) -> None:
+        """Stop these partitions until `resume` or until they are assigned again. Raises InvalidRequestError."""
+        self._state.pause(tps)
+        self._tell()
+
+    def resume(self, *tps: TopicPartition) -> None:
+        """Continue paused partitions where they stopped. Raises InvalidRequestError."""
+        self._state.resume(tps)
+        self._tell()
+
+    @property
+    def assignment(self) -> frozenset[TopicPartition]:
+        """The partitions that this consumer reads."""
+        return self._state.assignment
+
+    def position(self, tp: TopicPartition) -> int:
+        """The offset of the next record; -1 if it is not known yet. Raises InvalidRequestError."""
+        return self._state.progress(tp).position
+
+    def high_watermark(self, tp: TopicPartition) -> int:
+        """One more than the newest readable offset, as of the last records that came; -1 before the first.
+
+        Raises InvalidRequestError if the partition is not assigned.
+        """
+        return self._state.progress(tp).high_watermark
+
+    # -- waiting
+
+    def _on_change(self) -> None:
+        self._events.extend(self._state.take_events())
+        if self._events and self._calling is None and not self._is_closed:
+            if any(self._callbacks.values()):
+                self._calling = asyncio.get_running_loop().create_task(self._call_back())
+            else:
+                self._events.clear()
+        self._tell()
+        self._wake_waiting()
+
+    def _wake_waiting(self) -> None:
+        for future in self._waiting:
+            if not future.done():
+                future.set_result(None)
+
+    async def _wait(self, timeout_ms: int | None) -> None:
+        """Until something changes."""
+        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting.add(future)
+        try:
+            async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
+                await future
+        except TimeoutError:
+            pass
+        finally:
+            self._waiting.discard(future)
+
+    async def _outcome(self, what: str, promise: asyncio.Future[Any], timeout_ms: int | None) -> None:
+        """Wait for a promise, or for the end of all streams."""
+        begun_ms = steady_ms()
+        promise.add_done_callback(lambda _: self._wake_waiting())
+        try:
+            while not promise.done():
+                if self._stream is not None and self._stream.failure is not None:
+                    raise self._stream.failure
+                left_ms = None if timeout_ms is None else begun_ms + timeout_ms - steady_ms()
+                if left_ms is not None and left_ms <= 0:
+                    text = f"the {what} was not confirmed within {timeout_ms} ms{self._connection.explain()}"
+                    raise CallTimeoutError("REQUEST_TIMED_OUT", text, 7, True)
+                await self._wait(left_ms)
+            promise.result()
+        finally:
+            promise.cancel()  # if it is not done, no caller waits for its result
+
+    async def _call_back(self) -> None:
+        try:
+            while self._events:
+                event = self._events.popleft()
+                callback = self._callbacks[event.kind]
+                if callback is None:
+                    continue
+                outcome = callback(event.partitions)
+                if inspect.isawaitable(outcome):
+                    await outcome
+        except Exception as error:  # the boundary of this task: the next call for records raises it
+            self._callback_error = error
+        except asyncio.CancelledError as cancelled:
+            self._callback_error = RuntimeError(f"on_{event.kind} ended with CancelledError")
+            self._callback_error.__cause__ = cancelled
+            raise
+        finally:
+            self._calling = None
+            self._tell()
+            self._wake_waiting()
+
+    def _tell(self, *, wants_more: bool = False) -> None:
+        """Send what the state has for the node. `wants_more`: the program asks for records at this moment."""
+        state = self._state
+        if state.owes_release and self._calling is None and state.is_finished(wants_more=wants_more):
+            state.release()
+        if state.owes_release and not self._is_closed:
+            self._once_in_rebalance(SLOW_REBALANCE_S, self._report_slow_rebalance)
+            if wants_more and self._calling is None:
+                self._once_in_rebalance(IDLE_RELEASE_S, self._release_if_idle)
+        else:
+            while self._rebalance_timers:
+                self._rebalance_timers.popitem()[1].cancel()
+        if self._stream is not None:
+            self._stream.wake()
+
+    def _once_in_rebalance(self, delay_s: float, act: Callable[[], None]) -> None:
+        if act not in self._rebalance_timers and self._loop is not None:
+            self._rebalance_timers[act] = self._loop.call_later(delay_s, act)
+
+    def _note_background_work(self) -> None:
+        reading = self._reading_task
+        if reading is not None and not reading.done() and self._calling is None:
+            self._works_in_background |= reading is not asyncio.current_task(self._loop)
+
+    def _release_if_idle(self) -> None:
+        if not self._works_in_background:
+            log.warning(
+                "group %s rebalances with unacknowledged records, which another member may get again: commit in "
+                "on_revoked, or set rebalance_timeout_ms if they are still in progress",
+                self._plan.group_id,
+            )
+            self.release()
+
+    def _report_slow_rebalance(self) -> None:
+        log.warning(
+            "group %s waits until this consumer has acknowledged or committed its records, or calls release(); after "
+            "rebalance_timeout_ms (%d) another member may get them again",
+            self._plan.group_id,
+            self._plan.rebalance_timeout_ms,
+        )
+
+    def _check_group(self) -> None:
+        if self._plan.exactly_once:
+            raise InvalidRequestError("INVALID_REQUEST", "with exactly_once, only a transaction commits", 42)
+        if not self._plan.can_commit:
+            raise InvalidRequestError(
+                "INVALID_GROUP_ID", "this consumer has no group_id, so it cannot commit", 24
+            )
+
+    def _check_open(self) -> None:
+        if self._is_closed:
+            raise ClosedError("the consumer is closed")
+        check_loop(self._loop)

@@ -1,0 +1,158 @@
+"""The state of a consumer with `exactly_once`, whose offsets are committed only by transactions. Pure.
+
+Positions do not outlive an assignment: each one begins at the committed offsets, because another member may have
+processed records meanwhile. Records that were handed out before it can no longer be committed.
+"""
+
+from __future__ import annotations
+
+from asyncio import Future
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.state import ConsumerState
+from odradek.client.errors import OdradekError
+from odradek.client.record_checks import RecordChecker
+from odradek.client.records import INT64_MAX, ConsumerRecord, OutputRecord, TopicPartition
+from odradek.v1 import record_service_pb2 as pb
+
+_REJECTING: Final = frozenset({"INVALID_ARGUMENT", "NOT_FOUND", "RESOURCE_EXHAUSTED"})
+_PASSING: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED", "UNKNOWN"})
+
+
+class Claim(NamedTuple):
+    """What a transaction commits for a consumer."""
+
+    group_id: str
+    member_id: str
+    generation: int
+    inputs: list[pb.Input]
+    """The records that were handed out since the last transaction."""
+    offsets: dict[TopicPartition, int]
+    """Behind them, and behind the markers of partitions without such records."""
+
+
+class ExactlyOnceState(ConsumerState):
+    """Between `claim` and `settle` no record is handed out, and a rebalance waits."""
+
+    def __init__(self, plan: Plan) -> None:
+        super().__init__(plan)
+        self._member_id = ""
+        self._firsts: dict[TopicPartition, int] = {}
+        self._claimed: dict[TopicPartition, int] = {}
+        self._is_claiming = False
+        self._is_outdated = False
+        """Records of an earlier assignment are with the program."""
+        self._transacted: Future[bool] | None = None
+
+    def peek(self) -> ConsumerRecord | None:
+        return None if self._is_claiming else super().peek()
+
+    def take(self) -> ConsumerRecord | None:
+        record = None if self._is_claiming else super().take()
+        if record is not None:
+            self._firsts.setdefault(record.topic_partition, record.offset)
+        return record
+
+    def is_finished(self, *, wants_more: bool) -> bool:
+        return not self._is_claiming and not self._handed
+
+    def claim(self) -> Claim | None:
+        """None: the records that were handed out may belong to another member. `settle` comes next in both cases."""
+        if self._is_claiming:
+            raise RuntimeError("the records of this consumer are being committed by another transaction")
+        self._is_claiming = True
+        if self._is_outdated:
+            return None
+        inputs = [
+            pb.Input(topic=one.tp.topic, partition=one.tp.partition, first_offset=first, last_offset=end - 1)
+            for one, end in self._handed.items()
+            if (first := self._firsts.get(one.tp, end)) < end
+        ]
+        places = ((tp, self._commit_place(one)) for tp, one in self._partitions.items() if self._is_assigned)
+        offsets = {tp: at for tp, at in places if at is not None and at > self._claimed.get(tp, -1)}
+        self._claimed |= offsets
+        return Claim(self._plan.group_id or "", self._member_id, self._generation, inputs, offsets)
+
+    def settle(self, *, is_committed: bool) -> bool:
+        """The transaction is over. True: a new stream has to read from the committed offsets."""
+        must_rewind = self._is_outdated or (not is_committed and (self._is_claiming or bool(self._handed)))
+        self._is_claiming = self._is_outdated = False
+        self._handed.clear()
+        self._firsts.clear()
+        return must_rewind
+
+    def transact(self, claim: Claim | None, records: Iterable[OutputRecord], promise: Future[bool]) -> None:
+        """The promise gets whether the transaction is confirmed, or an error that would come again."""
+        outputs = _outputs_of(records)
+        if claim is not None and claim.inputs:
+            self._transacted = promise
+            self._outbox.append(pb.ConsumeRequest(transact=pb.Transact(inputs=claim.inputs, outputs=outputs)))
+        elif claim is not None and outputs:
+            raise ValueError("transact has records to write, but none was read since the last transaction")
+        else:
+            promise.set_result(claim is not None)
+
+    def seek(self, tp: TopicPartition, *arguments: Any) -> None:
+        if self._handed or self._is_claiming:
+            raise RuntimeError("a consumer with exactly_once cannot seek before its records are committed")
+        self._claimed.pop(tp, None)
+        super().seek(tp, *arguments)
+
+    def on_response(self, response: pb.ConsumeResponse) -> None:
+        if response.HasField("transacted") and self._transacted is not None and not self._transacted.done():
+            self._transacted.set_result(True)
+        super().on_response(response)
+
+    def on_disconnected(self, error: OdradekError | None = None) -> bool:
+        super().on_disconnected()
+        self._is_outdated |= self._is_claiming or bool(self._handed)
+        promise, self._transacted = self._transacted, None
+        if promise is None or promise.done():
+            return False
+        if error is None or error.status in _PASSING or error.reason == "ILLEGAL_GENERATION":
+            promise.set_result(False)
+            return True
+        promise.set_exception(error)
+        return error.status in _REJECTING
+
+    def fail(self, error: OdradekError) -> None:
+        super().fail(error)
+        self.on_disconnected(error)
+
+    def _on_assigned(self, assigned: pb.Assigned) -> None:
+        self._is_outdated |= self._is_claiming or bool(self._handed)
+        # The node may still carry out a seek of the last assignment, which a resume has sent.
+        self._is_outdated |= self._is_assigned and bool(self._seeks)
+        for request_id, (tp, promise) in list(self._seeks.items()):
+            if promise is None:
+                del self._seeks[request_id]
+                if (moved := self._partitions.get(tp)) and moved.seek and moved.seek[0] == request_id:
+                    moved.seek = None
+        self._member_id = assigned.member_id
+        self._handed.clear()
+        self._claimed.clear()
+        self._credit_due += len(self._buffer)
+        self._buffer.clear()
+        for one in assigned.partitions:
+            if (progress := self._partitions.get(TopicPartition(one.topic, one.partition))) is not None:
+                progress.move_to(one.offset)
+        super()._on_assigned(assigned)
+
+
+def _outputs_of(records: Iterable[OutputRecord]) -> list[pb.Output]:
+    """Raises TypeError or ValueError, as `Producer.send`."""
+    check, outputs = RecordChecker({}, INT64_MAX).check, {}
+    for record in records:
+        if not isinstance(record, OutputRecord):
+            raise TypeError(f"transact takes OutputRecord, not {type(record).__name__}")
+        topic, partition, (timestamp_ms, key, value, headers), _ = check(*record)
+        if topic not in outputs:
+            outputs[topic] = pb.Output(topic=topic)
+        message = outputs[topic].records.add(
+            key=key, value=value, partition=partition, timestamp_ms=timestamp_ms
+        )
+        for name, content in headers:
+            message.headers.add(key=name, value=content)
+    return list(outputs.values())

@@ -1,0 +1,478 @@
+"""What a consumer knows and wants, across the streams that it opens one after another.
+
+Decides: where partitions are read on after a stream broke, what the node is told and when, which records are
+acknowledged. Does not decide: when a stream is opened, or where. Pure: `now_ms` is an argument, in ms of one steady
+clock. Inputs are what callers ask for and what the node says; outputs are requests (`take_requests`), events for
+callbacks (`take_events`), and outcomes of commits and seeks, told to promises.
+
+Positions outlive streams. A member of a group whose place was kept (the same generation) reads on behind the last
+record that it handed out; if the group was divided anew meanwhile, not before what the group has committed. Nothing
+is skipped: where the node would begin elsewhere it is told to seek.
+
+Credit: what is handed out or dropped is granted again, in lots of half the window, for records and for bytes.
+
+Rebalance: between `Revoking` and `Assigned` no record is handed out. The node gets `Release` when the records that were
+handed out before are done. So the group waits for the work in progress, and not for the buffer.
+"""
+
+from __future__ import annotations
+
+from asyncio import Future
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
+
+from odradek.client.consumer.partition import UNKNOWN, Buffer, PartitionProgress
+from odradek.client.consumer.plan import Plan
+from odradek.client.errors import CommitFailedError, InvalidRequestError, OdradekError
+from odradek.client.records import INT64_MAX, ConsumerRecord, Position, TopicPartition, check_int
+from odradek.v1 import record_service_pb2 as pb
+
+ACKNOWLEDGE_DELAY_MS: Final = 100
+"""Acknowledgements are gathered for so long."""
+_NO_GENERATION: Final = -1
+
+EventKind: TypeAlias = Literal["assigned", "revoked"]
+
+
+class Event(NamedTuple):
+    """Something that callers may want to hear of."""
+
+    kind: EventKind
+    partitions: tuple[TopicPartition, ...]
+
+
+class ConsumerState:
+    """See the module."""
+
+    def __init__(self, plan: Plan) -> None:
+        self._plan = plan
+        self._partitions: dict[TopicPartition, PartitionProgress] = {}
+        self._buffer = Buffer()
+        self._generation = _NO_GENERATION
+        self._is_assigned = False
+        """This stream said what it reads: requests that speak of partitions make sense."""
+        self._is_revoking = False
+        self.owes_release = False
+        self._was_told_revoked = False
+        self._outbox: list[pb.ConsumeRequest] = []
+        self._events: list[Event] = []
+        self._credit_due = 0
+        self._credit_lot = max(1, plan.credit // 2)
+        self._used_bytes = 0
+        """Received and not granted again."""
+        self._bytes_lot = max(1, plan.max_buffered_bytes // 2)
+        self._handed: dict[PartitionProgress, int] = {}
+        self._unsent: dict[PartitionProgress, None] = {}
+        self._unsent_since_ms: int | None = None
+        self._has_acknowledged = False
+        self._commits_handed = False
+        """The program commits all that was handed out, so it cannot work on records in the background."""
+        self._commits: dict[int, tuple[dict[TopicPartition, int], Future[Any]]] = {}
+        self._seeks: dict[int, tuple[TopicPartition, Future[Any] | None]] = {}
+        self._last_id = 0
+
+    # -- what callers see and ask for
+
+    @property
+    def assignment(self) -> frozenset[TopicPartition]:
+        return frozenset(self._partitions)
+
+    @property
+    def buffered(self) -> int:
+        """Records that can be taken."""
+        return len(self._buffer)
+
+    def progress(self, tp: TopicPartition) -> PartitionProgress:
+        """InvalidRequestError: not assigned to this consumer."""
+        found = self._partitions.get(TopicPartition(*tp))
+        if found is None:
+            raise InvalidRequestError(
+                "INVALID_REQUEST", f"{tp[0]}-{tp[1]} is not assigned to this consumer", 42
+            )
+        return found
+
+    def peek(self) -> ConsumerRecord | None:
+        """The record that `take` returns next."""
+        return None if self._is_revoking else self._buffer.peek()
+
+    def take(self) -> ConsumerRecord | None:
+        """The next record. None: there is none at the moment."""
+        taken = None if self._is_revoking else self._buffer.take()
+        if taken is None:
+            return None
+        progress, record = taken
+        self._handed[progress] = record.offset + 1
+        self._credit_due += 1
+        return record
+
+    def put_back(self, records: Sequence[ConsumerRecord[Any, Any]]) -> None:
+        """These records were taken last, and did not reach the program: read them again."""
+        for tp, offset in {record.topic_partition: record.offset for record in reversed(records)}.items():
+            if (progress := self._partitions.get(tp)) is not None and progress.seek is None:
+                progress.position = self._handed[progress] = offset
+                self._seek(progress, Position.at(offset))
+
+    def is_finished(self, *, wants_more: bool) -> bool:
+        """Whether the program has no record in progress. `wants_more`: it waits for the next one."""
+        if wants_more and self._commits_handed and not self._has_acknowledged:
+            return True
+        return all((one.acknowledged or 0) >= offset for one, offset in self._handed.items())
+
+    def release(self) -> None:
+        """Let the rebalance continue, if one waits. The last acknowledgements go first, so that they are committed."""
+        if self.owes_release:
+            self.owes_release = False
+            if self._unsent:
+                self._outbox.append(self._acknowledge_request())
+            self._outbox.append(pb.ConsumeRequest(release=pb.Release(generation=self._generation)))
+
+    def acknowledge_handed(self, now_ms: int) -> None:
+        """All that was handed out is dealt with."""
+        if self._handed:
+            if self._plan.can_commit:
+                for progress, offset in self._handed.items():
+                    self._acknowledge(progress, offset, now_ms)
+            self._handed.clear()
+
+    def acknowledge(self, record: ConsumerRecord[Any, Any], now_ms: int) -> None:
+        """This record, and all before it in its partition, are dealt with. Nothing if the partition is gone."""
+        progress = self._partitions.get(TopicPartition(record.topic, record.partition))
+        if progress is not None and self._plan.can_commit:
+            self._has_acknowledged = True
+            self._acknowledge(progress, record.offset + 1, now_ms)
+
+    def _acknowledge(self, progress: PartitionProgress, offset: int, now_ms: int) -> None:
+        offset = progress.past_gap(offset)
+        if progress.acknowledged is not None and offset <= progress.acknowledged:
+            return
+        progress.acknowledged = offset
+        self._unsent[progress] = None
+        if self._unsent_since_ms is None:
+            self._unsent_since_ms = now_ms
+
+    def commit(self, offsets: Mapping[TopicPartition, int] | None, promise: Future[Any]) -> None:
+        """Commit these offsets, or without any what was acknowledged; where nothing ever was acknowledged one by
+        one, all that was handed out. The promise gets None, or CommitFailedError."""
+        if offsets is None:
+            self._commits_handed = not self._plan.auto_commit
+            wanted = {
+                tp: at for tp, one in self._partitions.items() if (at := self._commit_place(one)) is not None
+            }
+        else:
+            wanted = {
+                TopicPartition(*tp): check_int("offset", offset, -INT64_MAX, INT64_MAX)
+                for tp, offset in offsets.items()
+            }
+        if not wanted:
+            promise.set_result(None)
+            return
+        for tp, offset in wanted.items():
+            progress = self._partitions.get(tp)
+            if progress is not None:
+                wanted[tp] = progress.acknowledged = progress.past_gap(offset)
+                self._unsent.pop(progress, None)
+        request_id = self._next_id()
+        self._commits[request_id] = (wanted, promise)
+        if self._is_assigned:
+            self._outbox.append(_commit_request(request_id, wanted))
+
+    def _commit_place(self, progress: PartitionProgress) -> int | None:
+        by_hand = self._has_acknowledged or self._plan.auto_commit
+        place = progress.acknowledged if by_hand else self._handed.get(progress)
+        if place is None and progress.gap and progress not in self._handed and progress.seek is None:
+            return progress.gap.stop
+        return None if place is None else progress.past_gap(place)
+
+    def seek(self, tp: TopicPartition, position: Position, promise: Future[Any]) -> None:
+        """Read on from there. The promise gets the offset. InvalidRequestError: not assigned."""
+        progress = self.progress(tp)
+        progress.acknowledged, progress.gap = None, range(0)
+        self._unsent.pop(progress, None)
+        self._handed.pop(progress, None)
+        if position.kind == "offset":
+            progress.position = position.value
+        self._seek(progress, position, promise)
+
+    def _seek(
+        self, progress: PartitionProgress, position: Position, promise: Future[Any] | None = None
+    ) -> None:
+        self._credit_due += self._buffer.drop(progress)
+        request_id = self._next_id()
+        progress.seek = (request_id, position)
+        progress.has_dropped = False
+        self._seeks[request_id] = (progress.tp, promise)
+        if self._is_assigned:
+            self._outbox.append(_seek_request(request_id, progress.tp, position))
+
+    def pause(self, tps: Iterable[TopicPartition]) -> None:
+        """Hand out nothing of these until they are resumed. InvalidRequestError: not assigned."""
+        paused = [one for one in [self.progress(tp) for tp in tps] if not one.is_paused]
+        for progress in paused:
+            progress.is_paused = True
+            dropped = self._buffer.drop(progress)
+            progress.has_dropped = dropped > 0
+            self._credit_due += dropped
+        if paused and self._is_assigned:
+            self._outbox.append(_pause_request(paused))
+
+    def resume(self, tps: Iterable[TopicPartition]) -> None:
+        """InvalidRequestError: not assigned."""
+        resumed = [one for one in [self.progress(tp) for tp in tps] if one.is_paused]
+        request = pb.ConsumeRequest()
+        for progress in resumed:
+            progress.is_paused = False
+            if progress.has_dropped and progress.seek is None:
+                self._seek(progress, Position.at(progress.position))
+            request.resume.partitions.add(topic=progress.tp.topic, partition=progress.tp.partition)
+        if resumed and self._is_assigned:
+            self._outbox.append(request)
+
+    # -- the stream
+
+    def first_request(self) -> pb.ConsumeRequest:
+        """Opens a stream, and grants a whole window of credit."""
+        places = {tp: one.place for tp, one in self._partitions.items()}
+        return self._plan.first_request({tp: place for tp, place in places.items() if place is not None})
+
+    def on_disconnected(self, error: OdradekError | None = None) -> bool:
+        """The stream is gone, and with it all that was under way. True: `error` is only that of a transaction."""
+        self._buffer.clear()
+        self._outbox.clear()
+        self._credit_due = self._used_bytes = 0
+        self._is_assigned = False
+        self._is_revoking = self.owes_release = False
+        for progress in self._partitions.values():
+            progress.has_dropped = False
+        return False
+
+    def on_response(self, response: pb.ConsumeResponse) -> None:
+        """What the node says."""
+        kind = response.WhichOneof("event")
+        if kind == "records":
+            for arrived in response.records.partitions:
+                progress = self._partitions.get(TopicPartition(arrived.topic, arrived.partition))
+                dropped = len(arrived.records) if progress is None else self._buffer.add(progress, arrived)
+                self._credit_due += dropped
+                self._used_bytes += arrived.size_bytes
+            for skipped in response.records.skipped:
+                self._on_skipped(skipped)
+        elif kind == "assigned":
+            self._on_assigned(response.assigned)
+        elif kind == "revoking":
+            self._is_revoking = self.owes_release = True
+            self._was_told_revoked = True
+            self._events.append(Event("revoked", tuple(self._partitions)))
+        elif kind == "committed":
+            self._on_committed(response.committed)
+        elif kind == "seeked":
+            self._on_seeked(response.seeked)
+        elif kind == "reset":
+            moved = self._partitions.get(TopicPartition(response.reset.topic, response.reset.partition))
+            if moved is not None and moved.seek is None:
+                self._buffer.move(moved, response.reset.offset)
+
+    def _on_skipped(self, skipped: pb.Skipped) -> None:
+        """A partition in which all records are done is acknowledged to its new position, so that its lag is 0."""
+        progress = self._partitions.get(TopicPartition(skipped.topic, skipped.partition))
+        if progress is not None:
+            self._buffer.skip(progress, skipped)
+            if progress.acknowledged is not None:
+                self._acknowledge(progress, progress.acknowledged, 0)
+            elif (
+                self._plan.auto_commit
+                and self._plan.can_commit
+                and progress.gap
+                and progress not in self._handed
+            ):
+                self._acknowledge(progress, progress.gap.stop, 0)
+
+    def _on_assigned(self, assigned: pb.Assigned) -> None:
+        starts = {TopicPartition(one.topic, one.partition): one.offset for one in assigned.partitions}
+        is_first = not self._is_assigned
+        is_same_generation = assigned.generation == self._generation
+        self._generation = assigned.generation
+        self._is_assigned = True
+        self._is_revoking = self.owes_release = False
+        lost = [tp for tp in self._partitions if tp not in starts]
+        if lost and not self._was_told_revoked:
+            self._events.append(Event("revoked", tuple(lost)))
+        is_news = bool(lost) or self._was_told_revoked or any(tp not in self._partitions for tp in starts)
+        for tp in lost:
+            self._lose(self._partitions.pop(tp))
+        fresh: dict[TopicPartition, int] = {}
+        for tp, offset in starts.items():
+            progress = self._partitions.get(tp)
+            if progress is None:
+                self._partitions[tp] = PartitionProgress(tp, offset)
+                if offset != UNKNOWN:
+                    fresh[tp] = offset
+            elif is_first:
+                self._read_on(progress, offset, is_same_generation)
+        paused = [one for one in self._partitions.values() if one.is_paused]
+        if paused:
+            self._outbox.append(_pause_request(paused))
+        if is_first:
+            self._repeat_requests()
+        if fresh and self._plan.is_member and self._plan.offset_reset == "latest":
+            # Otherwise, if this stream broke before the first commit, the next would begin behind what came meanwhile.
+            self._outbox.append(_commit_request(self._next_id(), fresh))
+        if is_news or not self._partitions:
+            self._events.append(Event("assigned", tuple(starts)))
+        self._was_told_revoked = False
+
+    def _lose(self, progress: PartitionProgress) -> None:
+        self._credit_due += self._buffer.drop(progress)
+        self._handed.pop(progress, None)
+        self._unsent.pop(progress, None)
+        if progress.seek is not None:
+            _, promise = self._seeks.pop(progress.seek[0])
+            if promise is not None and not promise.done():
+                promise.set_exception(_not_assigned(progress.tp))
+
+    def _read_on(self, progress: PartitionProgress, offset: int, is_same_generation: bool) -> None:
+        """A new stream reads a partition that an earlier one read. `offset` is where it would begin."""
+        if self._plan.can_commit and progress.acknowledged is not None and progress.acknowledged > offset:
+            self._unsent[progress] = None
+            self._unsent_since_ms = self._unsent_since_ms or 0
+        else:
+            self._unsent.pop(progress, None)
+        if progress.seek is not None:
+            return
+        is_kept = is_same_generation or not self._plan.is_member
+        is_behind = progress.position < offset and not is_kept
+        # A stream that reads given partitions was told where: what it answers is what is left of that.
+        if progress.position in (offset, UNKNOWN) or is_behind or self._plan.partitions is not None:
+            progress.move_to(offset)
+        else:
+            self._seek(progress, Position.at(progress.position))
+
+    def _repeat_requests(self) -> None:
+        """Ask again for what an earlier stream has not confirmed."""
+        asked = {request.seek.request_id for request in self._outbox if request.HasField("seek")}
+        for progress in self._partitions.values():
+            if progress.seek is not None and progress.seek[0] not in asked:
+                request_id, position = progress.seek
+                self._outbox.append(_seek_request(request_id, progress.tp, position))
+        for request_id, (wanted, promise) in list(self._commits.items()):
+            if self._plan.is_member and any(tp not in self._partitions for tp in wanted):
+                # Somebody else reads there now, and would be set back.
+                del self._commits[request_id]
+                if not promise.done():
+                    promise.set_exception(CommitFailedError(dict.fromkeys(wanted, "ILLEGAL_GENERATION")))
+            else:
+                self._outbox.append(_commit_request(request_id, wanted))
+
+    def _on_committed(self, committed: pb.Committed) -> None:
+        found = self._commits.pop(committed.request_id, None)
+        if found is None or found[1].done():
+            return
+        failed = {
+            TopicPartition(one.topic, one.partition): one.reason for one in committed.partitions if one.reason
+        }
+        if failed:
+            found[1].set_exception(CommitFailedError(failed))
+        else:
+            found[1].set_result(None)
+
+    def _on_seeked(self, seeked: pb.Seeked) -> None:
+        found = self._seeks.pop(seeked.request_id, None)
+        if found is None:
+            return
+        tp, promise = found
+        progress = self._partitions.get(tp)
+        if progress is not None and progress.seek is not None and progress.seek[0] == seeked.request_id:
+            progress.seek = None
+            if seeked.offset != UNKNOWN:
+                progress.move_to(seeked.offset)
+        if promise is None or promise.done():
+            return
+        if seeked.offset == UNKNOWN:
+            promise.set_exception(_not_assigned(tp))
+        else:
+            promise.set_result(seeked.offset)
+
+    # -- outputs
+
+    def take_events(self) -> list[Event]:
+        events, self._events = self._events, []
+        return events
+
+    @property
+    def has_lot(self) -> bool:
+        """There is something to tell the node now."""
+        return (
+            bool(self._outbox)
+            or self._credit_due >= self._credit_lot
+            or self._used_bytes - self._buffer.size_bytes >= self._bytes_lot
+            or (self._is_revoking and bool(self._unsent))
+        )
+
+    def next_deadline(self) -> int | None:
+        """When acknowledgements are to be sent, in ms; None: there are none, or nobody to tell."""
+        if not self._unsent or not self._is_assigned:
+            return None
+        return (self._unsent_since_ms or 0) + ACKNOWLEDGE_DELAY_MS
+
+    def take_requests(self, now_ms: int, *, is_last: bool = False) -> list[pb.ConsumeRequest]:
+        """What the node is to be told now, in order. `is_last`: there will be no other occasion."""
+        requests, self._outbox = self._outbox, []
+        deadline = self.next_deadline()
+        if deadline is not None and (is_last or self._is_revoking or requests or deadline <= now_ms):
+            requests.append(self._acknowledge_request())
+        bytes_due = self._used_bytes - self._buffer.size_bytes
+        if (self._credit_due >= self._credit_lot or bytes_due >= self._bytes_lot) and not is_last:
+            if not requests:
+                requests.append(pb.ConsumeRequest())
+            requests[-1].credit, requests[-1].credit_bytes = self._credit_due, bytes_due
+            self._used_bytes -= bytes_due
+            self._credit_due = 0
+        return requests
+
+    def _acknowledge_request(self) -> pb.ConsumeRequest:
+        request = pb.ConsumeRequest()
+        for progress in self._unsent:
+            assert progress.acknowledged is not None, f"{progress.tp} has nothing acknowledged"
+            request.acknowledge.records.add(
+                topic=progress.tp.topic, partition=progress.tp.partition, offset=progress.acknowledged - 1
+            )
+        self._unsent.clear()
+        self._unsent_since_ms = None
+        return request
+
+    def fail(self, error: OdradekError) -> None:
+        """There will be no other stream: nobody waits any longer."""
+        for _, promise in [*self._commits.values(), *self._seeks.values()]:
+            if promise is not None and not promise.done():
+                promise.set_exception(error)
+        self._commits.clear()
+        self._seeks.clear()
+
+    def _next_id(self) -> int:
+        self._last_id += 1
+        return self._last_id
+
+
+def _not_assigned(tp: TopicPartition) -> InvalidRequestError:
+    return InvalidRequestError("INVALID_REQUEST", f"{tp[0]}-{tp[1]} is not assigned to this consumer", 42)
+
+
+def _commit_request(request_id: int, offsets: Mapping[TopicPartition, int]) -> pb.ConsumeRequest:
+    commit = pb.Commit(request_id=request_id)
+    for tp, offset in offsets.items():
+        commit.offsets.add(topic=tp.topic, partition=tp.partition, offset=offset)
+    return pb.ConsumeRequest(commit=commit)
+
+
+def _seek_request(request_id: int, tp: TopicPartition, position: Position) -> pb.ConsumeRequest:
+    return pb.ConsumeRequest(
+        seek=pb.Seek(
+            topic=tp.topic, partition=tp.partition, position=position.to_proto(), request_id=request_id
+        )
+    )
+
+
+def _pause_request(paused: Iterable[PartitionProgress]) -> pb.ConsumeRequest:
+    request = pb.ConsumeRequest()
+    for progress in paused:
+        request.pause.partitions.add(topic=progress.tp.topic, partition=progress.tp.partition)
+    return request

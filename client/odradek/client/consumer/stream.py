@@ -1,0 +1,234 @@
+"""The streams of a consumer: opens one, reads and writes it, and opens the next when it breaks.
+
+Decides: at which address, after which pause, and when to stop. Does not decide the requests (`consumer_state`). Once
+any node has answered, a stream that ends with UNAVAILABLE or breaks is opened again without a limit. Other failures are
+final, or retried a few times.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import grpc.aio
+
+from odradek.client.connection import Connection, Method, unavailable
+from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.state import ConsumerState
+from odradek.client.errors import OdradekError
+from odradek.client.event_loop import steady_ms
+from odradek.v1 import log_service_pb2 as log_pb
+from odradek.v1 import record_service_pb2 as pb
+
+if TYPE_CHECKING:
+    from odradek.client.connection import Stream
+
+CONSUME: Final = Method("RecordService/Consume", pb.ConsumeRequest, pb.ConsumeResponse)
+METADATA: Final = Method("LogService/Metadata", log_pb.MetadataRequest, log_pb.MetadataResponse)
+
+FIRST_CONTACT_MS: Final = 30_000
+"""If no node answers for so long after the start, the consumer fails."""
+CLOSE_TIMEOUT_S: Final = 10.0
+"""For the node to commit and to leave the group."""
+FEW: Final = 5
+CREATION_S: Final = 2.0
+"""A topic that does not exist for so long is reported: the producer that creates it often starts a moment later."""
+_LOOK_UP_TIMEOUT_MS: Final = 5_000
+_EXPIRED: Final = "the login has expired"
+"""A node says so when it ends a stream whose login it had accepted."""
+_EXPIRIES_MAX: Final = 8
+"""In a row, which takes about 3 s. A program may get its next token a moment after the old one has ended."""
+_AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
+_FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT_FOUND", "DATA_LOSS"})
+
+log = logging.getLogger(__name__)
+
+
+class StreamKeeper:
+    """Calls `on_change` when records, events or a failure have arrived."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        state: ConsumerState,
+        plan: Plan,
+        on_change: Callable[[], None],
+    ) -> None:
+        self._connection = connection
+        self._state = state
+        self._plan = plan
+        self._on_change = on_change
+        self._awake = asyncio.Event()
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closing = False
+        self._was_answered = False
+        self._is_answered = False
+        self._failures = self._expiries = 0
+        self._begun_ms = steady_ms()
+        self.failure: OdradekError | None = None
+        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._look_up: asyncio.Task[None] | None = None
+
+    def wake(self) -> None:
+        """There may be requests to send, at once or at a deadline."""
+        if self._state.has_lot or self._is_closing:
+            self._awake.set()
+        elif self._timer is None and (deadline := self._state.next_deadline()) is not None:
+            wait_ms = max(0, deadline - steady_ms()) + 1
+            self._timer = asyncio.get_running_loop().call_later(wait_ms / 1000, self._on_deadline)
+
+    def _on_deadline(self) -> None:
+        self._timer = None
+        self._awake.set()
+
+    def reopen(self) -> None:
+        """Drop the stream with all that is under way. A member keeps its place, because it has an instance id."""
+        if not self._is_closing and self.failure is None:
+            self._task.cancel()
+            self._state.on_disconnected()
+            self._task = asyncio.get_running_loop().create_task(self._run())
+
+    async def close(self) -> None:
+        """Send the last acknowledgements, half-close the stream, and wait until the node ends it."""
+        self._is_closing = True
+        self._awake.set()
+        if self._timer is not None:
+            self._timer.cancel()
+        if not self._is_answered:
+            self._task.cancel()
+        tasks = [task for task in (self._task, self._look_up) if task is not None]
+        try:
+            await asyncio.wait([self._task], timeout=CLOSE_TIMEOUT_S)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _run(self) -> None:
+        try:
+            while not self._is_closing:
+                address = self._connection.preferred
+                error = await self._serve(address)
+                is_settled = self._state.on_disconnected(error)
+                if self._is_closing:
+                    return
+                self._connection.avoid(address)
+                if not is_settled and self._is_final(error):
+                    self.failure = error
+                    self._on_change()
+                    return
+                addresses = self._connection.addresses
+                # The connection reports the addresses that it cannot reach.
+                if error.reason != "UNAVAILABLE" and self._failures == len(addresses):
+                    log.warning("reading from %s failed, retrying: %s", ", ".join(addresses), error)
+                else:
+                    log.info("the Consume stream to %s ended (%s); opening another one", address, error)
+                await asyncio.sleep(self._connection.backoff_ms(self._failures, error.retry_after_ms) / 1000)
+                self._failures += 1
+        except Exception as error:  # the boundary of this task: the callers that wait for records get it
+            self.failure = OdradekError("CLIENT_ERROR", repr(error))
+            self.failure.__cause__ = error
+            self._on_change()
+        finally:
+            self._is_answered = False
+
+    def _is_final(self, error: OdradekError) -> bool:
+        if error.status in _AGAIN:
+            return not self._was_answered and steady_ms() - self._begun_ms > FIRST_CONTACT_MS
+        if error.status == "UNAUTHENTICATED":
+            if _EXPIRED in error.message:
+                self._expiries += 1
+                return self._expiries > _EXPIRIES_MAX
+            return not self._was_answered or self._failures > 0
+        return error.status not in _FEW_TIMES or self._failures >= FEW
+
+    async def _serve(self, address: str) -> OdradekError:
+        """One stream, from its first request to its end. Returns why it ended."""
+        try:
+            stream = self._connection.open_stream(address, CONSUME)
+        except OdradekError as error:
+            return error
+        writer: asyncio.Task[None] | None = None
+        try:
+            await stream.write(self._state.first_request())
+            while isinstance(response := await stream.read(), pb.ConsumeResponse):
+                if writer is None:
+                    writer = asyncio.get_running_loop().create_task(self._write(stream))
+                    self._connection.on_answer(address)
+                    self._on_answered()
+                self._state.on_response(response)
+                self.wake()
+                self._on_change()
+            return unavailable("the node ended the stream")
+        except grpc.aio.AioRpcError as failed:
+            return await self._connection.on_failure(address, failed)
+        except (asyncio.InvalidStateError, grpc.aio.UsageError):
+            # What gRPC raises for a stream that failed before anything could be written to it.
+            ended = _Ended(await stream.code(), await stream.details(), await stream.trailing_metadata())
+            return await self._connection.on_failure(address, ended)
+        finally:
+            self._is_answered = False
+            if writer is not None:
+                writer.cancel()
+            stream.cancel()
+
+    def _on_answered(self) -> None:
+        self._is_answered = self._was_answered = True
+        self._failures = self._expiries = 0
+        if self._look_up is not None:
+            self._look_up.cancel()
+        self._look_up = asyncio.get_running_loop().create_task(self._learn_addresses())
+
+    async def _write(self, stream: Stream) -> None:
+        """Send the requests of the state while the stream is open. The reader notices its end."""
+        try:
+            while True:
+                self._awake.clear()
+                is_last = self._is_closing
+                for request in self._state.take_requests(steady_ms(), is_last=is_last):
+                    await stream.write(request)
+                if is_last:
+                    await stream.done_writing()
+                    return
+                self.wake()
+                await self._awake.wait()
+        except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError) as error:
+            log.debug("the stream takes no more requests: %s", error)
+
+    async def _learn_addresses(self) -> None:
+        """Of the nodes; and report topics that do not exist."""
+        # Another name than these would be a denial in the audit log. A pattern has none, and gets a listing.
+        named = self._plan.topics or sorted({topic for topic, _ in self._plan.partitions or ()})
+        try:
+            missing = await self._find(named)
+            if self._plan.topics and missing:
+                await asyncio.sleep(CREATION_S)
+                for name in await self._find(missing):
+                    log.warning("topic %s does not exist; the consumer waits until it is created", name)
+        except OdradekError as error:
+            log.debug("the addresses of the nodes were not found: %s", error)
+
+    async def _find(self, topics: Sequence[str]) -> list[str]:
+        """Those that do not exist."""
+        request = log_pb.MetadataRequest(topics=topics)
+        found = await self._connection.call(METADATA, request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
+        self._connection.learn(f"{node.host}:{node.port}" for node in found.nodes)
+        return [one.name for one in found.topics if one.error.reason == "UNKNOWN_TOPIC_OR_PARTITION"]
+
+
+class _Ended:
+    """The status of a stream, in the shape of an exception."""
+
+    def __init__(self, code: Any, details: str | None, trailing: Any) -> None:
+        self._values = code, details, trailing
+
+    def code(self) -> Any:
+        return self._values[0]
+
+    def details(self) -> str | None:
+        return self._values[1]
+
+    def trailing_metadata(self) -> Any:
+        return self._values[2]

@@ -1,0 +1,5 @@
+"""The producer: batching, sending, retries and transactions. Start with `producer`, then `accumulator`."""
+
+from odradek.client.producer.producer import Producer, ProducerSettings
+
+__all__ = ["Producer", "ProducerSettings"]

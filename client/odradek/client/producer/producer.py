@@ -1,0 +1,472 @@
+"""The producer: takes records, sends them in batches, and gives a future for each.
+
+Decides: which settings are valid, and which callers wait while the buffer is full. Does not decide which records are
+valid (`producer_arguments`), or when and how batches are sent (`producer_accumulator`, `producer_sender`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import warnings
+from collections import deque
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from random import Random
+from time import monotonic_ns
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypedDict, Unpack
+
+from odradek.client.connection import DEFAULT_CLIENT_ID, Connection
+from odradek.client.encoding import codec_number
+from odradek.client.errors import ClosedError, InvalidRequestError, OdradekError, TransactionAbortedError
+from odradek.client.event_loop import check_loop, check_process, let_others_run
+from odradek.client.producer.accumulator import Accumulator, Limits
+from odradek.client.producer.batches import Promise
+from odradek.client.producer.cluster import ClusterView
+from odradek.client.producer.sender import Sender
+from odradek.client.producer.transactions import Transactions
+from odradek.client.record_checks import Checked, RecordChecker
+from odradek.client.records import Headers, K, RecordMetadata, V, check_int, check_settings
+from odradek.client.security import Security
+from odradek.proto.kafka.partitioner import Partitioner, partition_for
+from odradek.v1 import record_pb2
+
+if TYPE_CHECKING:
+    from odradek.client.consumer.consumer import Consumer
+
+_CLOSE_AFTER_ERROR_MS: Final = 5_000
+
+log = logging.getLogger(__name__)
+
+
+class ProducerSettings(TypedDict, Generic[V, K], total=False):
+    """The keyword arguments of `Producer`."""
+
+    client_id: str
+    security: Security | None
+    acks: Literal["all", "leader"]
+    linger_ms: int
+    batch_bytes: int
+    compression: str
+    idempotent: bool
+    delivery_timeout_ms: int
+    max_buffered_bytes: int
+    partitioner: Partitioner
+    transactional_id: str | None
+    transaction_timeout_ms: int
+    key_serializer: Callable[[K], bytes | str | None] | None
+    value_serializer: Callable[[V], bytes | str | None] | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Settings:
+    client_id: str = DEFAULT_CLIENT_ID
+    security: Security | None = None
+    acks: str = "all"
+    linger_ms: int = 5
+    batch_bytes: int = 512 * 1024
+    compression: str = "none"
+    idempotent: bool = True
+    delivery_timeout_ms: int = 120_000
+    max_buffered_bytes: int = 32 * 1024 * 1024
+    partitioner: Partitioner = partition_for
+    transactional_id: str | None = None
+    transaction_timeout_ms: int = 60_000
+
+    def __post_init__(self) -> None:
+        if self.acks not in ("all", "leader"):
+            raise ValueError(f"acks {self.acks!r}: allowed are 'all' and 'leader'")
+        for name in ("batch_bytes", "delivery_timeout_ms", "max_buffered_bytes"):
+            if getattr(self, name) <= 0:
+                raise ValueError(f"{name} must be greater than 0")
+        if self.linger_ms < 0:
+            raise ValueError("linger_ms must not be negative")
+        check_int("transaction_timeout_ms", self.transaction_timeout_ms, 1)
+        if self.transactional_id is not None:
+            if not self.transactional_id or not isinstance(self.transactional_id, str):
+                raise ValueError(f"transactional_id must be a name, not {self.transactional_id!r}")
+            if self.acks != "all" or not self.idempotent:
+                raise ValueError("a producer with a transactional_id needs acks='all' and idempotent=True")
+
+
+class Producer(Generic[V, K]):
+    """Writes records. An async context manager for one event loop. Leaving it waits for all deliveries.
+
+        async with Producer("localhost:50051") as producer:
+            metadata = await producer.publish("greetings", b"hello", key=b"world")
+
+    `bootstrap` is `host:port[,host:port...]`. Settings:
+
+    * `acks` ("all"): a record is acknowledged when every in-sync replica has it on disk; "leader": when the leader has.
+    * `linger_ms` (5): how long a batch waits for more records.
+    * `batch_bytes` (512 KiB): a batch of this size, uncompressed, is sent at once.
+    * `compression` ("none"): "gzip", "snappy", "lz4" or "zstd".
+    * `idempotent` (True): a retry does not write a record twice, and the order within a partition is kept.
+    * `delivery_timeout_ms` (120000): a record that is not acknowledged by then fails with DeliveryTimeoutError.
+    * `max_buffered_bytes` (32 MiB): `send` waits while records of this size are not acknowledged.
+    * `partitioner`: a function of the key and the number of partitions; the default is that of Kafka's Java client.
+    * `key_serializer`, `value_serializer`: functions that make bytes of an object, such as `json_serializer`.
+    * `transactional_id`: the producer sends only in a `transaction`, and fences the earlier producer with this name.
+    * `transaction_timeout_ms` (60000): the cluster aborts a transaction so long after its first batch.
+    * `security`: TLS and the login, as a `Security`.
+
+    The producer retries until a record is acknowledged, rejected for good, or older than `delivery_timeout_ms`. Every
+    future ends with a result or an error. If a partition has lost the state of this producer, a batch fails with
+    SequenceError only if an earlier attempt may have been written. Otherwise the producer sends it with a new id.
+    """
+
+    _sender: Sender | None = None
+
+    def __init__(self, bootstrap: str, **settings: Unpack[ProducerSettings[V, K]]) -> None:
+        check_settings("Producer", settings, ProducerSettings.__annotations__)
+        own: dict[str, Any] = {
+            name: one for name, one in settings.items() if not name.endswith("_serializer")
+        }
+        chosen = _Settings(**own)
+        self._check = RecordChecker(settings, chosen.max_buffered_bytes).check
+        random = Random()
+        self._max_buffered_bytes = chosen.max_buffered_bytes
+        self._acks = record_pb2.ACKS_ALL if chosen.acks == "all" else record_pb2.ACKS_LEADER
+        self._codec = codec_number(chosen.compression)
+        self._connection = Connection(
+            bootstrap, client_id=chosen.client_id, security=chosen.security, random=random
+        )
+        self._cluster = ClusterView(random)
+        limits = Limits(
+            batch_bytes=min(chosen.batch_bytes, chosen.max_buffered_bytes),
+            linger_ms=chosen.linger_ms,
+            delivery_timeout_ms=chosen.delivery_timeout_ms,
+            codec=self._codec,
+            is_idempotent=chosen.idempotent,
+            is_transactional=chosen.transactional_id is not None,
+        )
+        self._accumulator = Accumulator(limits, self._cluster, chosen.partitioner, random)
+        self._settings = chosen
+        self._transactions: Transactions | None = None
+        self._is_in_transaction = False
+        self._open: object = None if chosen.transactional_id else True
+        """None while no record may be sent. Otherwise another object for each transaction."""
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._is_closed = False
+        self._is_ended = False
+        self._failure: OdradekError | None = None
+        self._taken_bytes = 0
+        self._turn_ends_ms = 0
+        self._room: deque[tuple[int, asyncio.Future[None]]] = deque()
+        self._progress: list[asyncio.Future[None]] = []
+
+    async def __aenter__(self) -> Self:
+        self.start()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.close(timeout_ms=None if kind is None else _CLOSE_AFTER_ERROR_MS)
+
+    def __del__(self) -> None:
+        if self._sender is None or self._is_closed:
+            return
+        advice = "use `async with Producer(...)`, or call close()"
+        if self.buffered_bytes:  # Python hides a ResourceWarning by default
+            log.warning("a producer was not closed, and may have lost records: %s", advice)
+        warnings.warn(f"unclosed Producer: {advice}", ResourceWarning, stacklevel=1, source=self)
+
+    def start(self) -> None:
+        """Start on the running event loop. The producer connects at the first record."""
+        if self._is_closed:
+            raise ClosedError("the producer is closed")
+        if self._sender is None:
+            check_process()
+            self._loop = asyncio.get_running_loop()
+            self._sender = Sender(
+                self._connection,
+                self._accumulator,
+                self._cluster,
+                acks=self._acks,
+                codec=self._codec,
+                on_progress=self._on_progress,
+                transactional_id=self._settings.transactional_id or "",
+            )
+            if name := self._settings.transactional_id:
+                timeouts = self._settings.transaction_timeout_ms, self._settings.delivery_timeout_ms
+                self._transactions = Transactions(self._connection, name, *timeouts)
+
+    @property
+    def buffered_bytes(self) -> int:
+        """The size of the records that are neither acknowledged nor failed."""
+        return self._taken_bytes - self._accumulator.freed_bytes
+
+    async def send(
+        self,
+        topic: str,
+        value: V | None,
+        key: K | None = None,
+        *,
+        headers: Headers = (),
+        partition: int | None = None,
+        timestamp_ms: int | None = None,
+    ) -> asyncio.Future[RecordMetadata]:
+        """Buffer a record, and return a future for its delivery. Waits only while the buffer is full.
+
+        A record without `value` is a tombstone. `partition` comes before `key`; without both the producer chooses a
+        partition. `timestamp_ms` is the current time unless given. Cancelling the future does not stop the delivery.
+
+        Raises TypeError or ValueError for a wrong argument, RecordTooLargeError for a record larger than the buffer,
+        ClosedError, and RuntimeError on another event loop. The record is not sent then. The future fails with
+        DeliveryTimeoutError, UnknownTopicError (no such partition, or no such topic while `auto.create.topics.enable`
+        is false), RecordTooLargeError, InvalidRecordError, SequenceError, or another OdradekError.
+        """
+        # One lookup of the running loop serves the future and the check. It is paid for every record.
+        promise: asyncio.Future[RecordMetadata] = asyncio.Future()
+        if promise.get_loop() is not self._loop and not self._is_closed:
+            check_loop(self._loop)
+        await self._buffer(self._check(topic, value, key, headers, partition, timestamp_ms), promise)
+        if self._transactions is not None:  # the transaction reports a failure, so asyncio need not log it
+            promise.add_done_callback(_retrieve)
+        return promise
+
+    async def _buffer(self, record: Checked, promise: Promise) -> None:
+        """The part of `send` that needs the event loop. `sync.Producer` runs `_check` in the thread of its caller."""
+        sender, accumulator = self._sender, self._accumulator
+        if sender is None or self._is_closed or self._open is None:
+            raise self._why_not()
+        topic, partition, entry, size = record
+        if self._room or self._taken_bytes - accumulator.freed_bytes + size > self._max_buffered_bytes:
+            await self._wait_for_room(size)
+        else:
+            self._taken_bytes += size
+        now_ms = monotonic_ns() // 1_000_000
+        try:
+            has_work = accumulator.append(topic, partition, entry, size, promise, now_ms)
+        except Exception as error:
+            self._taken_bytes -= size
+            accumulator.note_failure(error)
+            self._on_progress()
+            raise
+        # A caller that sends in a loop never waits: these turns let the event loop send the batches.
+        if has_work:
+            sender.wake()
+            await asyncio.sleep(0)
+        elif now_ms >= self._turn_ends_ms:
+            self._turn_ends_ms = await let_others_run()
+
+    def _why_not(self) -> OdradekError:
+        if self._failure is not None:
+            return self._failure
+        if self._is_closed:
+            return ClosedError("the producer is closed")
+        if self._transactions is not None:
+            return self._transactions.fatal or self._outside()
+        return ClosedError(
+            "the producer is not started: use `async with Producer(...) as producer`, or call start()"
+        )
+
+    @staticmethod
+    def _outside() -> OdradekError:
+        return _misuse("a producer with a transactional_id sends only inside `with producer.transaction():`")
+
+    async def publish(
+        self,
+        topic: str,
+        value: V | None,
+        key: K | None = None,
+        *,
+        headers: Headers = (),
+        partition: int | None = None,
+        timestamp_ms: int | None = None,
+    ) -> RecordMetadata:
+        """Send a record and wait until it is acknowledged. Raises the errors of `send` and of its future."""
+        return await (
+            await self.send(
+                topic, value, key, headers=headers, partition=partition, timestamp_ms=timestamp_ms
+            )
+        )
+
+    @asynccontextmanager
+    async def transaction(self, consumer: Consumer[Any, Any] | None = None) -> AsyncIterator[None]:
+        """Commit the records that are sent in the block. An exception, a cancellation or a failed record aborts them.
+
+        `consumer` has `exactly_once=True`. The transaction commits all records that it has handed out since its last
+        one. After an abort it reads them again.
+
+        Raises TransactionAbortedError if the next transaction may succeed, and the error of a record that the cluster
+        rejects. After FencedError and CommitUnknownError the producer can only be closed.
+        """
+        await self._begin(consumer)
+        try:
+            yield
+        except BaseException as error:
+            await self._end(consumer, error)
+            raise
+        await self._end(consumer, None)
+
+    async def _begin(self, consumer: Consumer[Any, Any] | None) -> None:
+        if consumer is not None:
+            consumer._exactly_once()
+            consumer._check_open()
+        if self._sender is None or self._is_closed:
+            raise self._why_not()
+        check_loop(self._loop)
+        if self._transactions is None:
+            raise _misuse("a transaction needs a producer with a transactional_id")
+        if self._is_in_transaction:
+            raise _misuse(
+                "this producer is in a transaction already: transactions cannot be nested or concurrent"
+            )
+        self._is_in_transaction = True
+        try:
+            self._accumulator.begin_transaction(await self._transactions.begin())
+        except BaseException:
+            self._leave(consumer, is_committed=False)
+            raise
+        self._open = object()
+
+    async def _end(self, consumer: Consumer[Any, Any] | None, error: BaseException | None) -> None:
+        """`error` has ended the block. This raises only what the program should get instead of it."""
+        assert self._transactions is not None
+        self._open, cause, is_committed = None, error, False
+        try:
+            if error is None:
+                try:
+                    await self._commit(self._transactions, consumer)
+                    is_committed = True
+                    return
+                except BaseException as failure:
+                    cause = failure
+            failed = self._accumulator.failure
+            if error is not None and (
+                error is failed or (failed and isinstance(error, TransactionAbortedError))
+            ):
+                cause, error = failed, None  # the block has waited for a record
+            self._accumulator.fail_all(
+                TransactionAbortedError("TRANSACTION_ABORTABLE", "the transaction was aborted")
+            )
+            self._on_progress()
+            await self._transactions.abort()
+        finally:
+            self._leave(consumer, is_committed=is_committed)
+        if error is None and cause is not None:
+            told = self._transactions.explain(cause) if isinstance(cause, Exception) else cause
+            raise told from (told.__cause__ if told is cause else cause)
+
+    async def _commit(self, transactions: Transactions, consumer: Consumer[Any, Any] | None) -> None:
+        await self.flush()
+        if self._is_closed or self._is_ended:
+            raise self._failure or ClosedError("the producer was closed before the commit")
+        if self._accumulator.failure is not None:
+            raise self._accumulator.failure
+        claim = None if consumer is None else consumer._exactly_once().claim()
+        if consumer is not None and claim is None:
+            text = "the consumer has lost its partitions or its stream since it read the records"
+            raise TransactionAbortedError("ILLEGAL_GENERATION", text, 22, True)
+        if claim is not None and claim.offsets:
+            await transactions.send_offsets(claim)
+        if self._accumulator.has_written or (claim is not None and claim.offsets):
+            await transactions.commit()
+
+    def _leave(self, consumer: Consumer[Any, Any] | None, *, is_committed: bool) -> None:
+        self._is_in_transaction = False
+        if consumer is not None:
+            consumer._settle(is_committed=is_committed)
+
+    async def flush(self) -> None:
+        """Send all buffered records at once, and wait until each is acknowledged or has failed."""
+        if self._sender is None or self._is_closed:
+            return
+        check_loop(self._loop)
+        while True:
+            has_waiting = self._accumulator.has_waiting
+            mark = self._accumulator.flush()
+            self._sender.wake()
+            while not self._accumulator.is_flushed(mark):
+                await self._next_progress()
+            if not has_waiting:
+                return
+            if self._accumulator.has_waiting:
+                await self._next_progress()
+
+    async def close(self, *, timeout_ms: int | None = None) -> None:
+        """Deliver the buffered records, for at most `timeout_ms` (None: without a limit), and close.
+
+        Records that are not acknowledged by then fail with ClosedError.
+        """
+        if self._is_ended:
+            return
+        check_loop(self._loop)
+        self._is_ended = True
+        try:
+            async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
+                await self.flush()
+        except TimeoutError:
+            pass
+        finally:
+            self._is_closed = True
+            if self._sender is not None:
+                await self._sender.close()
+            if self._transactions is not None:
+                await self._transactions.close()
+            error = ClosedError(
+                f"the producer was closed before the record was acknowledged{self._connection.explain()}"
+            )
+            self._accumulator.fail_all(error)
+            self._on_progress()
+            await self._connection.close()
+
+    async def _wait_for_room(self, size: int) -> None:
+        """Return when there is room for `size` bytes, which are taken then."""
+        assert self._loop is not None and self._sender is not None
+        granted: asyncio.Future[None] = self._loop.create_future()
+        self._room.append((size, granted))
+        transaction = self._open
+        self._accumulator.is_pressed = True
+        self._sender.wake()
+        try:
+            await granted
+        except asyncio.CancelledError:
+            if granted.done() and not granted.cancelled():
+                self._taken_bytes -= size
+            self._on_progress()
+            raise
+        if self._is_closed:
+            raise self._why_not()
+        if self._open is not transaction:
+            self._taken_bytes -= size
+            self._on_progress()
+            raise _misuse("the transaction has ended while the record waited for room in the buffer")
+
+    def _on_progress(self) -> None:
+        """Something is decided: let in whom there is room for, in the order in which they came."""
+        if self._sender is not None and self._sender.failure is not None and self._failure is None:
+            self._failure = self._sender.failure
+            self._is_closed = True
+        while self._room:
+            size, granted = self._room[0]
+            if not granted.done():
+                if not self._is_closed and self.buffered_bytes + size > self._max_buffered_bytes:
+                    break
+                self._taken_bytes += size
+                granted.set_result(None)
+            self._room.popleft()
+        self._accumulator.is_pressed = bool(self._room)
+        waiting, self._progress = self._progress, []
+        for future in waiting:
+            if not future.done():
+                future.set_result(None)
+
+    async def _next_progress(self) -> None:
+        assert self._loop is not None
+        future: asyncio.Future[None] = self._loop.create_future()
+        self._progress.append(future)
+        await future
+
+
+def _misuse(message: str) -> InvalidRequestError:
+    return InvalidRequestError("INVALID_TXN_STATE", message, 48)
+
+
+def _retrieve(promise: asyncio.Future[RecordMetadata]) -> None:
+    if not promise.cancelled():
+        promise.exception()

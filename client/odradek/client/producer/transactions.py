@@ -1,0 +1,162 @@
+"""The calls of a producer at its transaction coordinator, and what their errors mean for the program.
+
+A commit without an answer is repeated and never followed by an abort (KAFKA-17754). If its outcome stays unknown, the
+producer is finished. An abort without an answer is harmless, because the producer never commits that transaction.
+The producer repeats the abort before the next transaction.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from odradek.client.connection import CONNECT_TIMEOUT_MS, Connection, Method
+from odradek.client.encoding import Identity
+from odradek.client.errors import (
+    AccessDeniedError,
+    CommitUnknownError,
+    FencedError,
+    OdradekError,
+    SequenceError,
+    TransactionAbortedError,
+    UnknownTopicError,
+)
+from odradek.client.event_loop import steady_ms
+from odradek.v1 import record_pb2
+from odradek.v1 import transaction_service_pb2 as pb
+
+if TYPE_CHECKING:
+    from odradek.client.consumer.exactly_once import Claim
+
+INIT: Final = Method(
+    "TransactionService/InitTransactions", pb.InitTransactionsRequest, pb.InitTransactionsResponse
+)
+SEND_OFFSETS: Final = Method("TransactionService/SendOffsets", pb.SendOffsetsRequest, pb.SendOffsetsResponse)
+COMMIT: Final = Method(
+    "TransactionService/CommitTransaction", pb.CommitTransactionRequest, pb.CommitTransactionResponse
+)
+ABORT: Final = Method(
+    "TransactionService/AbortTransaction", pb.AbortTransactionRequest, pb.AbortTransactionResponse
+)
+
+ABORT_TIMEOUT_MS: Final = 5_000
+"""An abort holds up an exception or a cancellation for at most so long."""
+_TIMED_OUT: Final = ("INVALID_PRODUCER_EPOCH", "PRODUCER_FENCED")
+"""Of a write and of a commit. A fenced producer gets them too, but cannot abort."""
+
+
+class Transactions:
+    """`patience_ms` limits a call with its retries. Starts to take the id at once, on the running loop."""
+
+    def __init__(
+        self, connection: Connection, transactional_id: str, timeout_ms: int, patience_ms: int
+    ) -> None:
+        self._connection = connection
+        self._init = pb.InitTransactionsRequest(transactional_id=transactional_id, timeout_ms=timeout_ms)
+        self._patience_ms = patience_ms
+        self._current: record_pb2.Transaction | None = None
+        self._owes_abort = False
+        self.fatal: OdradekError | None = None
+        """Why the producer cannot be used any more."""
+        # Consumers wait for the open transaction of the previous instance, until this ends it.
+        self._starting = asyncio.gather(self._take_id(), return_exceptions=True)
+
+    async def close(self) -> None:
+        self._starting.cancel()
+        await asyncio.gather(self._starting, return_exceptions=True)
+
+    async def begin(self) -> Identity:
+        """The identity of the batches of the next transaction."""
+        if self.fatal is not None:
+            raise self.fatal
+        if self._current is None and not self._starting.done():
+            (failure,) = await asyncio.shield(self._starting)
+            if failure is not None:
+                raise failure
+        if self._current is None:
+            await self._take_id()
+        if self._owes_abort:
+            await self._abort(self._patience_ms)
+        assert self._current is not None
+        return Identity(self._current.producer_id, self._current.producer_epoch, is_transactional=True)
+
+    async def _take_id(self) -> None:
+        self._current = (
+            await self._connection.call(INIT, self._init, timeout_ms=self._patience_ms)
+        ).transaction
+
+    async def send_offsets(self, claim: Claim) -> None:
+        request = pb.SendOffsetsRequest(
+            transaction=self._current,
+            group_id=claim.group_id,
+            member_id=claim.member_id,
+            generation=claim.generation,
+        )
+        for (topic, partition), offset in claim.offsets.items():
+            request.offsets.add(topic=topic, partition=partition, offset=offset)
+        await self._connection.call(SEND_OFFSETS, request, timeout_ms=self._patience_ms)
+
+    async def commit(self) -> None:
+        """After an error that has not set `fatal`, the transaction is certainly not committed."""
+        request, deadline_ms = (
+            pb.CommitTransactionRequest(transaction=self._current),
+            steady_ms() + self._patience_ms,
+        )
+        advice = "a new producer with this transactional_id goes on when the outcome is decided"
+        unknown = CommitUnknownError("COMMIT_UNKNOWN", f"the transaction may be committed, or not: {advice}")
+        self.fatal, attempt = unknown, 0  # also what a cancellation leaves
+        while True:
+            address = self._connection.preferred
+            timeout_ms = max(1, min(CONNECT_TIMEOUT_MS, deadline_ms - steady_ms()))
+            try:
+                answer = await self._connection.call_at(address, COMMIT, request, timeout_ms=timeout_ms)
+            except OdradekError as error:
+                is_refused = isinstance(error, FencedError | AccessDeniedError)
+                if error.reason == "INVALID_TXN_STATE" or (is_refused and not attempt):
+                    self.fatal = None
+                    raise
+                if is_refused or error.status in ("", "ABORTED") or steady_ms() >= deadline_ms:
+                    raise unknown from error
+                self._connection.avoid(address)
+                await asyncio.sleep(self._connection.backoff_ms(attempt) / 1000)
+                attempt += 1
+            else:
+                self._current, self.fatal = answer.transaction, None
+                return
+
+    async def abort(self) -> None:
+        """Does nothing after a commit whose outcome is unknown."""
+        if self.fatal is None:
+            self._owes_abort = True
+            with suppress(OdradekError):
+                await self._abort(min(ABORT_TIMEOUT_MS, self._patience_ms))
+
+    async def _abort(self, timeout_ms: int) -> None:
+        request = pb.AbortTransactionRequest(transaction=self._current)
+        try:
+            self._current = (await self._connection.call(ABORT, request, timeout_ms=timeout_ms)).transaction
+        except FencedError as error:
+            self.fatal = error
+            raise
+        self._owes_abort = False
+
+    def explain(self, cause: BaseException) -> BaseException:
+        """After `abort`: the error for the program, for one of a record or of a call."""
+        if self.fatal is not None:
+            return self.fatal
+        if not isinstance(cause, OdradekError):
+            return cause
+        if cause.reason in _TIMED_OUT:
+            text = (
+                f"the transaction was open for longer than transaction_timeout_ms ({self._init.timeout_ms})"
+            )
+            return TransactionAbortedError("TRANSACTION_TIMED_OUT", text, is_retriable=True)
+        is_passing = (
+            cause.is_retriable or isinstance(cause, SequenceError) or cause.reason == "ILLEGAL_GENERATION"
+        )
+        if is_passing and not isinstance(cause, UnknownTopicError | TransactionAbortedError):
+            return TransactionAbortedError(
+                cause.reason, f"the transaction was aborted: {cause.message}", cause.code, True
+            )
+        return cause

@@ -1,0 +1,84 @@
+"""Checks and serializes the arguments of `send`, before a record joins a batch.
+
+Invariant: a record that passes can be encoded. A wrong argument would otherwise fail the other records of its batch.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from time import time
+from typing import Any, Final, TypeAlias
+
+from odradek.client.encoding import Entry, size_of
+from odradek.client.errors import RecordTooLargeError
+from odradek.client.records import Headers, check_int
+from odradek.client.serializers import converter_of, serialized
+
+Checked: TypeAlias = tuple[str, int | None, Entry, int]
+"""Topic, partition, the content of the record, and its size in bytes."""
+
+_TIMESTAMP_MAX: Final = (1 << 62) - 1
+"""A batch stores the difference between two timestamps in 64 bits."""
+_HEADERS_ARE_PAIRS: Final = 'headers must be a list of pairs, such as [("currency", b"EUR")]'
+
+
+class RecordChecker:
+    """Holds no state that changes, so that any thread can use it."""
+
+    def __init__(self, settings: Mapping[str, Any], max_bytes: int) -> None:
+        self._of_key = converter_of(settings, "key_serializer")
+        self._of_value = converter_of(settings, "value_serializer")
+        self._max_bytes = max_bytes
+
+    def check(
+        self,
+        topic: str,
+        value: Any,
+        key: Any,
+        headers: Headers,
+        partition: int | None,
+        timestamp_ms: int | None,
+    ) -> Checked:
+        """Raises TypeError or ValueError with the name of the argument, and RecordTooLargeError."""
+        # The conditions keep calls off the path of an ordinary record.
+        if topic.__class__ is not str or not topic.isascii():
+            _check_text("topic", topic)
+        if value.__class__ is not bytes or self._of_value is not None:
+            value = serialized("value", value, self._of_value)
+        if key is not None and (key.__class__ is not bytes or self._of_key is not None):
+            key = serialized("key", key, self._of_key)
+        headers = _checked_headers(headers) if headers else ()
+        if partition is not None:
+            partition = check_int("partition", partition, 0)
+        if timestamp_ms is None:
+            timestamp_ms = int(time() * 1000)
+        else:
+            timestamp_ms = check_int("timestamp_ms", timestamp_ms, -_TIMESTAMP_MAX, _TIMESTAMP_MAX)
+        size = size_of(key, value, headers)
+        if size > self._max_bytes:
+            text = f"the record has {size} bytes, and max_buffered_bytes is {self._max_bytes}"
+            raise RecordTooLargeError("MESSAGE_TOO_LARGE", text, 10)
+        return topic, partition, (timestamp_ms, key, value, headers), size
+
+
+def _check_text(name: str, text: object) -> None:
+    if not isinstance(text, str):
+        raise TypeError(f"{name} must be str, not {type(text).__name__}")
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        raise ValueError(f"{name} cannot be encoded as UTF-8: {text!r}") from None
+
+
+def _checked_headers(headers: object) -> Headers:
+    if isinstance(headers, Mapping | str | bytes) or not isinstance(headers, Iterable):
+        raise TypeError(f"{_HEADERS_ARE_PAIRS}, not a {type(headers).__name__}")
+    checked = []
+    for header in headers:
+        try:
+            name, content = header
+        except (TypeError, ValueError):
+            raise TypeError(f"{_HEADERS_ARE_PAIRS}, but it holds {header!r:.80}") from None
+        _check_text("headers: the name of a header", name)
+        checked.append((name, serialized(f"headers: header {name!r}", content, None)))
+    return tuple(checked)

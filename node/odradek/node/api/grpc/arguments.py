@@ -1,0 +1,129 @@
+"""Fields of requests that several services check in the same way. Pure; raises RefusalError (INVALID_ARGUMENT)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sized
+from re import Pattern
+from typing import Any, Final
+
+from odradek.common.slices import Steps
+from odradek.node.api.grpc.refusal import invalid, refused
+from odradek.node.gateway.publish import RECORDS_PER_STEP
+from odradek.node.gateway.transactions import Transaction
+from odradek.node.runtime.memory_limit import SMALL_BYTES
+from odradek.node.runtime.regex import compile_pattern
+from odradek.node.transactions.states import Producer
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import MAX_SEQUENCE, Entry
+from odradek.v1 import record_pb2
+
+PATTERN_LENGTH_MAX: Final = 1000
+PATTERN_BYTES_MAX: Final = 1 << 20
+"""Of memory for a compiled pattern."""
+RECORDS_MAX: Final = 10_000
+"""In a request."""
+ID_BYTES_MAX: Final = 1_000
+_EPOCH_MAX: Final = (1 << 15) - 1
+
+
+def required(value: str, field: str) -> str:
+    if not value:
+        raise invalid(f"{field} is empty: give a name", field=field)
+    return value
+
+
+def short_id(value: str, field: str) -> str:
+    if len(value.encode()) > ID_BYTES_MAX:
+        raise invalid(f"{field} is longer than {ID_BYTES_MAX} bytes", field=field)
+    return value
+
+
+def some(values: Sized, field: str) -> None:
+    if not values:
+        raise invalid(f"{field} is empty: give at least one", field=field)
+
+
+def chosen(value: int, names: Mapping[str, int], field: str) -> None:
+    """`value` is one of those that `names`, the items of an enum, allow."""
+    if value not in names.values():
+        raise invalid(f"{field} {value}: allowed are {', '.join(names)}", field=field)
+
+
+def pattern_of(text: str, field: str) -> Pattern[str] | None:
+    """The regular expression, None for no text."""
+    if not text:
+        return None
+    if len(text) > PATTERN_LENGTH_MAX:
+        raise invalid(
+            f"{field} has {len(text)} characters; at most {PATTERN_LENGTH_MAX} are allowed", field=field
+        )
+    try:
+        return compile_pattern(text, PATTERN_BYTES_MAX)
+    except ValueError as error:
+        raise invalid(f"{field} is not a regular expression in RE2's syntax: {error}", field=field) from None
+
+
+def distinct_partitions(entries: Iterable[Any], field: str) -> Steps[list[tuple[str, int]]]:
+    """The (topic, partition) of each entry, none of which may be there twice."""
+    seen: dict[tuple[str, int], None] = {}
+    for one in entries:
+        topic, partition = required(one.topic, f"topic of {field}"), one.partition
+        if (topic, partition) in seen:
+            raise invalid(f"{field} has partition {partition} of topic '{topic}' more than once", field=field)
+        seen[topic, partition] = None
+        yield
+    return list(seen)
+
+
+def records_of(
+    messages: Iterable[record_pb2.Record], now_ms: int
+) -> Steps[tuple[list[Entry], dict[int, int]]]:
+    """The records, and by their places the partitions that some of them ask for. One plain loop, for speed."""
+    records: list[Entry] = []
+    partitions: dict[int, int] = {}
+    for place, message in enumerate(messages):
+        has = message.HasField
+        timestamp = message.timestamp_ms if has("timestamp_ms") else now_ms
+        if timestamp < 0:
+            raise refused(
+                ErrorCode.INVALID_TIMESTAMP, f"record {place}: timestamp_ms {timestamp} must not be negative"
+            )
+        if has("partition"):
+            if message.partition < 0:
+                raise invalid(f"record {place}: partition {message.partition} does not exist")
+            partitions[place] = message.partition
+        key = message.key if has("key") else None
+        value = message.value if has("value") else None
+        given = message.headers
+        headers = [(one.key, one.value if one.HasField("value") else None) for one in given] if given else ()
+        records.append((timestamp, key, value, headers))
+        if given or not place % RECORDS_PER_STEP or len(value or b"") > SMALL_BYTES:
+            yield
+    return records, partitions
+
+
+def transaction_of(message: record_pb2.Transaction) -> Steps[Transaction]:
+    fault = "transaction: give the one from the last answer, or from InitTransactions"
+    if (
+        not message.transactional_id
+        or message.producer_id < 0
+        or not 0 <= message.producer_epoch <= _EPOCH_MAX
+    ):
+        raise invalid(fault, field="transaction")
+    sequences = {}
+    for one in message.sequences:
+        if not 0 <= one.offset <= MAX_SEQUENCE:
+            raise invalid(fault, field="transaction")
+        sequences[one.topic, one.partition] = one.offset
+        yield
+    name = short_id(message.transactional_id, "transactional_id")
+    return Transaction(name, Producer(message.producer_id, message.producer_epoch), sequences)
+
+
+def put_transaction(message: record_pb2.Transaction, transaction: Transaction) -> Steps[None]:
+    """The reverse of `transaction_of`, into the field of an answer."""
+    message.transactional_id = transaction.transactional_id
+    message.producer_id, message.producer_epoch = transaction.producer
+    for (topic, index), sequence in transaction.sequences.items():
+        message.sequences.add(topic=topic, partition=index, offset=sequence)
+        yield

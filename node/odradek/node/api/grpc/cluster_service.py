@@ -1,0 +1,283 @@
+"""ClusterService: the nodes, the metadata quorum, and where partitions live.
+
+Source: proto/odradek/v1/cluster_service.proto.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Iterable
+from functools import cache
+from importlib import metadata
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect, in_order, release, run
+from odradek.node.api.grpc.arguments import chosen, distinct_partitions, some
+from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.paging import Paging
+from odradek.node.api.grpc.refusal import check, error_of, refused
+from odradek.node.api.grpc.topic_service import may
+from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
+from odradek.node.gateway.own_requests import drained
+from odradek.node.metadata.image import NO_LEADER
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.requests.router import after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages import reassignment
+from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
+from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
+from odradek.proto.kafka.messages.log_dirs import DescribeLogDirsRequest
+from odradek.proto.kafka.messages.raft import DescribeQuorumRequest
+from odradek.raft.core.status import CAUGHT_UP_MS
+from odradek.v1 import cluster_service_pb2 as pb
+
+_VOTER_TIMEOUT_S: Final = 2.0
+_ELECTION_S: Final = 4.0
+"""How long `ask_voters` waits for an active controller."""
+
+
+async def get_cluster(call: Call, request: pb.GetClusterRequest) -> pb.GetClusterResponse:
+    return await run(_cluster(call))
+
+
+def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
+    """Without Describe on the cluster, a client gets the counts of its topics and the addresses of its listener."""
+    node, image = call.node, call.node.image
+    sees_all = node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER)
+    leaders: Counter[int] = Counter()
+    replicas: Counter[int] = Counter()
+    topic_count = under_replicated = under_min_in_sync = 0
+    for name, topic in image.topics_by_name.items():
+        if not (sees_all or may(call, Operation.DESCRIBE, name)):
+            yield
+            continue
+        topic_count += 1
+        min_in_sync = node.log_config(name).min_insync_replicas
+        for place in topic.partitions:
+            leaders[place.leader] += 1
+            replicas.update(place.replicas)
+            under_replicated += len(place.isr) < len(place.replicas)
+            # As in Produce, min.insync.replicas asks for no more replicas than the partition has.
+            under_min_in_sync += len(place.isr) < min(min_in_sync, len(place.replicas))
+            yield
+    controller_id = node.controller.active_controller_id
+    answer = pb.GetClusterResponse(
+        cluster_id=image.cluster_id,
+        controller_id=-1 if controller_id is None else controller_id,
+        topic_count=topic_count,
+        partition_count=leaders.total(),
+        leaderless_partition_count=leaders[NO_LEADER],
+        under_replicated_partition_count=under_replicated,
+        under_min_in_sync_partition_count=under_min_in_sync,
+        answered_by=node.node_id,
+        version=_version(),
+        time_ms=node.wall_ms(),
+    )
+    for node_id, broker in sorted(image.brokers.items()):
+        one = answer.nodes.add(node_id=node_id, alive=not broker.fenced, rack=broker.rack)
+        one.leader_count, one.replica_count = leaders[node_id], replicas[node_id]
+        for name, endpoint in sorted(broker.endpoints.items()):
+            if name != GRPC_NODES_LISTENER and (sees_all or name == call.context.listener):
+                one.listeners.add(name=name, host=endpoint.host, port=endpoint.port)
+    return answer
+
+
+async def get_quorum(call: Call, request: pb.GetQuorumRequest) -> pb.GetQuorumResponse:
+    asked = DescribeQuorumRequest()
+    asked.topics = [asked.TopicData(topic_name="__cluster_metadata", partitions=[asked.PartitionData()])]
+    if request.ask_voters:
+        response = await call.node.calls.call(call.context, asked, min(after(_ELECTION_S), call.give_up_s))
+        if response.error_code in (ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT):
+            return await _without_leader(call)
+    else:
+        response = await call.ask(asked)
+    check(response.error_code)
+    quorum = response.topics[0].partitions[0]
+    # The leader reports its own time as its last fetch. The clock of this node may differ.
+    now_ms = max(one.last_fetch_timestamp for one in quorum.current_voters)
+    answer = pb.GetQuorumResponse(
+        leader_id=quorum.leader_id, term=quorum.leader_epoch, commit_index=quorum.high_watermark - 1
+    )
+    for one in quorum.current_voters:
+        was_caught_up = now_ms - one.last_caught_up_timestamp <= CAUGHT_UP_MS
+        answer.voters.add(
+            node_id=one.replica_id,
+            log_end_index=one.log_end_offset - 1,
+            last_heard_ms=-1 if one.last_fetch_timestamp < 0 else now_ms - one.last_fetch_timestamp,
+            current=was_caught_up or one.log_end_offset >= quorum.high_watermark,
+        )
+    if request.ask_voters and len(answer.voters) > 1:
+        await _ask_voters(call, [one.node_id for one in answer.voters], answer)
+    return answer
+
+
+async def _without_leader(call: Call) -> pb.GetQuorumResponse:
+    """The voters that this node knows of, and which of them answer."""
+    node = call.node
+    if not node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER):
+        raise refused(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "the quorum needs Describe on the cluster")
+    voters = sorted((node.remote_quorum or node.quorum).voters)
+    unheard = [pb.QuorumVoter(node_id=voter, log_end_index=-1, last_heard_ms=-1) for voter in voters]
+    answer = pb.GetQuorumResponse(leader_id=-1, voters=unheard)
+    await _ask_voters(call, voters, answer)
+    return answer
+
+
+async def _ask_voters(call: Call, voters: list[int], answer: pb.GetQuorumResponse) -> None:
+    """Asks each voter for the shards that it leads, because only a leader knows how far its voters are.
+
+    The node asks in its own name: the client's permission was checked before.
+    """
+    responses = await asyncio.gather(*(_ask_voter(call, voter) for voter in voters))
+    told = {voter: one for voter, one in zip(voters, responses) if not one.error_code and one.has_log}
+    answer.unreachable_voters.extend(voter for voter in voters if voter not in told)
+    for number, known_id in enumerate(call.node.coordinators.leaders()):
+        led = [(voter, one) for voter in told for one in told[voter].shards if one.number == number]
+        if led:
+            leader_id, shard = max(led, key=lambda claim: claim[1].term)
+            answer.shards.add(
+                shard=number, leader_id=leader_id, voters=shard.voters, current_voters=shard.current_voters
+            )
+        elif known_id not in told or told[known_id].tells_shards:
+            answer.shards.add(shard=number, leader_id=-1)
+
+
+async def _ask_voter(call: Call, voter: int) -> FindQuorumResponse:
+    calls, deadline = call.node.calls, after(_VOTER_TIMEOUT_S)
+    response: FindQuorumResponse = await calls.call(calls.own, FindQuorumRequest(), deadline, to=voter)
+    is_answer = response.error_code in (ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+    if not is_answer and voter in call.node.image.brokers and after(0) < deadline:
+        # A release without separate roles does not know the request, and closes the connection.
+        versions = await calls.call(calls.own, ApiVersionsRequest(), deadline, to=voter, version=0)
+        if not versions.error_code:
+            return FindQuorumResponse(has_log=True)
+    return response
+
+
+async def list_reassignments(
+    call: Call, request: pb.ListReassignmentsRequest
+) -> pb.ListReassignmentsResponse:
+    paging = Paging("reassignments", [], request.page_size, request.page_token)
+    response = await call.ask(reassignment.ListPartitionReassignmentsRequest(topics=None))
+    check(response.error_code)
+    page, token = await run(paging.take_partitions(response.topics))
+    moves = (
+        pb.Reassignment(
+            topic=topic,
+            partition=index,
+            replicas=one.replicas,
+            adding_replicas=one.adding_replicas,
+            removing_replicas=one.removing_replicas,
+        )
+        for topic, index, one in page
+    )
+    return pb.ListReassignmentsResponse(reassignments=await run(collect(moves)), next_page_token=token)
+
+
+async def alter_reassignments(
+    call: Call, request: pb.AlterReassignmentsRequest
+) -> pb.AlterReassignmentsResponse:
+    some(request.changes, "changes")
+    partitions = await run(distinct_partitions(request.changes, "changes"))
+    asked = reassignment.AlterPartitionReassignmentsRequest(timeout_ms=call.timeout_ms())
+
+    def add_moves() -> Steps[None]:
+        for one in request.changes:
+            move = asked.ReassignablePartition(
+                partition_index=one.partition, replicas=list(one.node_ids) or None
+            )
+            asked.topics.append(asked.ReassignableTopic(name=one.topic, partitions=[move]))
+            yield
+
+    await run(add_moves())
+    response = await call.ask(asked)
+    check(response.error_code, response.error_message)
+    await run(release(asked.topics))
+    results = (
+        (of.name, one.partition_index, one)
+        for of in drained(response.responses)
+        for one in drained(of.partitions)
+    )
+    answer = pb.AlterReassignmentsResponse()
+    await run(_add_outcomes(answer.outcomes, partitions, results))
+    return answer
+
+
+async def elect_leaders(call: Call, request: pb.ElectLeadersRequest) -> pb.ElectLeadersResponse:
+    chosen(request.type, dict(pb.ElectionType.items()), "type")
+    partitions = await run(distinct_partitions(request.partitions, "partitions"))
+    is_unclean = request.type == pb.ELECTION_TYPE_UNCLEAN
+    asked = reassignment.ElectLeadersRequest(election_type=int(is_unclean), timeout_ms=call.timeout_ms())
+    named = await run(
+        collect(asked.TopicPartitions(topic=topic, partitions=[index]) for topic, index in partitions)
+    )
+    asked.topic_partitions = named or None
+    response = await call.ask(asked)
+    topics = response.replica_election_results
+    check(
+        response.error_code, next((one.error_message for of in topics for one in of.partition_result), None)
+    )
+    await run(release(named))
+    results = (
+        (of.topic, one.partition_id, one) for of in drained(topics) for one in drained(of.partition_result)
+    )
+    answer = pb.ElectLeadersResponse()
+    await run(_add_outcomes(answer.outcomes, partitions, results))
+    return answer
+
+
+async def unregister_node(call: Call, request: pb.UnregisterNodeRequest) -> pb.UnregisterNodeResponse:
+    response = await call.ask(UnregisterBrokerRequest(broker_id=request.node_id))
+    check(response.error_code, response.error_message, node_id=str(request.node_id))
+    return pb.UnregisterNodeResponse()
+
+
+async def list_log_dirs(call: Call, request: pb.ListLogDirsRequest) -> pb.ListLogDirsResponse:
+    node_id = request.node_id
+    if node_id != call.node.node_id and node_id not in call.node.image.brokers:
+        raise refused(ErrorCode.BROKER_ID_NOT_REGISTERED, f"there is no node {node_id}", node_id=str(node_id))
+    response = await call.ask_node(node_id, DescribeLogDirsRequest(topics=None))
+    check(response.error_code)
+    answer = pb.ListLogDirsResponse()
+
+    def describe() -> Steps[None]:
+        for result in response.results:
+            log_dir = answer.log_dirs.add(path=result.log_dir, error=error_of(result.error_code))
+            log_dir.total_bytes, log_dir.usable_bytes = result.total_bytes, result.usable_bytes
+            replicas = yield from in_order(
+                (one.is_future_key, topic.name, one.partition_index, one.partition_size, one.offset_lag)
+                for topic in drained(result.topics)
+                for one in drained(topic.partitions)
+            )
+            for is_future, name, index, size, lag in drained(replicas):
+                log_dir.partitions.add(
+                    topic=name, partition=index, size_bytes=size, offset_lag=lag if is_future else None
+                )
+                yield
+
+    await run(describe())
+    return answer
+
+
+def _add_outcomes(
+    outcomes: Any, order: list[tuple[str, int]], results: Iterable[tuple[str, int, Any]]
+) -> Steps[None]:
+    """In the order of the request, or sorted if it names no partition."""
+    by_partition = {}
+    for topic, index, result in results:
+        by_partition[topic, index] = result
+        yield
+    for topic, index in drained(order or (yield from in_order(by_partition))):
+        result = by_partition.pop((topic, index))
+        outcomes.add(topic=topic, partition=index, error=error_of(result.error_code, result.error_message))
+        yield
+
+
+@cache
+def _version() -> str:
+    try:
+        return metadata.version("odradek")
+    except metadata.PackageNotFoundError:
+        return "unknown"

@@ -1,0 +1,115 @@
+"""ConfigService: settings of topics and nodes. Each node describes its own settings.
+
+Source: proto/odradek/v1/config_service.proto.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from typing import Final
+
+from odradek.common.slices import collect, run
+from odradek.node.api.grpc.arguments import chosen, required, some
+from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.paging import Paging
+from odradek.node.api.grpc.refusal import check, invalid, refused
+from odradek.node.config.node_config import ConfigSource
+from odradek.node.controller.configs import ConfigOperation
+from odradek.node.metadata.image import ResourceType
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.configs import DescribeConfigsRequest, IncrementalAlterConfigsRequest
+from odradek.v1 import config_service_pb2 as pb
+
+NODE_ID_LENGTH_MAX: Final = 10
+_SOURCES: Final = {
+    ConfigSource.DYNAMIC_TOPIC_CONFIG: pb.CONFIG_SOURCE_TOPIC,
+    ConfigSource.DYNAMIC_BROKER_CONFIG: pb.CONFIG_SOURCE_NODE,
+    ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG: pb.CONFIG_SOURCE_CLUSTER,
+    ConfigSource.STATIC_BROKER_CONFIG: pb.CONFIG_SOURCE_STATIC,
+    ConfigSource.DEFAULT_CONFIG: pb.CONFIG_SOURCE_DEFAULT,
+}
+_OPERATIONS: Final = {
+    pb.CONFIG_OPERATION_UNSPECIFIED: ConfigOperation.SET,
+    pb.CONFIG_OPERATION_SET: ConfigOperation.SET,
+    pb.CONFIG_OPERATION_DELETE: ConfigOperation.DELETE,
+    pb.CONFIG_OPERATION_APPEND: ConfigOperation.APPEND,
+    pb.CONFIG_OPERATION_SUBTRACT: ConfigOperation.SUBTRACT,
+}
+
+
+async def list_configs(call: Call, request: pb.ListConfigsRequest) -> pb.ListConfigsResponse:
+    resource, names = request.resource, sorted(request.names)
+    kind, name, node_id = _resource(call, resource)
+    paging = Paging("configs", [resource.type, resource.name, *names], request.page_size, request.page_token)
+    asked = DescribeConfigsRequest(include_documentation=True)
+    asked.resources = [
+        asked.DescribeConfigsResource(
+            resource_type=kind, resource_name=name, configuration_keys=names or None
+        )
+    ]
+    (result,) = (await call.ask_node(call.node.node_id if node_id is None else node_id, asked)).results
+    check(result.error_code, result.error_message, name=resource.name)
+    page, token = await run(paging.take(result.configs, lambda one: (one.name,)))
+    answer = pb.ListConfigsResponse(next_page_token=token)
+    for one in page:
+        answer.configs.add(
+            name=one.name,
+            value=one.value,
+            source=_SOURCES.get(one.config_source),
+            read_only=one.read_only,
+            sensitive=one.is_sensitive,
+            documentation=one.documentation,
+        )
+    return answer
+
+
+async def update_configs(call: Call, request: pb.UpdateConfigsRequest) -> pb.UpdateConfigsResponse:
+    kind, name, node_id = _resource(call, request.resource)
+    some(request.changes, "changes")
+    changes = await run(collect(map(_change, request.changes)))
+    repeated = sorted(key for key, count in Counter(one.name for one in changes).items() if count > 1)
+    if repeated:
+        raise invalid(f"changes has {', '.join(repeated)} more than once")
+    asked = IncrementalAlterConfigsRequest(validate_only=request.validate_only)
+    asked.resources = [asked.AlterConfigsResource(resource_type=kind, resource_name=name, configs=changes)]
+    # Kafka changes the settings of a node only through that node. This API does it through any node.
+    call.context = replace(call.context, received_by=node_id)
+    (result,) = (await call.ask(asked)).responses
+    error = result.error_code
+    if kind is ResourceType.BROKER and error == ErrorCode.INVALID_REQUEST:
+        # The rest of the request is checked above. Kafka uses INVALID_CONFIG only for topics.
+        error = ErrorCode.INVALID_CONFIG
+    check(error, result.error_message, name=request.resource.name)
+    return pb.UpdateConfigsResponse()
+
+
+def _resource(call: Call, resource: pb.ConfigResource) -> tuple[ResourceType, str, int | None]:
+    """Kafka's type and name of a resource, and its id if it is one node."""
+    name = resource.name
+    if resource.type == pb.CONFIG_RESOURCE_TYPE_TOPIC:
+        return ResourceType.TOPIC, required(name, "resource.name"), None
+    if resource.type != pb.CONFIG_RESOURCE_TYPE_NODE:
+        allowed = [kind for kind, number in pb.ConfigResourceType.items() if number]
+        raise invalid(f"resource.type {resource.type}: allowed are {', '.join(allowed)}")
+    if not name:
+        return ResourceType.BROKER, "", None
+    if not (name.isascii() and name.isdigit() and len(name) <= NODE_ID_LENGTH_MAX):
+        raise invalid(f"resource.name '{name}': give the id of a node, or an empty name for all nodes")
+    node = call.node
+    voters = (voter.node_id for voter in node.config.quorum_voters)
+    if int(name) not in (*node.image.brokers, *node.image.controllers, *voters):
+        raise refused(ErrorCode.BROKER_ID_NOT_REGISTERED, f"there is no node {name}", name=name)
+    return ResourceType.BROKER, str(int(name)), int(name)
+
+
+def _change(change: pb.ConfigChange) -> IncrementalAlterConfigsRequest.AlterableConfig:
+    required(change.name, "name of a change")
+    chosen(change.operation, dict(pb.ConfigOperation.items()), "operation")
+    operation = _OPERATIONS[change.operation]
+    if operation is ConfigOperation.DELETE and change.value:
+        raise invalid(f"{change.name}: CONFIG_OPERATION_DELETE takes no value")
+    value = None if operation is ConfigOperation.DELETE else change.value
+    return IncrementalAlterConfigsRequest.AlterableConfig(
+        name=change.name, config_operation=operation, value=value
+    )

@@ -1,0 +1,298 @@
+"""A Consume stream: checks the client's requests and passes them to its `Consumer`, which writes the responses.
+
+Source: proto/odradek/v1/record_service.proto.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from grpc import StatusCode
+
+from odradek.common.slices import Steps, run
+from odradek.node.api.grpc.arguments import (
+    RECORDS_MAX,
+    chosen,
+    distinct_partitions,
+    pattern_of,
+    records_of,
+    required,
+    short_id,
+    some,
+)
+from odradek.node.api.grpc.log_service import isolation_of
+from odradek.node.api.grpc.methods import Call, Stream
+from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
+from odradek.node.gateway.consume.consumer import Consumer
+from odradek.node.gateway.consume.exactly_once import TRANSACTION_TIMEOUT_MS, Transact
+from odradek.node.gateway.consume.subscription import EARLIEST, LATEST, ConsumeError, Position, Subscription
+from odradek.node.gateway.publish import PublishCommand
+from odradek.node.metadata.topic_names import name_error
+from odradek.node.partition.replicas import ACKS_ALL
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.v1 import record_pb2
+from odradek.v1 import record_service_pb2 as pb
+
+SESSION_TIMEOUT_MS: Final = 10_000
+REBALANCE_TIMEOUT_MS: Final = 60_000
+COMMIT_INTERVAL_MS: Final = 1_000
+COMMIT_INTERVAL_MS_MIN: Final = 100
+TOPICS_MAX: Final = 1_000
+FIRST_REQUEST_S: Final = 30
+BACKLOG_MAX: Final = 1_000
+"""Requests of a stream that wait, and answers to them that are not read."""
+HALF_CLOSE_DOUBT_S: Final = 0.05
+OFFSET_MAX: Final = (1 << 63) - 1
+"""Behind it there is no next offset."""
+_RESETS: Final[dict[int, int | None]] = {
+    pb.OFFSET_RESET_UNSPECIFIED: EARLIEST,
+    pb.OFFSET_RESET_EARLIEST: EARLIEST,
+    pb.OFFSET_RESET_LATEST: LATEST,
+    pb.OFFSET_RESET_NONE: None,
+}
+
+
+async def serve(call: Call, stream: Stream) -> None:
+    """One stream, to its end. Raises RefusalError."""
+    try:
+        async with asyncio.timeout(FIRST_REQUEST_S):
+            first = await stream.read()
+    except TimeoutError:
+        raise refused(
+            ErrorCode.REQUEST_TIMED_OUT,
+            f"the client sent no request within {FIRST_REQUEST_S} s after it opened the stream",
+        ) from None
+    if first is None:
+        raise invalid("the stream ended before its first request")
+    subscription = await run(_subscription_of(first))
+    if first.credit < 1:
+        raise invalid(
+            "credit is 0: grant some in the first request, for example 1000; the node sends no records without"
+        )
+    _check_credit(first)
+    node, counts_bytes, publish = call.node, first.credit_bytes > 0, None
+    if first.subscribe.exactly_once:
+        publish, timeout_ms = (
+            node.publish,
+            min(TRANSACTION_TIMEOUT_MS, node.config.transaction_max_timeout_ms),
+        )
+        subscription = subscription._replace(transaction_timeout_ms=timeout_ms, isolation_level=1)
+    consumer = Consumer(
+        node.calls,
+        node.access,
+        node.controller,
+        node.memory,
+        call.context,
+        subscription,
+        stream.write,
+        counts_bytes,
+        publish,
+    )
+    consumer.grant(first.credit, first.credit_bytes)
+    call.on_throttle = consumer.throttle
+    # Why a task of its own: what the reader asks for counts also while it is being written to.
+    reading = asyncio.get_running_loop().create_task(_read(call, stream, consumer))
+    try:
+        await node.consume.serve(consumer)
+    except _WrongRequestError as error:
+        raise error.refusal from None
+    except ConsumeError as error:
+        raise refused(error.error, error.message) from None
+    finally:
+        reading.cancel()
+        call.on_throttle = None
+
+
+class _WrongRequestError(ConsumeError):
+    def __init__(self, refusal: RefusalError) -> None:
+        super().__init__(ErrorCode.INVALID_REQUEST, refusal.message)
+        self.refusal = refusal
+
+
+async def _read(call: Call, stream: Stream, consumer: Consumer) -> None:
+    """Hand on what the reader asks for, until it half-closes or is gone."""
+    try:
+        while (request := await stream.read()) is not None:
+            if consumer.backlog > BACKLOG_MAX:
+                raise RefusalError(
+                    StatusCode.RESOURCE_EXHAUSTED,
+                    ErrorCode.THROTTLING_QUOTA_EXCEEDED.name,
+                    f"more than {BACKLOG_MAX} requests of this stream are waiting: read its responses",
+                )
+            await run(_hand_on(request, consumer))
+            if request.HasField("transact"):
+                await consumer.transact(await run(_transact_of(request.transact, call.node.wall_ms())))
+            del request  # an idle stream holds no records
+        if consumer.may_come_back:
+            # When a client disconnects, gRPC first reports the end of the requests, and cancels the call a moment
+            # later. The wait tells this from a half-close, so that a client that comes back keeps its partitions.
+            await asyncio.sleep(HALF_CLOSE_DOUBT_S)
+        consumer.end()
+    except ConsumeError as failure:
+        consumer.fail(failure)
+    except RefusalError as refusal:
+        consumer.fail(_WrongRequestError(refusal))
+    except Exception as error:  # the boundary of this task; gRPC raises it when the stream broke
+        consumer.fail(ConsumeError(ErrorCode.NETWORK_EXCEPTION, f"the stream cannot be read: {error!r}"))
+
+
+def _check_credit(request: pb.ConsumeRequest) -> None:
+    if request.credit < 0:
+        raise invalid(f"credit {request.credit}: must not be negative")
+    if request.credit_bytes < 0:
+        raise invalid(f"credit_bytes {request.credit_bytes}: must not be negative")
+
+
+def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> Steps[None]:
+    _check_credit(request)
+    action = request.WhichOneof("action")
+    if action in (("acknowledge", "commit") if consumer.is_exactly_once else ("transact",)):
+        raise invalid(f"{action}: a stream with exactly_once uses transact, and others acknowledge or commit")
+    if action == "acknowledge":
+        for record in request.acknowledge.records:
+            if not 0 <= record.offset < OFFSET_MAX:
+                raise invalid(f"acknowledge: offset {record.offset} is not the offset of a record")
+            consumer.acknowledge(record.topic, record.partition, record.offset)
+            yield
+    elif action == "commit":
+        if not consumer.subscription.group_id:
+            raise refused(ErrorCode.INVALID_GROUP_ID, "a commit needs a group_id in the first request")
+        consumer.commit(request.commit)
+    elif action == "seek":
+        seek = request.seek
+        consumer.seek(seek.topic, seek.partition, position_of(seek.position), seek.request_id)
+    elif action in ("pause", "resume"):
+        partitions = request.pause.partitions if action == "pause" else request.resume.partitions
+        yield from consumer.pause(
+            ((one.topic, one.partition) for one in partitions), is_paused=action == "pause"
+        )
+    elif action == "release":
+        consumer.release(request.release.generation)
+    elif action not in (None, "transact"):
+        raise invalid(f"{action} is allowed only in the first request of a stream: open another stream")
+    if request.credit or request.credit_bytes:
+        consumer.grant(request.credit, request.credit_bytes)
+
+
+def _transact_of(asked: pb.Transact, now_ms: int) -> Steps[Transact]:
+    some(asked.inputs, "inputs")
+    yield from distinct_partitions(asked.inputs, "inputs")
+    for one in asked.inputs:
+        if not 0 <= one.first_offset <= one.last_offset:
+            raise invalid(f"inputs: {one.first_offset} to {one.last_offset} is not a range of offsets")
+        yield
+    outputs, count = [], 0
+    for output in asked.outputs:
+        if (count := count + len(output.records)) > RECORDS_MAX:
+            raise invalid(f"outputs: at most {RECORDS_MAX} records in a request")
+        if output.records:
+            records, partitions = yield from records_of(output.records, now_ms)
+            topic = required(output.topic, "topic of outputs")
+            outputs.append(PublishCommand(topic, records, partitions, "", 0, ACKS_ALL))
+        yield
+    return Transact(asked.request_id, asked.inputs, outputs)
+
+
+def _subscription_of(first: pb.ConsumeRequest) -> Steps[Subscription]:
+    """What a stream is about. Raises RefusalError."""
+    action = first.WhichOneof("action")
+    if action == "subscribe":
+        return _subscription(first.subscribe)
+    if action == "assign":
+        return (yield from _assignment(first.assign))
+    raise invalid(f"the first request must hold subscribe or assign, not {action or 'nothing'}")
+
+
+def _subscription(asked: pb.Subscribe) -> Subscription:
+    if bool(asked.topics) == bool(asked.topic_pattern):
+        raise invalid("subscribe: give either topics or topic_pattern")
+    if len(asked.topics) > TOPICS_MAX:
+        raise invalid(f"subscribe: {len(asked.topics)} topics; at most {TOPICS_MAX}, or a topic_pattern")
+    for topic in asked.topics:
+        _check_topic(topic)
+    short_id(asked.instance_id, "instance_id")
+    if asked.instance_id and not asked.group_id:
+        raise invalid("instance_id needs a group_id")
+    if asked.exactly_once and not asked.group_id:
+        raise invalid("exactly_once needs a group_id")
+    if asked.exactly_once and asked.offset_reset == pb.OFFSET_RESET_LATEST:
+        raise invalid(
+            "exactly_once cannot have OFFSET_RESET_LATEST: set the offsets of the group to the end instead"
+        )
+    if asked.exactly_once and asked.isolation_level == record_pb2.ISOLATION_LEVEL_READ_UNCOMMITTED:
+        raise invalid("exactly_once reads only committed records: leave out isolation_level")
+    return _shared_settings(asked)._replace(
+        topics=frozenset(asked.topics),
+        pattern=pattern_of(asked.topic_pattern, "topic_pattern"),
+        instance_id=asked.instance_id or None,
+        session_timeout_ms=_at_least("session_timeout_ms", asked.session_timeout_ms, 1, SESSION_TIMEOUT_MS),
+        rebalance_timeout_ms=_at_least(
+            "rebalance_timeout_ms", asked.rebalance_timeout_ms, 1, REBALANCE_TIMEOUT_MS
+        ),
+        explicit_release=asked.explicit_release,
+    )
+
+
+def _assignment(asked: pb.Assign) -> Steps[Subscription]:
+    if not asked.partitions:
+        raise invalid("assign: partitions is empty")
+    assigned = {}
+    for one in asked.partitions:
+        assigned[one.topic, one.partition] = position_of(one.position) if one.HasField("position") else None
+        yield
+    if len(assigned) < len(asked.partitions):
+        raise invalid("assign: a partition is listed twice")
+    return _shared_settings(asked)._replace(assigned=assigned)
+
+
+def _shared_settings(asked: pb.Subscribe | pb.Assign) -> Subscription:
+    short_id(asked.group_id, "group_id")
+    return Subscription(
+        asked.group_id,
+        _reset(asked.offset_reset),
+        _at_least("commit_interval_ms", asked.commit_interval_ms, COMMIT_INTERVAL_MS_MIN, COMMIT_INTERVAL_MS),
+        isolation_of(asked.isolation_level),
+    )
+
+
+def _check_topic(name: str) -> None:
+    """A name that no topic can have is a mistake; one that no topic has may come later."""
+    if not name:
+        raise invalid("subscribe: the name of a topic is empty")
+    reason = name_error(name)
+    if reason is not None:
+        raise refused(ErrorCode.INVALID_TOPIC_EXCEPTION, f"subscribe: {reason}")
+
+
+def position_of(position: record_pb2.Position) -> Position:
+    """Raises RefusalError."""
+    kind = position.WhichOneof("kind")
+    if kind == "offset":
+        if position.offset < 0:
+            raise invalid(
+                f"position: offset {position.offset} is negative; use edge for the first or the last offset"
+            )
+        return Position(position.offset)
+    if kind == "timestamp_ms":
+        if position.timestamp_ms < 0:
+            raise invalid(f"position: timestamp_ms {position.timestamp_ms} is negative")
+        return Position(timestamp=position.timestamp_ms)
+    if kind == "edge":
+        chosen(position.edge, dict(record_pb2.Edge.items()), "edge")
+        return Position(timestamp=LATEST if position.edge == record_pb2.EDGE_LATEST else EARLIEST)
+    raise invalid("position: give an offset, a timestamp_ms or an edge")
+
+
+def _reset(asked: int) -> int | None:
+    if asked not in _RESETS:
+        raise invalid(f"offset_reset {asked} is not a value of OffsetReset")
+    return _RESETS[asked]
+
+
+def _at_least(name: str, asked: int, least: int, default: int) -> int:
+    if asked == 0:
+        return default
+    if asked < least:
+        raise invalid(f"{name} {asked}: must be at least {least}")
+    return asked

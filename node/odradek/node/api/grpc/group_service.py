@@ -1,0 +1,254 @@
+"""GroupService: consumer groups and their committed offsets. ListGroups merges the lists of all coordinators.
+
+Source: proto/odradek/v1/group_service.proto.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Any, Final
+
+from odradek.common.slices import Steps, in_order, release, run
+from odradek.node.api.grpc.arguments import chosen, distinct_partitions, required, some
+from odradek.node.api.grpc.group_positions import look_up, offsets_of
+from odradek.node.api.grpc.log_service import LATEST
+from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.paging import Paging
+from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, refused
+from odradek.node.gateway.own_requests import drained
+from odradek.node.groups.classic.consumer_protocol import MalformedAssignmentError, decode_assignment
+from odradek.node.groups.classic.subscription import CONSUMER_PROTOCOL_TYPE
+from odradek.node.requests.coordinator_proxy import front_of
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.classic_group import (
+    DeleteGroupsRequest,
+    DescribeGroupsRequest,
+    LeaveGroupRequest,
+    ListGroupsRequest,
+)
+from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
+from odradek.v1 import group_service_pb2 as pb
+
+LIST_TIMEOUT_S: Final = 2.0
+_STATES: Final = {
+    "Empty": pb.GROUP_STATE_EMPTY,
+    "PreparingRebalance": pb.GROUP_STATE_PREPARING_REBALANCE,
+    "CompletingRebalance": pb.GROUP_STATE_COMPLETING_REBALANCE,
+    "Stable": pb.GROUP_STATE_STABLE,
+    "Dead": pb.GROUP_STATE_DEAD,
+}
+_BY_MEMBERS: Final = (
+    ErrorCode.UNKNOWN_MEMBER_ID,
+    ErrorCode.ILLEGAL_GENERATION,
+    ErrorCode.REBALANCE_IN_PROGRESS,
+)
+"""The errors of a commit without a member id, if the group has members."""
+
+
+async def list_groups(call: Call, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
+    """The first page of the merged first pages of all nodes.
+
+    A coordinator that moves during the call may answer at its old node, at its new node, at both or at neither. So the
+    result depends on the shards that have answered, and not on the nodes that were expected to lead them."""
+    for state in request.states:
+        chosen(state, {name: number for name, number in pb.GroupState.items() if number}, "states")
+    paging = Paging("groups", sorted(set(request.states)), request.page_size, request.page_token)
+    states = [name for name, number in _STATES.items() if number in request.states]
+    if call.is_forwarded:
+        return await _groups_at(call, call.node.node_id, states, paging)
+    leaders = [front_of(call.node.image, one) for one in call.node.coordinators.leaders()]
+    alive = [broker.broker_id for broker in call.node.image.live_brokers]
+    nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
+    parts = await asyncio.gather(*(_groups_at(call, node, states, paging) for node in nodes))
+    groups = {group.group_id: group for part in parts for group in part.groups}
+    errors = [error for part in parts for error in part.errors]
+    answered = {shard for part in parts for shard in part.coordinators}
+    failed = {node for node, part in zip(nodes, parts, strict=True) if part.errors}
+    moving = sum(shard not in answered and leader not in failed for shard, leader in enumerate(leaders))
+    if moving:
+        message = f"{moving} of {len(leaders)} coordinators are being elected"
+        errors.insert(0, error_message(ErrorCode.COORDINATOR_NOT_AVAILABLE, message))
+    page, token = await run(paging.take(groups, lambda name: (name,)))
+    if page and any(part.next_page_token for part in parts):
+        token = paging.token((page[-1],))
+    return pb.ListGroupsResponse(groups=[groups[one] for one in page], next_page_token=token, errors=errors)
+
+
+async def _groups_at(call: Call, node: int, states: list[str], paging: Paging) -> pb.ListGroupsResponse:
+    """A page of the groups that one node coordinates."""
+    answer = pb.ListGroupsResponse()
+    try:
+        asked = ListGroupsRequest(states_filter=states, include_shards=True)
+        listed = await call.ask_node(node, asked, LIST_TIMEOUT_S)
+        page, answer.next_page_token = await run(
+            paging.take(drained(listed.groups), lambda one: (one.group_id,))
+        )
+        by_id = {group.group_id: group for group in page}
+        # Kafka's ListGroups lacks the assignor.
+        for group in (
+            await call.ask_node(node, DescribeGroupsRequest(groups=list(by_id)), LIST_TIMEOUT_S)
+        ).groups:
+            answer.groups.add(
+                group_id=group.group_id,
+                state=_STATES.get(by_id[group.group_id].group_state),
+                protocol_type=by_id[group.group_id].protocol_type,
+                assignor=group.protocol_data,
+                coordinator_id=node,
+            )
+        shards = listed.shards
+        if shards is None:  # a node of an earlier release does not name them
+            shards = [
+                shard for shard, leader in enumerate(call.node.coordinators.leaders()) if leader == node
+            ]
+        answer.coordinators.extend(shards)
+        check(listed.error_code)
+    except RefusalError as refusal:
+        answer.errors.append(error_message(ErrorCode[refusal.reason], f"node {node}: {refusal.message}"))
+    return answer
+
+
+async def get_group(call: Call, request: pb.GetGroupRequest) -> pb.GetGroupResponse:
+    asked = DescribeGroupsRequest(groups=[required(request.group_id, "group_id")], include_generations=True)
+    response = await call.ask(asked)
+    (described,) = response.groups
+    check(described.error_code, group_id=request.group_id)
+    coordinator_id = front_of(call.node.image, call.node.calls.owner(asked))
+    group = pb.Group(
+        group_id=request.group_id,
+        state=_STATES.get(described.group_state),
+        protocol_type=described.protocol_type,
+        assignor=described.protocol_data,
+        coordinator_id=-1 if coordinator_id is None else coordinator_id,
+        generation=max([0, *response.generations]),  # a node of an earlier release sends none
+    )
+    answer = pb.GetGroupResponse(group=group)
+
+    def add_members() -> Steps[None]:
+        for one in described.members:
+            member = answer.group.members.add(
+                member_id=one.member_id,
+                instance_id=one.group_instance_id,
+                client_id=one.client_id,
+                client_host=one.client_host,
+            )
+            if described.protocol_type == CONSUMER_PROTOCOL_TYPE:
+                with suppress(MalformedAssignmentError):
+                    assignment = yield from decode_assignment(one.member_assignment)
+                    for topic, partitions in (yield from in_order(assignment.items())):
+                        for index in sorted(partitions):
+                            member.partitions.add(topic=topic, partition=index)
+                            yield
+            yield
+
+    await run(add_members())
+    return answer
+
+
+async def delete_group(call: Call, request: pb.DeleteGroupRequest) -> pb.DeleteGroupResponse:
+    response = await call.ask(DeleteGroupsRequest(groups_names=[required(request.group_id, "group_id")]))
+    check(response.results[0].error_code, group_id=request.group_id)
+    return pb.DeleteGroupResponse()
+
+
+async def remove_group_member(
+    call: Call, request: pb.RemoveGroupMemberRequest
+) -> pb.RemoveGroupMemberResponse:
+    group_id = required(request.group_id, "group_id")
+    if not (request.member_id or request.instance_id):
+        raise invalid("member is empty: give the member_id or the instance_id of the member to remove")
+    member = LeaveGroupRequest.MemberIdentity(
+        member_id=request.member_id,
+        group_instance_id=request.instance_id or None,
+        reason="removed by an administrator",
+    )
+    response = await call.ask(LeaveGroupRequest(group_id=group_id, members=[member]))
+    check(response.error_code or response.members[0].error_code, group_id=group_id)
+    return pb.RemoveGroupMemberResponse()
+
+
+async def list_group_offsets(call: Call, request: pb.ListGroupOffsetsRequest) -> pb.ListGroupOffsetsResponse:
+    group_id = required(request.group_id, "group_id")
+    paging = Paging("group offsets", [group_id], request.page_size, request.page_token)
+    everything = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=None)
+    (group,) = (await call.ask(OffsetFetchRequest(groups=[everything]))).groups
+    check(group.error_code, group_id=group_id)
+    page, token = await run(paging.take_partitions(group.topics))
+    ends = await look_up(call, (((topic, index), LATEST) for topic, index, _ in page))
+    answer = pb.ListGroupOffsetsResponse(next_page_token=token)
+
+    def describe() -> Steps[None]:
+        for topic, index, one in page:
+            answer.offsets.add(
+                topic=topic,
+                partition=index,
+                offset=one.committed_offset,
+                leader_epoch=one.committed_leader_epoch,
+                metadata=one.metadata,
+                high_watermark=ends[topic, index].offset,
+            )
+            yield
+
+    await run(describe())
+    return answer
+
+
+async def set_group_offsets(call: Call, request: pb.SetGroupOffsetsRequest) -> pb.SetGroupOffsetsResponse:
+    group_id = required(request.group_id, "group_id")
+    some(request.positions, "positions")
+    await run(distinct_partitions(request.positions, "positions"))
+    (described,) = (await call.ask(DescribeGroupsRequest(groups=[group_id]))).groups
+    if described.error_code != ErrorCode.GROUP_ID_NOT_FOUND:
+        check(described.error_code, group_id=group_id)
+    if described.members:
+        raise refused(ErrorCode.NON_EMPTY_GROUP, group_id=group_id)
+    asked = OffsetCommitRequest(group_id=group_id)
+    answer = pb.SetGroupOffsetsResponse()
+    offsets = await offsets_of(call, request.positions)
+
+    def add_offsets() -> Steps[None]:
+        for one, found in zip(request.positions, drained(offsets), strict=True):
+            partition = asked.OffsetCommitRequestPartition(
+                partition_index=one.partition,
+                committed_offset=found.offset,
+                committed_leader_epoch=found.leader_epoch,
+                committed_metadata=one.metadata,
+            )
+            asked.topics.append(asked.OffsetCommitRequestTopic(name=one.topic, partitions=[partition]))
+            answer.offsets.add(topic=one.topic, partition=one.partition, offset=found.offset)
+            yield
+
+    await run(add_offsets())
+    await run(_check_partitions(group_id, asked, await call.ask(asked)))
+    return answer
+
+
+async def delete_group_offsets(
+    call: Call, request: pb.DeleteGroupOffsetsRequest
+) -> pb.DeleteGroupOffsetsResponse:
+    group_id = required(request.group_id, "group_id")
+    some(request.partitions, "partitions")
+    asked = OffsetDeleteRequest(group_id=group_id)
+
+    def add_partitions() -> Steps[None]:
+        for name, index in drained((yield from distinct_partitions(request.partitions, "partitions"))):
+            partition = asked.OffsetDeleteRequestPartition(partition_index=index)
+            asked.topics.append(asked.OffsetDeleteRequestTopic(name=name, partitions=[partition]))
+            yield
+
+    await run(add_partitions())
+    response = await call.ask(asked)
+    check(response.error_code, group_id=group_id)
+    await run(_check_partitions(group_id, asked, response))
+    return pb.DeleteGroupOffsetsResponse()
+
+
+def _check_partitions(
+    group_id: str, asked: OffsetCommitRequest | OffsetDeleteRequest, response: Any
+) -> Steps[None]:
+    yield from release(asked.topics)
+    for topic in drained(response.topics):
+        for one in topic.partitions:
+            error = ErrorCode.NON_EMPTY_GROUP if one.error_code in _BY_MEMBERS else one.error_code
+            check(error, group_id=group_id, topic=topic.name, partition=str(one.partition_index))
+            yield

@@ -1,0 +1,60 @@
+"""Parses and encodes protobuf messages in steps, cut between their fields. Pure.
+
+Source: protobuf.dev/programming-guides/encoding.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any, Final
+
+from odradek.common.slices import Steps
+from odradek.proto.kafka.primitives import read_uvarint, uvarint
+
+WHOLE_BYTES_MAX: Final = 1024 * 1024
+"""To find the fields costs more than to parse them, so only larger messages are cut."""
+PIECE_BYTES: Final = 16 * 1024
+ENCODED_AT_ONCE: Final = 1000
+_VARINT, _WITH_LENGTH = 0, 2
+
+
+def parse(message_class: Any, data: bytes) -> Steps[Any]:
+    """Raises DecodeError."""
+    message, view = message_class(), memoryview(data)
+    parsed = position = 0
+    with suppress(IndexError, ValueError):  # protobuf parses the rest, or says what is wrong with it
+        while len(data) > WHOLE_BYTES_MAX and position < len(data):
+            key, position = read_uvarint(view, position)
+            value, position = read_uvarint(view, position)
+            if key & 7 == _WITH_LENGTH:
+                position += value
+            elif key & 7 != _VARINT:
+                break
+            if position - parsed >= PIECE_BYTES:
+                yield
+                message.MergeFromString(data[parsed:position])
+                parsed = position
+    message.MergeFromString(data[parsed:])
+    return message
+
+
+def long_lists(response: Any) -> list[tuple[Any, Any]]:
+    """The fields that `encode` needs steps for, with their values."""
+    return [
+        (field, value)
+        for field, value in response.ListFields()
+        if field.is_repeated and len(value) > ENCODED_AT_ONCE and field.message_type
+    ]
+
+
+def encode(response: Any) -> Steps[bytes]:
+    """Takes long lists of messages out of `response`, and encodes them one by one. The order of fields is free."""
+    lists = bytearray()
+    for field, value in long_lists(response):
+        key = uvarint(field.number << 3 | _WITH_LENGTH)
+        for one in value:
+            data = one.SerializeToString()
+            lists += key + uvarint(len(data)) + data
+            yield
+        response.ClearField(field.name)
+    return b"".join((response.SerializeToString(), lists))

@@ -1,0 +1,89 @@
+"""FetchResponse and ProduceRequest by hand: the bytes of records are copied once on their way, not three times.
+
+protobuf copies bytes into a message and out of it again, which at hundreds of megabytes a second is most of what a call
+costs. Everything but the records is encoded by protobuf; the order of fields is free. Pure.
+
+Source: protobuf.dev/programming-guides/encoding; proto/odradek/v1/log_service.proto.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, NamedTuple
+
+from odradek.common.slices import Steps, collect
+from odradek.proto.kafka.primitives import read_uvarint, uvarint
+from odradek.proto.kafka.schema import Buffer
+from odradek.v1 import log_service_pb2 as pb
+
+# A field's key is its number and its wire type: 0 for a varint, 2 for bytes with a length.
+_FETCHED: Final = uvarint(pb.FetchResponse.PARTITIONS_FIELD_NUMBER << 3 | 2)
+_RECORD_BATCHES: Final = uvarint(pb.FetchedPartition.RECORD_BATCHES_FIELD_NUMBER << 3 | 2)
+_ACKS: Final = pb.ProduceRequest.ACKS_FIELD_NUMBER << 3
+_PRODUCED: Final = pb.ProduceRequest.PARTITIONS_FIELD_NUMBER << 3 | 2
+_TRANSACTIONAL_ID: Final = pb.ProduceRequest.TRANSACTIONAL_ID_FIELD_NUMBER << 3 | 2
+_TOPIC: Final = pb.ProducePartition.TOPIC_FIELD_NUMBER << 3 | 2
+_PARTITION: Final = pb.ProducePartition.PARTITION_FIELD_NUMBER << 3
+_BATCH: Final = pb.ProducePartition.RECORD_BATCH_FIELD_NUMBER << 3 | 2
+
+
+def encode_fetched(partitions: Iterable[tuple[pb.FetchedPartition, Buffer]]) -> Steps[bytes]:
+    """A FetchResponse of these partitions, each with its records, which the message beside them lacks."""
+    parts: list[Buffer] = []
+    heads = bytearray()  # of partitions without records, which may be too many for one join
+    for message, records in partitions:
+        head = message.SerializeToString()
+        if len(records):
+            head += _RECORD_BATCHES + uvarint(len(records))
+        heads += _FETCHED + uvarint(len(head) + len(records)) + head
+        if len(records):
+            parts += (heads, records)
+            heads = bytearray()
+        yield
+    return b"".join((*parts, heads))
+
+
+class ProduceBatches(NamedTuple):
+    """A ProduceRequest: topic, partition and record batch of each partition, the batch in a buffer of its own."""
+
+    partitions: list[tuple[str, int, bytearray]]
+    acks: int
+    transactional_id: str = ""
+
+
+def batches_of(request: pb.ProduceRequest) -> Steps[ProduceBatches]:
+    partitions = ((one.topic, one.partition, bytearray(one.record_batch)) for one in request.partitions)
+    return ProduceBatches((yield from collect(partitions)), request.acks, request.transactional_id)
+
+
+def decode_produce(data: bytes) -> Steps[ProduceBatches]:
+    """An encoded ProduceRequest, its batches copied once. What is not as most clients write it is left to protobuf,
+    and so is saying what is wrong with it (DecodeError)."""
+    partitions, acks, transactional_id = [], 0, ""
+    try:
+        for key, value in _fields(memoryview(data), (_ACKS, _PRODUCED, _TRANSACTIONAL_ID)):
+            if key == _ACKS:
+                acks = value
+            elif key == _TRANSACTIONAL_ID:
+                transactional_id = str(value, "utf-8")
+            else:
+                one = dict(_fields(value, (_TOPIC, _PARTITION, _BATCH)))
+                topic = str(one.get(_TOPIC, b""), "utf-8")
+                partitions.append((topic, one.get(_PARTITION, 0), bytearray(one.get(_BATCH, b""))))
+            yield
+    except (IndexError, ValueError):
+        return (yield from batches_of(pb.ProduceRequest.FromString(data)))
+    return ProduceBatches(partitions, acks, transactional_id)
+
+
+def _fields(message: memoryview, known: tuple[int, ...]) -> Iterator[tuple[int, Any]]:
+    """The key of each field, with its number or a view of its bytes. Raises IndexError, ValueError."""
+    position = 0
+    while position < len(message):
+        key, position = read_uvarint(message, position)
+        value, start = read_uvarint(message, position)
+        has_length = key & 7 == 2
+        position = start + value if has_length else start
+        if key not in known or value >= 2**31 or position > len(message):
+            raise ValueError(f"field {key >> 3}")
+        yield key, message[start:position] if has_length else value

@@ -1,0 +1,265 @@
+"""LogService: encoded record batches in and out. The client finds the partition leader: nothing is sent on.
+
+Source: proto/odradek/v1/log_service.proto.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect, later, release, run
+from odradek.node.api.grpc.arguments import chosen, short_id, some
+from odradek.node.api.grpc.log_messages import ProduceBatches, encode_fetched
+from odradek.node.api.grpc.methods import RESPONSE_COPIES, Call
+from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
+from odradek.node.gateway.own_requests import PARTITIONS_MAX, drained, fetch_within_limit, work_on
+from odradek.node.gateway.publish import INTERNAL_TOPIC
+from odradek.node.metadata.topic_names import name_error
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
+from odradek.proto.kafka.messages.metadata import MetadataRequest
+from odradek.proto.kafka.messages.produce import ProduceRequest
+from odradek.proto.kafka.messages.transactions import InitProducerIdRequest
+from odradek.v1 import log_service_pb2 as pb
+from odradek.v1 import record_pb2
+
+LATEST: Final = -1
+EARLIEST: Final = -2
+FETCH_BYTES_MAX: Final = 3 * 1024 * 1024
+RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""Of records, whatever `max_bytes` allows: gRPC copies a whole message in one turn."""
+TIGHT_BYTES_MAX: Final = 256 * 1024
+"""The same while memory is short."""
+FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
+FETCH_WAIT_MS_MAX: Final = 60_000
+ACKS: Final = {
+    record_pb2.ACKS_UNSPECIFIED: -1,
+    record_pb2.ACKS_ALL: -1,
+    record_pb2.ACKS_LEADER: 1,
+}
+_LED_ELSEWHERE: Final = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH))
+
+
+def acks_of(acks: int) -> int:
+    """Kafka's number. Raises RefusalError for one that does not exist."""
+    known = ACKS.get(acks)  # type: ignore[call-overload]
+    if known is None:
+        raise refused(ErrorCode.INVALID_REQUIRED_ACKS, f"acks {acks}; allowed are ACKS_ALL and ACKS_LEADER")
+    return int(known)
+
+
+def isolation_of(level: int) -> int:
+    chosen(level, dict(record_pb2.IsolationLevel.items()), "isolation_level")
+    return 1 if level == record_pb2.ISOLATION_LEVEL_READ_COMMITTED else 0
+
+
+def timestamp_of(position: record_pb2.Position) -> int:
+    """A position as ListOffsets asks for it: ms, or one of Kafka's special values."""
+    kind = position.WhichOneof("kind")
+    if kind == "timestamp_ms":
+        if position.timestamp_ms < 0:
+            raise invalid(f"timestamp_ms {position.timestamp_ms}: must not be negative")
+        return int(position.timestamp_ms)
+    if kind == "edge":
+        chosen(position.edge, dict(record_pb2.Edge.items()), "edge")
+        return LATEST if position.edge == record_pb2.EDGE_LATEST else EARLIEST
+    raise invalid("position: give a timestamp_ms or an edge")
+
+
+async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
+    some(request.partitions, "partitions")
+    count = len(request.partitions)
+    asked = ProduceRequest(acks=acks_of(request.acks), timeout_ms=call.timeout_ms())
+    asked.transactional_id = (
+        short_id(request.transactional_id, "transactional_id") if request.transactional_id else None
+    )
+
+    def add_batches() -> Steps[None]:
+        for name, index, batch in drained(request.partitions):
+            partition = asked.PartitionProduceData(index=index, records=batch)
+            asked.topic_data.append(asked.TopicProduceData(name=name, partition_data=[partition]))
+            yield
+
+    await work_on(count, add_batches())
+    answer = pb.ProduceResponse()
+    response = await call.ask_here(asked)
+
+    def add_results() -> Steps[None]:
+        yield from release(asked.topic_data)
+        for topic in drained(response.responses):
+            for one in topic.partition_responses:
+                answer.partitions.add(
+                    topic=topic.name,
+                    partition=one.index,
+                    base_offset=one.base_offset,
+                    log_append_time_ms=one.log_append_time_ms,
+                    log_start_offset=one.log_start_offset,
+                    error=error_of(one.error_code, one.error_message),
+                    leader=_leader(call, topic.name, one.index, one.error_code),
+                )
+                yield
+
+    await work_on(count, add_results())
+    return answer
+
+
+async def fetch(call: Call, request: pb.FetchRequest) -> bytes:
+    """An encoded FetchResponse."""
+    if request.max_wait_ms < 0 or request.min_bytes < 0 or request.max_bytes < 0:
+        raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
+    bytes_max = TIGHT_BYTES_MAX if call.node.memory.is_tight else RESPONSE_BYTES_MAX
+    asked = FetchRequest(
+        topics=await work_on(len(request.partitions), collect(map(_to_fetch, request.partitions))),
+        max_wait_ms=min(request.max_wait_ms, FETCH_WAIT_MS_MAX),
+        min_bytes=request.min_bytes or 1,
+        max_bytes=request.max_bytes or FETCH_BYTES_MAX,
+        isolation_level=isolation_of(request.isolation_level),
+        rack_id=request.rack_id,
+    )
+    if asked.max_bytes > bytes_max:
+        # Half, because whole batches rarely fill a response.
+        asked.min_bytes, asked.max_bytes = min(asked.min_bytes, bytes_max // 2), bytes_max
+    response = await fetch_within_limit(call.ask_here, asked, call.claim, RESPONSE_COPIES)
+    check(response.error_code)
+    partitions = (
+        (_fetched(call, topic.topic, one), one.records or b"")
+        for topic in drained(response.responses)
+        for one in drained(topic.partitions)
+    )
+    return await work_on(len(request.partitions), encode_fetched(partitions))
+
+
+def _to_fetch(one: pb.FetchPartition) -> FetchRequest.FetchTopic:
+    if one.max_bytes < 0:
+        raise invalid(
+            f"max_bytes {one.max_bytes} of a partition: allowed are 1 and more, and 0 for the default"
+        )
+    partition = FetchRequest.FetchPartition(
+        partition=one.partition,
+        fetch_offset=one.offset,
+        partition_max_bytes=one.max_bytes or FETCH_PARTITION_BYTES_MAX,
+        current_leader_epoch=one.leader_epoch if one.HasField("leader_epoch") else -1,
+        last_fetched_epoch=one.last_fetched_epoch if one.HasField("last_fetched_epoch") else -1,
+    )
+    return FetchRequest.FetchTopic(topic=one.topic, partitions=[partition])
+
+
+def _fetched(call: Call, topic: str, one: FetchResponse.PartitionData) -> pb.FetchedPartition:
+    answer = pb.FetchedPartition(
+        topic=topic,
+        partition=one.partition_index,
+        high_watermark=one.high_watermark,
+        last_stable_offset=one.last_stable_offset,
+        log_start_offset=one.log_start_offset,
+        error=error_of(one.error_code),
+        leader=_leader(call, topic, one.partition_index, one.error_code),
+    )
+    for aborted in one.aborted_transactions or ():
+        answer.aborted_transactions.add(producer_id=aborted.producer_id, first_offset=aborted.first_offset)
+    if one.preferred_read_replica >= 0:
+        answer.preferred_read_replica = one.preferred_read_replica
+    if one.diverging_epoch.end_offset >= 0:
+        answer.diverging.epoch = one.diverging_epoch.epoch
+        answer.diverging.end_offset = one.diverging_epoch.end_offset
+    return answer
+
+
+def _leader(call: Call, topic: str, index: int, error: int) -> pb.Leader | None:
+    """The leader to ask instead, if the error calls for one."""
+    place = call.node.image.partition(topic, index) if error in _LED_ELSEWHERE else None
+    return None if place is None else pb.Leader(node_id=place.leader, leader_epoch=place.leader_epoch)
+
+
+async def metadata(call: Call, request: pb.MetadataRequest) -> pb.MetadataResponse:
+    names = await run(collect(MetadataRequest.MetadataRequestTopic(name=name) for name in request.topics))
+    asked = MetadataRequest(topics=names or None, allow_auto_topic_creation=request.create_topics)
+    response = await call.ask_here(asked)
+    if not names:  # the gRPC API has no internal topics
+        internal = call.node.internal_topics.names()
+        response.topics = [topic for topic in response.topics if topic.name not in internal]
+    return await run(_described(call, response))
+
+
+def _described(call: Call, response: Any) -> Steps[pb.MetadataResponse]:
+    answer = pb.MetadataResponse(cluster_id=response.cluster_id, controller_id=response.controller_id)
+    for broker in response.brokers:
+        answer.nodes.add(node_id=broker.node_id, host=broker.host, port=broker.port, rack=broker.rack)
+    image = call.node.image
+    alive = {broker.broker_id for broker in image.live_brokers}
+    internal = call.node.internal_topics.names()
+    for one in response.topics:
+        yield
+        if one.name in internal:
+            answer.topics.add(
+                name=one.name, error=error_of(ErrorCode.INVALID_TOPIC_EXCEPTION, INTERNAL_TOPIC)
+            )
+            continue
+        known = None if one.error_code else image.topics_by_id.get(one.topic_id)
+        # The topic may have been deleted since the handler described it.
+        error = ErrorCode.NONE if known else one.error_code or ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        wrong = name_error(one.name) if one.error_code and one.name else None
+        topic = answer.topics.add(name=one.name, topic_id=one.topic_id, error=error_of(error, wrong))
+        # From the image: Kafka's response would count a node without a gRPC listener as offline.
+        for index, place in enumerate(known.partitions if known else ()):
+            topic.partitions.add(
+                partition=index,
+                leader_id=place.leader,
+                leader_epoch=place.leader_epoch,
+                replicas=place.replicas,
+                in_sync_replicas=place.isr,
+                offline_replicas=[node for node in place.replicas if node not in alive],
+            )
+            yield
+    return answer
+
+
+async def list_offsets(call: Call, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
+    answer = pb.ListOffsetsResponse()
+
+    def add_results(response: Any) -> Steps[None]:
+        for topic in response.topics:
+            (found,) = topic.partitions
+            answer.partitions.add(
+                topic=topic.name,
+                partition=found.partition_index,
+                offset=found.offset,
+                timestamp_ms=found.timestamp,
+                leader_epoch=found.leader_epoch,
+                error=error_of(found.error_code),
+            )
+            yield
+
+    requests = await run(_to_list(request))
+    for asked in drained(requests):
+        adding = add_results(await call.ask_here(asked))
+        await (later(adding) if requests else run(adding))  # many short requests would never pause
+    return answer
+
+
+def _to_list(request: pb.ListOffsetsRequest) -> Steps[list[ListOffsetsRequest]]:
+    """Several requests: a client may name a partition twice, which Kafka's ListOffsets rejects."""
+    isolation_level = isolation_of(request.isolation_level)
+    requests: list[ListOffsetsRequest] = []
+    named: set[tuple[str, int]] = set()
+    for one in request.partitions:
+        if not requests or (one.topic, one.partition) in named or len(named) == PARTITIONS_MAX:
+            requests.append(ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level))
+            named.clear()
+        named.add((one.topic, one.partition))
+        partition = ListOffsetsRequest.ListOffsetsPartition(
+            partition_index=one.partition,
+            timestamp=timestamp_of(one.position),
+            current_leader_epoch=one.leader_epoch if one.HasField("leader_epoch") else -1,
+        )
+        requests[-1].topics.append(
+            ListOffsetsRequest.ListOffsetsTopic(name=one.topic, partitions=[partition])
+        )
+        yield
+    return requests
+
+
+async def init_producer_id(call: Call, request: pb.InitProducerIdRequest) -> pb.InitProducerIdResponse:
+    fresh = await call.ask_here(InitProducerIdRequest(transactional_id=None))
+    check(fresh.error_code)
+    return pb.InitProducerIdResponse(producer_id=fresh.producer_id, producer_epoch=fresh.producer_epoch)

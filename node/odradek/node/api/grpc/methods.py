@@ -1,0 +1,144 @@
+"""A gRPC method of this node, and what it is given.
+
+A method is a function `(call, request)` that returns a response or raises `RefusalError`. A method with streams takes
+a `Stream` instead of the request. It does its work by sending Kafka's requests through its `Call`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from enum import Enum
+from typing import Any, Final, NamedTuple, Protocol
+
+from odradek.node.api.grpc.refusal import refused
+from odradek.node.node import Services
+from odradek.node.requests.api import settled
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import NoAnswerError
+from odradek.node.runtime.memory_limit import Claim
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.schema import Message
+
+TIMEOUT_MS: Final = 30_000
+"""For a client without a deadline."""
+NODE_TIMEOUT_S: Final = 5.0
+ANSWER_S_MAX: Final = 1.0
+ANSWER_PART: Final = 0.2
+"""The part of a client's time that is kept for sending it a refusal, which would otherwise arrive too late."""
+RESPONSE_COPIES: Final = 2
+"""Until a response is sent, gRPC keeps its bytes and a copy of them."""
+
+
+class Call:
+    """One call of a client. Times are in seconds of the event loop's clock.
+
+    `deadline_s` is the client's, if it has one. The node stops waiting for others earlier, at `give_up_s`.
+    `is_forwarded`: the client is a node of a release that forwards gRPC calls.
+    `claim` has the memory of the current request, and in the end that of the response. The server releases it.
+    A method that streams records sets `on_throttle`, and learns when its client is over a quota, and when no longer.
+    """
+
+    __slots__ = (
+        "claim",
+        "context",
+        "deadline_s",
+        "give_up_s",
+        "is_forwarded",
+        "node",
+        "now_s",
+        "on_throttle",
+    )
+
+    def __init__(
+        self,
+        node: Services,
+        context: RequestContext,
+        deadline_s: float | None = None,
+        *,
+        is_forwarded: bool = False,
+    ) -> None:
+        self.node = node
+        self.claim = Claim(node.memory)
+        self.context = context
+        self.deadline_s = deadline_s
+        self.is_forwarded = is_forwarded
+        self.on_throttle: Callable[[bool], None] | None = None
+        self.now_s = asyncio.get_running_loop().time
+        timeout_s = self.timeout_ms() / 1000
+        self.give_up_s = self.now_s() + timeout_s - min(ANSWER_S_MAX, ANSWER_PART * timeout_s)
+
+    def timeout_ms(self, default_ms: int = TIMEOUT_MS) -> int:
+        """The time until the client's deadline, else `default_ms`. It fits Kafka's int32."""
+        if self.deadline_s is None:
+            return default_ms
+        return min(max(1, int((self.deadline_s - self.now_s()) * 1000)), 2**31 - 1)
+
+    async def ask(self, request: Message) -> Any:
+        """The response of the request's owner: the active controller or a coordinator."""
+        return await self.node.calls.call(self.context, request, self.give_up_s)
+
+    async def ask_here(self, request: Message) -> Any:
+        """The response of this node."""
+        return await settled(self.node.calls.here(self.context, request))
+
+    async def ask_node(self, node_id: int, request: Message, timeout_s: float = NODE_TIMEOUT_S) -> Any:
+        """The response of a given node, in one attempt. The request must be safe to repeat.
+
+        Raises RefusalError: UNAVAILABLE if the node does not answer, DEADLINE_EXCEEDED if the call's time ends first.
+        """
+        deadline_s = min(self.now_s() + timeout_s, self.give_up_s)
+        try:
+            return await self.node.calls.attempt(self.context, request, deadline_s, to=node_id)
+        except NoAnswerError as failure:
+            if failure.error is not ErrorCode.REQUEST_TIMED_OUT:
+                error, message = ErrorCode.BROKER_NOT_AVAILABLE, f"node {node_id} cannot be reached"
+            elif self.now_s() < deadline_s - 0.01:  # timers may fire a tick early
+                error, message = (
+                    ErrorCode.NETWORK_EXCEPTION,
+                    f"the connection to node {node_id} broke: {failure}",
+                )
+            elif deadline_s < self.give_up_s:
+                error, message = (
+                    ErrorCode.BROKER_NOT_AVAILABLE,
+                    f"node {node_id} did not answer within {timeout_s:g} s",
+                )
+            else:
+                error, message = ErrorCode.REQUEST_TIMED_OUT, f"node {node_id} did not answer in time"
+            raise refused(error, message) from None
+
+
+class Stream(Protocol):
+    """Both directions of a call. The server has one, and the faults of `odradek.testing` wrap it."""
+
+    async def read(self) -> Any | None:
+        """The next request; None when the client has no more."""
+
+    async def write(self, response: Any) -> None:
+        """Returns when the transport wants more: a client that does not read holds this up."""
+
+
+class Shape(Enum):
+    """Whether the client streams, and whether the node does."""
+
+    UNARY = (False, False)
+    CLIENT_STREAM = (True, False)
+    BIDIRECTIONAL = (True, True)
+
+
+class Method(NamedTuple):
+    """`bytes_max` limits a request, where that is less than the node's limit; a larger one is never parsed.
+    `parse` returns the request, or is a generator of steps that does."""
+
+    name: str
+    call: Callable[[Call, Any], Awaitable[Any]]
+    shape: Shape
+    parse: Callable[[bytes], Any]
+    bytes_max: int | None = None
+
+
+class Servicer(NamedTuple):
+    """`service` is the full name, such as "odradek.v1.LogService"."""
+
+    service: str
+    methods: list[Method]

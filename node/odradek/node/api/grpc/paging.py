@@ -1,0 +1,97 @@
+"""Pages of a list: `page_size` and `page_token` of a request, `next_page_token` of its answer.
+
+Decides how long a page is and where the next one begins: behind the key of the last item, so a list may change between
+two pages, and an item that stays in it appears exactly once. A token is bound to its list and to
+the filters of the request that made it; any other is refused. It holds nothing secret and any node understands it.
+Pure.
+
+Source: google.aip.dev/158.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import json
+from bisect import insort
+from collections.abc import Callable, Iterable, Sequence
+from hashlib import blake2b
+from operator import itemgetter
+from typing import Any, Final, TypeVar
+
+from odradek.common.slices import Steps
+from odradek.node.api.grpc.refusal import invalid
+from odradek.node.gateway.own_requests import drained
+
+PAGE_SIZE: Final = 100
+PAGE_SIZE_MAX: Final = 1000
+_SEAL_BYTES: Final = 9
+
+T = TypeVar("T")
+Key = tuple[str | int, ...]
+
+
+class Paging:
+    """What a request asks of a list called `name`. Raises RefusalError.
+
+    `filters` are the fields of the request that choose among the items; `after` is the key of the last item of the
+    page before, None for the first page. A size above `PAGE_SIZE_MAX` is taken as that.
+    """
+
+    __slots__ = ("_scope", "after", "size")
+
+    def __init__(
+        self, name: str, filters: Sequence[str | int], page_size: int = 0, page_token: str = ""
+    ) -> None:
+        if page_size < 0:
+            raise invalid(f"page_size {page_size}: 1 to {PAGE_SIZE_MAX} are allowed, and 0 for {PAGE_SIZE}")
+        self._scope = json.dumps([name, *filters]).encode()
+        self.size = min(page_size or PAGE_SIZE, PAGE_SIZE_MAX)
+        self.after: Key | None = self._open(page_token) if page_token else None
+
+    def take(
+        self, items: Iterable[T], key: Callable[[T], Key], is_wanted: Callable[[T], object] | None = None
+    ) -> Steps[tuple[list[T], str]]:
+        """The page of `items`, which come in any order, and the token of the next one, "" at the end."""
+        least: list[tuple[Key, T]] = []  # one more than a page
+        for item in items:
+            yield
+            own = key(item)
+            is_beyond = len(least) > self.size and own >= least[-1][0]
+            if is_beyond or (self.after is not None and own <= self.after):
+                continue
+            if is_wanted is None or is_wanted(item):
+                insort(least, (own, item), key=itemgetter(0))
+                del least[self.size + 1 :]
+        token = self.token(least[-2][0]) if len(least) > self.size else ""
+        return [item for _, item in least[: self.size]], token
+
+    def take_partitions(self, topics: list[Any]) -> Steps[tuple[list[tuple[str, int, Any]], str]]:
+        """`take` for the topics of a Kafka response: the topic name, index and entry of each partition."""
+        entries = (
+            (topic.name, one.partition_index, one)
+            for topic in drained(topics)
+            for one in drained(topic.partitions)
+        )
+        return (yield from self.take(entries, lambda entry: entry[:2]))
+
+    def token(self, key: Key) -> str:
+        """The token of the page behind `key`."""
+        body = json.dumps(key).encode()
+        return base64.urlsafe_b64encode(self._seal(body) + body).decode()
+
+    def _open(self, token: str) -> Key:
+        try:
+            sealed = base64.b64decode(token.encode("ascii"), b"-_", validate=True)
+        except (binascii.Error, UnicodeEncodeError):
+            sealed = b""
+        seal, body = sealed[:_SEAL_BYTES], sealed[_SEAL_BYTES:]
+        if seal != self._seal(body):
+            raise invalid(
+                "page_token does not belong to this request:"
+                " use the next_page_token of the answer to the same request with the same filters"
+            )
+        return tuple(json.loads(body))
+
+    def _seal(self, body: bytes) -> bytes:
+        return blake2b(self._scope + b"\0" + body, digest_size=_SEAL_BYTES).digest()

@@ -1,0 +1,134 @@
+"""RecordService: publish and consume, at any node. Translates only.
+
+Source: proto/odradek/v1/record_service.proto.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.common.slices import Steps, in_order, run
+from odradek.node.api.grpc import consume_stream
+from odradek.node.api.grpc.arguments import RECORDS_MAX, put_transaction, records_of, transaction_of
+from odradek.node.api.grpc.log_service import acks_of
+from odradek.node.api.grpc.methods import Call, Stream
+from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
+from odradek.node.gateway.named_producers import NUMBER_MAX
+from odradek.node.gateway.publish import PublishCommand, PublishError
+from odradek.node.partition.replicas import ACKS_ALL
+from odradek.node.requests.router import after
+from odradek.v1 import record_service_pb2 as pb
+
+PUBLISH_TIMEOUT_MS: Final = 30_000
+PRODUCER_NAME_BYTES_MAX: Final = 255
+MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
+"""Of a request, because gRPC copies it in one turn."""
+
+
+async def publish(call: Call, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
+    deadline = after(call.timeout_ms(PUBLISH_TIMEOUT_MS) / 1000)
+    try:
+        async with call.node.publish.in_order(request.topic, request.producer_name):
+            command = await run(_command_of(request, call.node.wall_ms()))
+            partitions, offsets = await call.node.publish.publish(call.context, command, deadline)
+    except PublishError as failure:
+        raise refused(failure.error, failure.message, topic=request.topic) from None
+    answer = pb.PublishResponse(partitions=partitions, offsets=offsets)
+    if command.transaction is not None:
+        await run(put_transaction(answer.transaction, command.transaction))
+    return answer
+
+
+async def publish_stream(call: Call, stream: Stream) -> pb.PublishStreamResponse:
+    """One request after another, in their order: what was read ahead stays with the transport."""
+    first: pb.PublishStreamRequest | None = None
+    done = 0
+    ranges: dict[int, pb.PublishedRange] = {}
+    try:
+        while (request := await stream.read()) is not None:
+            if first is None:
+                first = pb.PublishStreamRequest(
+                    topic=request.topic,
+                    producer_name=request.producer_name,
+                    sequence=request.sequence,
+                    acks=request.acks,
+                    transaction=request.transaction if request.HasField("transaction") else None,
+                )
+            elif not request.topic:
+                request.topic = first.topic
+            request.producer_name, request.acks = first.producer_name, first.acks
+            request.sequence = first.sequence + done
+            request.ClearField("transaction")
+            if first.HasField("transaction"):
+                request.transaction.CopyFrom(first.transaction)
+            if request.topic != first.topic:
+                raise invalid(
+                    f"topic {request.topic}: this stream writes to {first.topic}, the topic of its first request"
+                )
+            published = await publish(call, request)
+            if published.HasField("transaction"):
+                first.transaction.CopyFrom(published.transaction)
+            done += len(published.offsets)
+            await run(_extend(ranges, published))
+            del request  # an idle stream holds no records
+    except RefusalError as refusal:
+        refusal.metadata["records"] = str(done)
+        raise
+    if first is None:
+        raise invalid("the stream ended before its first request")
+    answer = pb.PublishStreamResponse(
+        record_count=done, transaction=first.transaction if first.HasField("transaction") else None
+    )
+
+    def add_ranges() -> Steps[None]:
+        for partition in (yield from in_order(ranges)):
+            answer.ranges.append(ranges.pop(partition))
+            yield
+
+    await run(add_ranges())
+    return answer
+
+
+consume = consume_stream.serve
+
+
+def _command_of(request: pb.PublishRequest | pb.PublishStreamRequest, now_ms: int) -> Steps[PublishCommand]:
+    """Raises RefusalError for what cannot be right."""
+    if not request.topic:
+        raise invalid("topic is empty: name the topic of the records")
+    if not request.records:
+        raise invalid("records is empty: give at least one")
+    if len(request.producer_name.encode()) > PRODUCER_NAME_BYTES_MAX:
+        raise invalid(f"producer_name is longer than {PRODUCER_NAME_BYTES_MAX} bytes")
+    if len(request.records) > RECORDS_MAX:
+        raise invalid(f"{len(request.records)} records: at most {RECORDS_MAX} in a request")
+    if not 0 <= request.sequence <= NUMBER_MAX - len(request.records):
+        raise invalid(f"sequence {request.sequence}: records are numbered from 0 to {NUMBER_MAX}")
+    records, partitions = yield from records_of(request.records, now_ms)
+    acks = acks_of(request.acks)
+    if not request.HasField("transaction"):
+        return PublishCommand(
+            request.topic, records, partitions, request.producer_name, request.sequence, acks
+        )
+    if request.producer_name or acks != ACKS_ALL:
+        raise invalid("a request with a transaction has no producer_name, and needs ACKS_ALL")
+    transaction = yield from transaction_of(request.transaction)
+    # Name and number make a repeated request the same batches, and differ from those of the next request.
+    number = transaction.producer.epoch + sum(transaction.sequences.values())
+    return PublishCommand(
+        request.topic, records, partitions, transaction.transactional_id, number, acks, transaction
+    )
+
+
+def _extend(ranges: dict[int, pb.PublishedRange], published: pb.PublishResponse) -> Steps[None]:
+    for partition, offset in zip(published.partitions, published.offsets, strict=True):
+        known = ranges.get(partition)
+        if known is None:
+            ranges[partition] = pb.PublishedRange(
+                partition=partition, first_offset=offset, last_offset=offset, record_count=1
+            )
+        else:
+            known.first_offset = min(known.first_offset, offset)
+            known.last_offset = max(known.last_offset, offset)
+            known.record_count += 1
+        yield

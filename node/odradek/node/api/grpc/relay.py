@@ -1,0 +1,133 @@
+"""The node's own TLS in front of gRPC, for a listener that requires client certificates.
+
+gRPC's TLS tries only the first trusted authority of a name (`security/tls/namesakes`), and does not say why it refuses
+a client. gRPC cannot take over a socket either, so the relay copies bytes to a Unix socket with an abstract name, which
+only Linux has. Any local user can connect to that, but only the relay's sockets are served. Each has a new name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import socket
+import ssl
+from typing import Final, NamedTuple
+from weakref import WeakSet
+
+from odradek.node.config.listeners import format_address
+from odradek.node.config.security import GRPC_LISTENER
+from odradek.node.net.own_host import EVERYWHERE
+from odradek.node.quorum.raft_relay import End
+from odradek.node.security.tls.certificates import Certificates
+from odradek.node.security.tls.transport import TlsTransport
+
+_BUFFER_BYTES: Final = 256 * 1024
+_BACKLOG: Final = 4096
+_SCHEME: Final = "unix-abstract:"
+
+
+class Caller(NamedTuple):
+    peer: str
+    """Its address, as gRPC would write it."""
+    certificate: bytes | None
+
+
+class TlsRelay:
+    """Use: `bind`, let gRPC listen on `address`, `start`, `stop_accepting`, `close`."""
+
+    def __init__(self, certificates: Certificates) -> None:
+        self._certificates = certificates
+        self._name = _new_name()
+        self.address = _SCHEME + self._name
+        self.callers: dict[str, Caller] = {}
+        """By the address that gRPC sees."""
+        self._buffer = memoryview(bytearray(_BUFFER_BYTES))
+        self._sockets: list[socket.socket] = []
+        self._servers: list[asyncio.Server] = []
+        self._connecting: set[asyncio.Task[None]] = set()
+        self._open: WeakSet[TlsTransport] = WeakSet()
+
+    def bind(self, host: str, port: int, stall_ms: int) -> int:
+        """Returns the port. Like gRPC, it needs only one of the host's addresses. Raises OSError.
+
+        The kernel ends a connection whose client takes no bytes for `stall_ms`, as it does for gRPC's own sockets.
+        """
+        is_dual = host in EVERYWHERE and socket.has_dualstack_ipv6()
+        found = socket.getaddrinfo("::" if is_dual else host or "0.0.0.0", port, type=socket.SOCK_STREAM)
+        for family, address in dict.fromkeys((one[0], one[4]) for one in found):
+            try:
+                at = address[0], port, *address[2:]
+                self._sockets.append(socket.create_server(at, family=family, dualstack_ipv6=is_dual))
+                port = self._sockets[-1].getsockname()[1]
+            except OSError as error:
+                failure = error
+        if not self._sockets:
+            raise failure
+        for one in self._sockets:  # the accepted sockets inherit both
+            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, stall_ms)
+            one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return port
+
+    async def start(self) -> None:
+        while self._sockets:
+            serving = asyncio.get_running_loop().create_server(
+                self._accept, sock=self._sockets.pop(), backlog=_BACKLOG
+            )
+            self._servers.append(await serving)
+
+    def stop_accepting(self) -> None:
+        for one in self._sockets + self._servers:
+            one.close()
+
+    def close(self) -> None:
+        for transport in list(self._open):
+            if hasattr(transport.get_protocol(), "transport"):  # it is connected
+                transport.abort()
+
+    def _accept(self) -> asyncio.BaseProtocol:
+        tls, outer = (
+            self._certificates.of(GRPC_LISTENER),
+            End(self._buffer, lambda end: end.transport.pause_reading()),
+        )
+
+        def address() -> str:
+            host, port, *_ = outer.transport.get_extra_info("peername") or ("", 0)
+            return format_address(host.removeprefix("::ffff:"), port)
+
+        def on_handshake(certificate: bytes | None) -> None:
+            if certificate is None and tls.client_auth == "requested" and not tls.uses_sasl:
+                raise ValueError("it has sent no certificate, and for gRPC requested counts as required")
+            peer = ("ipv6:" if address().startswith("[") else "ipv4:") + address()
+            task = asyncio.create_task(self._connect(outer, Caller(peer, certificate)))
+            self._connecting.add(task)
+            task.add_done_callback(self._connecting.discard)
+
+        def on_failure(reason: str) -> None:
+            self._certificates.on_failed_handshake(GRPC_LISTENER, address(), reason)
+
+        transport = TlsTransport(tls, None, outer, on_handshake, on_failure)
+        # In TLS 1.3 the refusal of a certificate comes after the client's handshake. gRPC's clients report that alert
+        # as corrupted data, which earlier Python clients retry. gRPC's own server sends none either.
+        transport.sends_alerts = tls.server_context.maximum_version < ssl.TLSVersion.TLSv1_3
+        self._open.add(transport)
+        return transport
+
+    async def _connect(self, outer: End, caller: Caller) -> None:
+        inner, name = End(self._buffer), _new_name()
+        inner.on_lost = lambda: self.callers.pop(_SCHEME + name, None)
+        try:
+            with socket.socket(socket.AF_UNIX) as own:
+                own.setblocking(False)
+                own.bind("\0" + name)
+                own.connect("\0" + self._name)  # it succeeds or fails at once
+                await asyncio.get_running_loop().create_unix_connection(lambda: inner, sock=own.dup())
+        except OSError:
+            outer.transport.abort()
+            return
+        if not inner.transport.is_closing():
+            self.callers[_SCHEME + name] = caller
+        outer.join(inner)
+
+
+def _new_name() -> str:
+    return f"odradek-{secrets.token_hex(16)}"

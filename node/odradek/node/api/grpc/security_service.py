@@ -1,0 +1,209 @@
+"""SecurityService: users, ACLs and quotas. Translates only.
+
+Source: proto/odradek/v1/security_service.proto.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import Any, Final
+
+from odradek.common.slices import run
+from odradek.node.api.grpc.arguments import chosen, required, short_id, some
+from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.paging import Paging
+from odradek.node.api.grpc.refusal import check, invalid, refused
+from odradek.node.security.authentication.scram import ITERATIONS_MIN, MECHANISMS
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.acls import CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest
+from odradek.proto.kafka.messages.quotas import AlterClientQuotasRequest, DescribeClientQuotasRequest
+from odradek.proto.kafka.messages.scram import (
+    AlterUserScramCredentialsRequest,
+    DescribeUserScramCredentialsRequest,
+)
+from odradek.v1 import security_service_pb2 as pb
+
+MESSAGE_BYTES_MAX: Final = 256 * 1024
+"""So the lists of a request are short enough for one turn of the event loop."""
+_SALT_BYTES: Final = 24
+_ANY, _LITERAL, _PREFIXED = 1, 3, 4
+_DENY, _ALLOW = 2, 3
+_RESOURCE_TYPES: Final = {name: number for name, number in pb.AclResourceType.items() if number}
+_OPERATIONS: Final = {name: number for name, number in pb.AclOperation.items() if number}
+
+
+async def list_users(call: Call, request: pb.ListUsersRequest) -> pb.ListUsersResponse:
+    paging = Paging("users", [], request.page_size, request.page_token)
+    response = await call.ask_here(DescribeUserScramCredentialsRequest(users=None))
+    check(response.error_code, response.error_message)
+    page, token = await run(paging.take(response.results, lambda one: (one.user,)))
+    names = {mechanism.number: name for name, mechanism in MECHANISMS.items()}
+    users = [
+        pb.User(name=one.user, mechanisms=sorted(names[info.mechanism] for info in one.credential_infos))
+        for one in page
+    ]
+    return pb.ListUsersResponse(users=users, next_page_token=token)
+
+
+async def set_user(call: Call, request: pb.SetUserRequest) -> pb.SetUserResponse:
+    name = short_id(required(request.name, "name"), "name")
+    if not request.password:
+        raise invalid("password is empty")
+    for mechanism in MECHANISMS.values():  # a request may change a user only once
+        salt = os.urandom(_SALT_BYTES)
+        upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion(
+            name=name,
+            mechanism=mechanism.number,
+            iterations=ITERATIONS_MIN,
+            salt=salt,
+            salted_password=await asyncio.to_thread(
+                mechanism.stretch, request.password, salt, ITERATIONS_MIN
+            ),
+        )
+        (result,) = (await call.ask(AlterUserScramCredentialsRequest(upsertions=[upsertion]))).results
+        check(result.error_code, result.error_message, name=name)
+    return pb.SetUserResponse()
+
+
+async def delete_user(call: Call, request: pb.DeleteUserRequest) -> pb.DeleteUserResponse:
+    name, has_existed = short_id(required(request.name, "name"), "name"), False
+    for mechanism in MECHANISMS.values():
+        asked = AlterUserScramCredentialsRequest()
+        asked.deletions = [asked.ScramCredentialDeletion(name=name, mechanism=mechanism.number)]
+        (result,) = (await call.ask(asked)).results
+        if result.error_code != ErrorCode.RESOURCE_NOT_FOUND:
+            check(result.error_code, result.error_message, name=name)
+            has_existed = True
+    if not has_existed:
+        raise refused(ErrorCode.RESOURCE_NOT_FOUND, f"there is no user {name}", name=name)
+    return pb.DeleteUserResponse()
+
+
+async def list_acls(call: Call, request: pb.ListAclsRequest) -> pb.ListAclsResponse:
+    paging = Paging("acls", [request.principal], request.page_size, request.page_token)
+    asked = DescribeAclsRequest(
+        resource_type_filter=_ANY,
+        resource_name_filter=None,
+        pattern_type_filter=_ANY,
+        principal_filter=short_id(request.principal, "principal") or None,
+        host_filter=None,
+        operation=_ANY,
+        permission_type=_ANY,
+    )
+    response = await call.ask_here(asked)
+    check(response.error_code, response.error_message)
+    acls = (_acl(resource, entry) for resource in response.resources for entry in resource.acls)
+    page, token = await run(paging.take(acls, _key))
+    return pb.ListAclsResponse(acls=page, next_page_token=token)
+
+
+async def create_acls(call: Call, request: pb.CreateAclsRequest) -> pb.CreateAclsResponse:
+    some(request.acls, "acls")
+    creations = [
+        CreateAclsRequest.AclCreation(
+            resource_type=acl.resource_type,
+            resource_name=acl.resource_name,
+            resource_pattern_type=_PREFIXED if acl.prefixed else _LITERAL,
+            principal=acl.principal,
+            host=acl.host or "*",
+            operation=acl.operation,
+            permission_type=_DENY if acl.deny else _ALLOW,
+        )
+        for acl in map(_checked, request.acls)
+    ]
+    for result in (await call.ask(CreateAclsRequest(creations=creations))).results:
+        check(result.error_code, result.error_message)
+    return pb.CreateAclsResponse()
+
+
+async def delete_acls(call: Call, request: pb.DeleteAclsRequest) -> pb.DeleteAclsResponse:
+    some(request.acls, "acls")
+    filters = [
+        DeleteAclsRequest.DeleteAclsFilter(
+            resource_type_filter=acl.resource_type,
+            resource_name_filter=acl.resource_name,
+            pattern_type_filter=_PREFIXED if acl.prefixed else _LITERAL,
+            principal_filter=acl.principal,
+            host_filter=acl.host or "*",
+            operation=acl.operation,
+            permission_type=_DENY if acl.deny else _ALLOW,
+        )
+        for acl in map(_checked, request.acls)
+    ]
+    answer = pb.DeleteAclsResponse()
+    for result in (await call.ask(DeleteAclsRequest(filters=filters))).filter_results:
+        check(result.error_code, result.error_message)
+        answer.deleted.extend(_acl(one, one) for one in result.matching_acls)
+    return answer
+
+
+def _checked(acl: pb.Acl) -> pb.Acl:
+    chosen(acl.resource_type, _RESOURCE_TYPES, "resource_type")
+    chosen(acl.operation, _OPERATIONS, "operation")
+    for field in "principal", "resource_name":
+        short_id(required(getattr(acl, field), field), field)
+    short_id(acl.host, "host")
+    return acl
+
+
+def _acl(resource: Any, entry: Any) -> pb.Acl:
+    return pb.Acl(
+        principal=entry.principal,
+        operation=entry.operation,
+        resource_type=resource.resource_type,
+        resource_name=resource.resource_name,
+        prefixed=resource.pattern_type == _PREFIXED,
+        deny=entry.permission_type == _DENY,
+        host=entry.host,
+    )
+
+
+def _key(acl: pb.Acl) -> tuple[str | int, ...]:
+    return (
+        acl.principal,
+        acl.resource_type,
+        acl.resource_name,
+        acl.prefixed,
+        acl.operation,
+        acl.deny,
+        acl.host,
+    )
+
+
+async def list_quotas(call: Call, request: pb.ListQuotasRequest) -> pb.ListQuotasResponse:
+    paging = Paging("quotas", [], request.page_size, request.page_token)
+    response = await call.ask_here(DescribeClientQuotasRequest())
+    check(response.error_code, response.error_message)
+    page, token = await run(paging.take(response.entries, lambda one: (str(sorted(_names(one).items())),)))
+    quotas = [
+        pb.Quota(
+            entity=pb.QuotaEntity(**_names(one)), values={value.key: value.value for value in one.values}
+        )
+        for one in page
+    ]
+    return pb.ListQuotasResponse(quotas=quotas, next_page_token=token)
+
+
+def _names(entry: Any) -> dict[str, str]:
+    return {part.entity_type.replace("-", "_"): part.entity_name or "" for part in entry.entity}
+
+
+async def update_quotas(call: Call, request: pb.UpdateQuotasRequest) -> pb.UpdateQuotasResponse:
+    asked = AlterClientQuotasRequest()
+    entity = [
+        asked.EntityData(
+            entity_type=field.name.replace("_", "-"), entity_name=short_id(name, field.name) or None
+        )
+        for field, name in request.entity.ListFields()
+    ]
+    changes = [
+        asked.OpData(key=short_id(key, "values"), value=value) for key, value in request.values.items()
+    ]
+    changes += [asked.OpData(key=short_id(key, "delete_names"), remove=True) for key in request.delete_names]
+    some(entity, "entity")
+    some(changes, "values")
+    asked.entries = [asked.EntryData(entity=entity, ops=changes)]
+    (result,) = (await call.ask(asked)).entries
+    check(result.error_code, result.error_message)
+    return pb.UpdateQuotasResponse()

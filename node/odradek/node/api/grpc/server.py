@@ -1,0 +1,337 @@
+"""The gRPC server of a node: listens, turns calls into those of the servicers, and refusals into statuses.
+
+Decides nothing about what is asked. Besides the services of `odradek.v1` it offers reflection and `grpc.health.v1`
+(per service, and "" for the node). Invariants: a servicer's bug costs its call (INTERNAL), not the node; when the
+server stops, calls that wait end with UNAVAILABLE before their connections are closed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import grpc
+import grpc.aio
+from grpc_health.v1 import health, health_pb2
+
+from odradek.common.slices import run
+from odradek.node.api.grpc.large_messages import encode, long_lists
+from odradek.node.api.grpc.methods import Call, Method, Servicer, Shape
+from odradek.node.api.grpc.refusal import DETAILS_KEY, RefusalError, details, invalid, refused
+from odradek.node.api.grpc.security import GrpcSecurity
+from odradek.node.api.grpc.standard_services import standard_servicers
+from odradek.node.api.grpc.throttle import Throttle
+from odradek.node.api.grpc.transfers import Transfers
+from odradek.node.cluster.addresses import GRPC_LISTENER
+from odradek.node.config.listeners import format_address
+from odradek.node.node import Services
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.memory_limit import Claim
+from odradek.proto.kafka.errors import ErrorCode
+
+CLIENT_ID_KEY: Final = "client-id"
+FORWARDED_KEY: Final = "odradek-forwarded"
+STOP_GRACE_S: Final = 1.0
+KEEPALIVE_MS: Final = 10_000
+"""A connection whose other side is silent for so long is asked whether it still is there, and closed after as long
+again."""
+CALLS_MAX: Final = 50_000
+"""At once, streams included; more are refused with RESOURCE_EXHAUSTED."""
+LATE_REQUEST_S = 1.0
+"""A client can begin a call and keep its request back. After so long, the login is checked again."""
+_FAULT: Final = "a fault in the node ended this call; the log of the node has the details"
+
+T = TypeVar("T")
+
+log = logging.getLogger(__name__)
+
+
+class GrpcServer:
+    """Use: `bind`, then `start` when the node can serve, then `stop`."""
+
+    def __init__(
+        self, node: Services, servicers: Sequence[Servicer], own_address: Callable[[], tuple[str, int]]
+    ) -> None:
+        """`own_address`: the advertised address, which may depend on the port that `bind` finds."""
+        self._node = node
+        self._servicers = servicers
+        self._own_address = own_address
+        self._server: grpc.aio.Server | None = None
+        self._health = health.aio.HealthServicer()
+        self._is_stopping = False
+        self._calls: set[asyncio.Task[Any]] = set()
+        self.host = ""
+        self.port = 0
+
+    @property
+    def address(self) -> str:
+        return format_address(self.host, self.port)
+
+    def bind(self, host: str, port: int) -> None:
+        """Take the port. The server answers after `start`. Raises OSError or ConfigError."""
+        self._security = GrpcSecurity(self._node)
+        logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
+        server = grpc.aio.server(options=self._options(), maximum_concurrent_rpcs=CALLS_MAX)
+        check = grpc.stream_unary_rpc_method_handler(
+            self._check_health,
+            health_pb2.HealthCheckRequest.FromString,
+            health_pb2.HealthCheckResponse.SerializeToString,
+        )
+        served = [grpc.method_handlers_generic_handler(health.SERVICE_NAME, {"Check": check})]
+        names = [servicer.service for servicer in self._servicers]
+        for service, methods in (*self._servicers, *standard_servicers(self._health, names)):
+            handlers = {method.name: self._handler(service, method) for method in methods}
+            served.append(grpc.method_handlers_generic_handler(service, handlers))
+        server.add_generic_rpc_handlers(served)
+        address, credentials = format_address(host or "::", port), self._security.credentials
+        try:
+            if relay := self._security.relay:
+                server.add_insecure_port(relay.address)
+                bound = relay.bind(host, port, KEEPALIVE_MS)
+            elif credentials is None:
+                bound = server.add_insecure_port(address)
+            else:
+                bound = server.add_secure_port(address, credentials)
+        except RuntimeError:
+            bound = 0
+        if bound == 0:
+            raise OSError("the address is in use, or is not one of this machine")
+        self._server, self.host, self.port = server, host, bound
+        self._transfers = Transfers(self._node.memory, bound)
+
+    async def start(self) -> None:
+        assert self._server is not None, "bind comes first"
+        await self._server.start()
+        if self._security.relay:
+            await self._security.relay.start()
+        for name in ("", *(servicer.service for servicer in self._servicers)):
+            await self._health.set(name, health_pb2.HealthCheckResponse.SERVING)
+
+    async def stop(self) -> None:
+        """Let calls end, then close every connection and the port."""
+        server, self._server = self._server, None
+        if server is None:
+            return
+        if self._security.relay:
+            self._security.relay.stop_accepting()
+        await self._health.enter_graceful_shutdown()
+        ending = asyncio.get_running_loop().create_task(server.stop(2 * STOP_GRACE_S))
+        await asyncio.wait((ending,), timeout=STOP_GRACE_S)
+        self._is_stopping = True
+        for call in self._calls:  # those that wait for something that may be long in coming
+            call.cancel()
+        if self._security.relay:  # gRPC waits for ever to write to a client that does not read
+            await asyncio.wait((ending,), timeout=STOP_GRACE_S)
+            self._security.relay.close()
+        await ending
+
+    # -- calls
+
+    def _handler(self, service: str, method: Method) -> Any:
+        """gRPC reads the request of a unary handler before it calls it. As a stream, the request stays with the
+        client until the login and the quotas allow it."""
+        is_stream = method.shape is Shape.BIDIRECTIONAL
+        make = grpc.stream_stream_rpc_method_handler if is_stream else grpc.stream_unary_rpc_method_handler
+        return make(partial(self._serve, service, method))
+
+    async def _check_health(self, _requests: Any, context: Any) -> Any:
+        """Needs no login. Where strangers are not served, their request is not read: they get the node's status."""
+        relay = self._security.relay
+        is_guarded = self._security.needs_login or (relay is not None and context.peer() not in relay.callers)
+        request = grpc.aio.EOF if is_guarded else await context.read()
+        return await self._health.Check(request or health_pb2.HealthCheckRequest(), context)
+
+    async def _serve(self, service: str, method: Method, _requests: Any, context: Any) -> Any:
+        """The boundary of a call: its response, or a status."""
+        task = asyncio.current_task()
+        assert task is not None
+        self._calls.add(task)
+        call = None
+        try:
+            call = await self._call(context)
+            return await _Stream(self._transfers, self._security, method, call, context).serve()
+        except RefusalError as refusal:
+            await _abort(task, context, refusal)
+        except asyncio.CancelledError:
+            if not self._is_stopping:
+                raise  # the client has cancelled, or is gone
+            await _abort(task, context, refused(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
+        except Exception as error:
+            if isinstance(error, grpc.aio.InternalError) or context.cancelled() or context.done():
+                return None  # gRPC's way of saying that the client is gone
+            log.exception("/%s/%s failed", service, method.name)
+            await _abort(task, context, refused(ErrorCode.UNKNOWN_SERVER_ERROR, _FAULT))
+        finally:
+            self._calls.discard(task)
+            if call is not None and call.claim.size:  # gRPC sends the response later in this task
+                task.add_done_callback(lambda _: call.claim.release())
+            elif call is not None:
+                call.claim.release()
+
+    async def _call(self, context: Any) -> Call:
+        metadata = dict(context.invocation_metadata() or ())
+        peer = self._security.peer(context)
+        client_host = _host_of(peer)
+        login = await self._security.identify(context, metadata, client_host)
+        host, port = self._own_address()
+        client = RequestContext(
+            client_id=metadata.get(CLIENT_ID_KEY),
+            principal=login.principal,
+            listener=GRPC_LISTENER,
+            local_host=host,
+            local_port=port,
+            connection_id=peer,
+            client_host=client_host,
+            is_token_login=login.is_token,
+        )
+        remaining_s = context.time_remaining()
+        deadline_s = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
+        return Call(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata)
+
+    def _options(self) -> list[tuple[str, Any]]:
+        return [
+            ("grpc.max_send_message_length", -1),
+            ("grpc.max_receive_message_length", self._node.config.socket_request_max_bytes),
+            ("grpc.http2.max_frame_size", 4 << 20),
+            ("grpc.keepalive_time_ms", KEEPALIVE_MS),
+            ("grpc.keepalive_timeout_ms", KEEPALIVE_MS),
+            ("grpc.http2.ping_timeout_ms", KEEPALIVE_MS),
+            ("grpc.http2.max_pings_without_data", 0),
+            # Clients may ask as often as they like; they are not to be punished for it.
+            ("grpc.http2.max_ping_strikes", 0),
+            ("grpc.so_reuseport", 0),  # two nodes must not share a port unnoticed
+        ]
+
+
+class _Stream:
+    """`Stream` over a gRPC context. It ends with its login."""
+
+    def __init__(
+        self, transfers: Transfers, security: GrpcSecurity, method: Method, call: Call, context: Any
+    ) -> None:
+        self._transfers = transfers
+        self._security = security
+        self._method = method
+        self._call = call
+        self._context = context
+        self._throttle = Throttle(call, method.name)
+        self._began_s = call.now_s()
+        self._refusal: RefusalError | None = None
+        self._interruptible: asyncio.Timeout | None = None
+
+    async def serve(self) -> bytes | None:
+        """The response. None if the method has written its responses."""
+        if self._method.shape is Shape.UNARY or not self._security.needs_login:
+            return await self._serve()
+        watching = asyncio.get_running_loop().create_task(self._watch_login())
+        try:
+            if self._method.shape is Shape.BIDIRECTIONAL:
+                return await self._unless_refused(self._serve)
+            return await self._serve()
+        finally:
+            watching.cancel()
+
+    async def _watch_login(self) -> None:
+        try:
+            self._refusal = await self._security.until_refused(self._context)
+        except Exception:  # the boundary of this task: a stream must not go on unchecked
+            log.exception("the login of a %s stream cannot be checked", self._method.name)
+            self._refusal = refused(ErrorCode.UNKNOWN_SERVER_ERROR, _FAULT)
+        if self._interruptible is not None:
+            self._interruptible.reschedule(0)
+
+    async def _unless_refused(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Cancels the work and raises RefusalError when the login ends."""
+        try:
+            if self._refusal is None:
+                async with asyncio.timeout(None) as self._interruptible:
+                    return await work()
+        except TimeoutError:
+            if self._refusal is None:
+                raise
+        finally:
+            self._interruptible = None
+        raise self._refusal
+
+    async def _serve(self) -> bytes | None:
+        await self._throttle.begin()
+        return await self._throttle.timed(self._respond())
+
+    async def _sole_request(self) -> Any:
+        request = await self._read()
+        if request is None:
+            raise invalid("the call ended before its request")
+        if self._security.needs_login and self._call.now_s() - self._began_s > LATE_REQUEST_S:
+            metadata = dict(self._context.invocation_metadata())
+            await self._security.identify(self._context, metadata, self._call.context.client_host)
+        return request
+
+    async def _respond(self) -> bytes | None:
+        given = await self._sole_request() if self._method.shape is Shape.UNARY else self
+        response = await self._method.call(self._call, given)
+        if response is None:
+            return None
+        if type(response) is not bytes:
+            response = await run(encode(response)) if long_lists(response) else response.SerializeToString()
+        data: bytes = response
+        self._transfers.hold(self._call, data, self._call.claim)
+        self._throttle.on_response(len(data))
+        return data
+
+    async def read(self) -> Any | None:
+        # PublishStream is refused between two requests, so that it can say how many records it has written.
+        is_between = self._method.shape is Shape.CLIENT_STREAM
+        return await (self._unless_refused(self._read) if is_between else self._read())
+
+    async def _read(self) -> Any | None:
+        self._call.claim.release()
+        await self._throttle.before_request()
+        data = await self._context.read()
+        if data is grpc.aio.EOF:
+            return None
+        request = await self._transfers.receive(self._method, data, self._call.claim)
+        await self._throttle.on_request(request, len(data))
+        return request
+
+    async def write(self, response: Any) -> None:
+        claim = Claim(self._call.node.memory)
+        try:
+            response = response.SerializeToString()  # which frees the message
+            self._transfers.hold(self._call, response, claim)
+            self._throttle.on_response(len(response))
+            await self._context.write(response)
+        finally:
+            claim.release()
+
+
+async def _abort(task: asyncio.Task[Any], context: Any, refusal: RefusalError) -> None:
+    try:
+        await context.abort(refusal.status, refusal.message, ((DETAILS_KEY, details(refusal)),))
+    except grpc.aio.InternalError as error:
+        log.debug("the client disconnected before the node could send %s: %s", refusal.reason, error)
+    except grpc.aio.AbortError as error:
+        task.add_done_callback(partial(_drop_tracebacks, error))
+        raise
+
+
+def _drop_tracebacks(error: BaseException | None, _task: object) -> None:
+    """gRPC's context and a consumer keep their errors. With the frames, that is a cycle which holds the request."""
+    while error is not None:
+        error.__traceback__, error.__context__, error = None, None, error.__context__
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """gRPC logs a traceback for each client that disconnects while its response is sent."""
+    return not (record.exc_info and isinstance(record.exc_info[1], grpc.aio.InternalError))
+
+
+def _host_of(peer: str) -> str:
+    """The address in gRPC's way of writing one: "ipv4:127.0.0.1:5000", "ipv6:%5B::1%5D:5000", "unix:..."."""
+    kind, _, rest = peer.partition(":")
+    if kind not in ("ipv4", "ipv6"):
+        return ""
+    host = rest.rpartition(":")[0]
+    return host.replace("%5B", "").replace("%5D", "").strip("[]")

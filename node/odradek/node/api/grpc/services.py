@@ -1,0 +1,44 @@
+"""The services of the gRPC API. Each rpc of a .proto file is the function of its name in the module of that file."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from types import ModuleType
+
+from odradek.node.api.grpc import (
+    cluster_service,
+    config_service,
+    group_service,
+    large_messages,
+    log_service,
+    record_service,
+    security_service,
+    topic_service,
+    transaction_service,
+)
+from odradek.node.api.grpc.log_messages import decode_produce
+from odradek.node.api.grpc.methods import Method, Servicer, Shape
+
+
+def servicers() -> list[Servicer]:
+    return [
+        _servicer(record_service, record_service.MESSAGE_BYTES_MAX),
+        _servicer(security_service, security_service.MESSAGE_BYTES_MAX),
+        *map(
+            _servicer,
+            (log_service, transaction_service, topic_service, config_service, group_service, cluster_service),
+        ),
+    ]
+
+
+def _servicer(module: ModuleType, bytes_max: int | None = None) -> Servicer:
+    (service,) = module.pb.DESCRIPTOR.services_by_name.values()
+    methods = []
+    for rpc in service.methods:
+        function = getattr(module, re.sub(r"\B(?=[A-Z])", "_", rpc.name).lower())
+        request = getattr(module.pb, rpc.input_type.name)
+        parse = decode_produce if function is log_service.produce else partial(large_messages.parse, request)
+        shape = Shape((rpc.client_streaming, rpc.server_streaming))
+        methods.append(Method(rpc.name, function, shape, parse, bytes_max))
+    return Servicer(service.full_name, methods)

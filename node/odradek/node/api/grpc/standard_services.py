@@ -1,0 +1,43 @@
+"""The streams of gRPC's health and reflection services, as methods of this node. So they need a login like others."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Any, Final
+
+from grpc_health.v1 import health, health_pb2
+from grpc_reflection.v1alpha import reflection, reflection_pb2
+
+from odradek.node.api.grpc.methods import Call, Method, Servicer, Shape, Stream
+
+REQUEST_BYTES_MAX: Final = 64 * 1024
+
+
+def standard_servicers(statuses: Any, services: Sequence[str]) -> list[Servicer]:
+    """`statuses` is gRPC's health servicer. `services` are the names of the node's own."""
+    mirror = reflection.aio.ReflectionServicer([*services, health.SERVICE_NAME, reflection.SERVICE_NAME])
+
+    async def watch(call: Call, stream: Stream) -> None:
+        await statuses.Watch(await stream.read() or health_pb2.HealthCheckRequest(), stream)
+
+    async def reflect(call: Call, stream: Stream) -> None:
+        async for response in mirror.ServerReflectionInfo(_requests(stream), None):
+            await stream.write(response)
+
+    return [
+        Servicer(service, [Method(name, call, Shape.BIDIRECTIONAL, request.FromString, REQUEST_BYTES_MAX)])
+        for service, name, call, request in (
+            (health.SERVICE_NAME, "Watch", watch, health_pb2.HealthCheckRequest),
+            (
+                reflection.SERVICE_NAME,
+                "ServerReflectionInfo",
+                reflect,
+                reflection_pb2.ServerReflectionRequest,
+            ),
+        )
+    ]
+
+
+async def _requests(stream: Stream) -> AsyncIterator[Any]:
+    while (request := await stream.read()) is not None:
+        yield request

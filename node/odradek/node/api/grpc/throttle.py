@@ -1,0 +1,115 @@
+"""Holds gRPC calls to the quotas of their client.
+
+A call is charged when its work is done. As on a Kafka connection, the node then does not read the client's next
+request until the throttle time is over. A Consume stream gets no records meanwhile.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import types
+from collections.abc import Awaitable, Generator
+from time import perf_counter
+from typing import Any, Final, TypeVar
+
+from grpc import StatusCode
+
+from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.refusal import RefusalError
+from odradek.node.quotas.buckets import Quota
+from odradek.proto.kafka.errors import ErrorCode
+
+_BYTES: Final = {
+    "Produce": Quota.PRODUCE,
+    "Publish": Quota.PRODUCE,
+    "PublishStream": Quota.PRODUCE,
+    "Fetch": Quota.FETCH,
+    "Consume": Quota.FETCH,
+}
+"""By method."""
+_CHARGE_EVERY_S: Final = 0.01
+_PAUSE_S_MAX: Final = 1.0
+"""A quota may be raised while a call waits."""
+
+T = TypeVar("T")
+
+
+class Throttle:
+    """Of one call. The methods that wait raise RefusalError if the wait would outlast the client's deadline."""
+
+    def __init__(self, call: Call, method: str) -> None:
+        self._call = call
+        self._quotas = call.node.quotas
+        self._client = call.context
+        self._bytes = _BYTES.get(method)
+        self._is_holding_back = False
+
+    async def begin(self) -> None:
+        if self._bytes is Quota.FETCH:
+            await self._wait_for(Quota.FETCH)
+
+    async def before_request(self) -> None:
+        """Acknowledgements in a Consume stream do not wait for the fetch quota."""
+        await self._wait_for(Quota.REQUEST)
+        if self._bytes is Quota.PRODUCE:
+            await self._wait_for(Quota.PRODUCE)
+
+    async def on_request(self, request: Any, size: int) -> None:
+        if self._bytes is Quota.PRODUCE:
+            self._quotas.charge(self._client, Quota.PRODUCE, size)
+        elif hasattr(request, "transact") and request.HasField("transact"):
+            await self._wait_for(Quota.PRODUCE)
+            self._quotas.charge(self._client, Quota.PRODUCE, size)
+
+    def on_response(self, size: int) -> None:
+        if self._bytes is Quota.FETCH:
+            self._quotas.charge(self._client, Quota.FETCH, size)
+            if self._quotas.is_used and not self._is_holding_back:
+                self._hold_back()
+
+    def _hold_back(self) -> None:
+        if (on_throttle := self._call.on_throttle) is None:
+            return
+        delay_ms = max(self._quotas.delay_ms(self._client, one) for one in (Quota.FETCH, Quota.REQUEST))
+        self._is_holding_back = delay_ms > 0
+        on_throttle(self._is_holding_back)
+        if delay_ms:
+            asyncio.get_running_loop().call_later(min(delay_ms / 1000, _PAUSE_S_MAX), self._hold_back)
+
+    def timed(self, work: Awaitable[T]) -> Awaitable[T]:
+        """Charges the time that `work` runs, without the time that it waits."""
+        return self._timed(work) if self._quotas.is_used else work
+
+    @types.coroutine
+    def _timed(self, work: Awaitable[Any]) -> Generator[Any, Any, Any]:
+        steps, error, busy_s = work.__await__(), None, 0.0
+        try:
+            while True:
+                began_s = perf_counter()
+                try:
+                    awaited = steps.send(None) if error is None else steps.throw(error)
+                except StopIteration as end:
+                    return end.value
+                finally:
+                    error, busy_s = None, busy_s + perf_counter() - began_s
+                if busy_s >= _CHARGE_EVERY_S:
+                    self._quotas.charge(self._client, Quota.REQUEST, busy_s)
+                    busy_s = 0.0
+                try:
+                    yield awaited
+                except BaseException as thrown:
+                    error = thrown
+        finally:
+            self._quotas.charge(self._client, Quota.REQUEST, busy_s)
+
+    async def _wait_for(self, quota: Quota) -> None:
+        call = self._call
+        while self._quotas.is_used and (delay_ms := self._quotas.delay_ms(self._client, quota)):
+            if call.deadline_s is not None and call.now_s() + delay_ms / 1000 >= call.give_up_s:
+                message = f"the client is over its quota {quota.value} for the next {delay_ms} ms"
+                reason = ErrorCode.THROTTLING_QUOTA_EXCEEDED.name
+                raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, reason, message, retry_delay_ms=delay_ms)
+            pause_s = min(delay_ms / 1000, _PAUSE_S_MAX)
+            await asyncio.sleep(pause_s)
+            if call.deadline_s is None:
+                call.give_up_s += pause_s

@@ -1,0 +1,124 @@
+"""Counts the messages of gRPC calls in the node's memory limit, and closes the connections of stalled readers.
+
+gRPC hands over a request only when it is whole, and Python cannot set a resource quota. So a request counts from
+then on. It waits for room before it is parsed, and is refused if too many wait.
+
+gRPC keeps a response until the client takes it, even if the server cancels or aborts the call. Only the end of the
+connection frees it. gRPC has no function for that, so this module shuts the socket down.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import socket
+import stat
+from contextlib import suppress
+from types import GeneratorType
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+from grpc import StatusCode
+
+from odradek.common.slices import Steps, finish, run, spawn
+from odradek.node.api.grpc.methods import RESPONSE_COPIES, Call, Method
+from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
+from odradek.node.net.tcp_progress import is_sending
+from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.proto.kafka.errors import ErrorCode
+
+REQUEST_COPIES: Final = 4
+"""Of a Publish request: its bytes, the message, the records and the batches."""
+SHORT_BYTES: Final = 1024
+"""Such a request is parsed without the cost of slices."""
+WAITING_PART: Final = 0.25
+"""The part of the limit that requests may take while they wait for room."""
+
+log = logging.getLogger(__name__)
+
+
+class Transfers:
+    """Of the server that listens on `port`."""
+
+    def __init__(self, memory: MemoryLimit, port: int) -> None:
+        self._memory = memory
+        self._port = port
+        self._waiting_bytes = 0
+        self._stalled: set[tuple[str, int]] = set()
+
+    async def receive(self, method: Method, data: bytes, claim: Claim) -> Any:
+        """The request. Raises RefusalError."""
+        if method.bytes_max is not None and len(data) > method.bytes_max:
+            message = f"the message has {len(data)} bytes; {method.name} takes at most {method.bytes_max}"
+            raise RefusalError(StatusCode.RESOURCE_EXHAUSTED, ErrorCode.MESSAGE_TOO_LARGE.name, message)
+        if len(data) > SMALL_BYTES:
+            await self._reserve(method, len(data), claim)
+        parsing = _parse(method, data)
+        return finish(parsing) if len(data) <= SHORT_BYTES else await run(parsing)
+
+    async def _reserve(self, method: Method, size: int, claim: Claim) -> None:
+        has_room = asyncio.Event()
+        if claim.reserve(REQUEST_COPIES * size, f"gRPC {method.name}", has_room.set):
+            return
+        if self._waiting_bytes + size > WAITING_PART * self._memory.limit_bytes:
+            message = "this node has no memory for the request at the moment: send it again"
+            raise refused(ErrorCode.THROTTLING_QUOTA_EXCEEDED, message)
+        claim.hold(size)
+        self._waiting_bytes += size
+        try:
+            await has_room.wait()
+        finally:
+            self._waiting_bytes -= size
+
+    def hold(self, call: Call, data: bytes, claim: Claim) -> None:
+        """Count a response. The caller releases `claim` when gRPC has sent the bytes."""
+        size, client = max(RESPONSE_COPIES * len(data), claim.size), call.context
+        if size > SMALL_BYTES:
+            claim.hold(size)
+            claim.watch(
+                lambda: self._on_stall(client.client_host, int(client.connection_id.rpartition(":")[2]))
+            )
+
+    def _on_stall(self, host: str, port: int) -> None:
+        if not self._stalled:  # one search for all that stall together
+            asyncio.get_running_loop().call_soon(spawn, self._close_stalled())
+        self._stalled.add((_plain(host), port))
+
+    def _close_stalled(self) -> Steps[None]:
+        stalled, self._stalled = self._stalled, set()
+        closed = 0
+        with suppress(OSError), os.scandir("/dev/fd") as descriptors:
+            for entry in descriptors:
+                with suppress(OSError):  # it was closed meanwhile, or has no peer
+                    closed += self._close_if_among(int(entry.name), stalled)
+                yield
+        if closed:
+            self._memory.stalls += closed
+            text = "memory is short: closed %d gRPC connections whose clients have not read for %s"
+            log.warning(text, closed, "odradek.connections.max.stall.ms")
+
+    def _close_if_among(self, descriptor: int, peers: set[tuple[str, int]]) -> bool:
+        if not stat.S_ISSOCK(os.fstat(descriptor).st_mode):
+            return False
+        # A duplicate, because gRPC's threads may close the descriptor and get its number again at any time.
+        with socket.fromfd(descriptor, socket.AF_INET6, socket.SOCK_STREAM) as one:
+            own, peer = one.getsockname(), one.getpeername()
+            is_among = isinstance(own, tuple) and own[1] == self._port and (_plain(peer[0]), peer[1]) in peers
+            if not is_among or is_sending(one, self._memory.stall_s):
+                return False
+            one.shutdown(socket.SHUT_RDWR)
+            return True
+
+
+def _parse(method: Method, data: bytes) -> Steps[Any]:
+    try:
+        request = method.parse(data)
+        return (yield from request) if isinstance(request, GeneratorType) else request
+    except DecodeError as error:
+        raise invalid(f"the message is not a request of {method.name}: {error}") from None
+
+
+def _plain(host: str) -> str:
+    """Without the zone, and without the prefix that an IPv4 address has on an IPv6 socket."""
+    return host.partition("%")[0].removeprefix("::ffff:")

@@ -1,0 +1,254 @@
+"""All metrics of a node. `write_all` lists them; those of partitions and groups have their own modules.
+
+Nothing is kept here: a scrape reads the counters of the node's parts. The names are the JMX exporter's where a
+dashboard may look for them, and our own (`odradek_`) where Kafka has no such thing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from importlib import metadata
+from typing import Final
+
+from prometheus_client import PLATFORM_COLLECTOR, PROCESS_COLLECTOR, Metric
+
+from odradek.common.durations import SUM
+from odradek.node.api.http.groups import write_groups
+from odradek.node.api.http.partitions import PartitionFamilies
+from odradek.node.api.http.sources import Sources
+from odradek.node.api.http.text import Family, Page, labels
+from odradek.node.config.security import GRPC_LISTENER
+from odradek.node.quotas.buckets import Quota
+from odradek.node.runtime import long_turns
+from odradek.proto.kafka.api import ApiKey
+
+_TOPICS: Final = "kafka_server_brokertopicmetrics_"
+
+try:
+    _VERSION = metadata.version("odradek")
+except metadata.PackageNotFoundError:
+    _VERSION = "unknown"
+
+
+def write_all(page: Page, sources: Sources) -> Iterator[None]:
+    """Fill the page in short steps. The event loop may run between them."""
+    for write in (
+        _process,
+        _requests,
+        _replication,
+        _listeners,
+        _security,
+        _memory,
+        _log_dirs,
+        _compaction,
+        _raft,
+    ):
+        write(page, sources)
+        yield
+    yield from _traffic(page, sources)
+    partitions = PartitionFamilies(page, sources.node)
+    yield from partitions.write()
+    yield from write_groups(page, sources.node, partitions.high_watermarks)
+    yield from _clients(page, sources)
+
+
+def _process(page: Page, sources: Sources) -> None:
+    info = page.family(Metric("odradek_node", "This node and its release", "info"))
+    info.add(1, labels(node_id=sources.node.node_id, version=_VERSION))
+    page.gauge("odradek_node_ready", "1 if the node serves clients").add(int(not sources.why_not_ready()))
+    lag = page.histogram("odradek_event_loop_lag_seconds", "Delay of timers on the event loop")
+    lag.add_durations(sources.loop_lag.durations)
+    turns = page.counter(
+        "odradek_event_loop_long_turns", "Turns of the event loop above 100 ms, by their cause"
+    )
+    for cause, count in {"unknown": 0, **long_turns.COUNTS}.items():
+        turns.add(count, labels(cause=cause))
+    pauses = page.histogram("odradek_gc_pause_seconds", "Duration of one garbage collection")
+    for generation, durations in enumerate(sources.gc_pauses.durations):
+        pauses.add_durations(durations, labels(generation=generation))
+    for metric in (*PROCESS_COLLECTOR.collect(), *PLATFORM_COLLECTOR.collect()):
+        page.family(metric)
+
+
+def _requests(page: Page, sources: Sources) -> None:
+    counts = page.counter("kafka_network_requestmetrics_requests", "Requests answered")
+    times = page.histogram(
+        "kafka_network_requestmetrics_totaltimems",
+        "Time from the arrival of a request to its answer, waits included, in milliseconds",
+    )
+    for key, durations in sorted(sources.node.calls.durations.items()):
+        name = "".join(part.capitalize() for part in ApiKey(key).name.split("_"))
+        answered = sum(durations[:SUM])
+        counts.add(answered, labels(request=name))
+        if answered:
+            times.add_durations(durations, labels(request=name), ns_per_unit=10**6)
+        if key in (ApiKey.PRODUCE, ApiKey.FETCH):
+            page.counter(f"{_TOPICS}total{name.lower()}requests", f"{name} requests answered").add(answered)
+
+
+def _traffic(page: Page, sources: Sources) -> Iterator[None]:
+    """By topic, and without the label for the node as a whole, as Kafka has both in one family."""
+    received = page.counter(_TOPICS + "bytesin", "Bytes of record batches that clients produced to this node")
+    sent = page.counter(_TOPICS + "bytesout", "Bytes of record batches that this node sent to consumers")
+    records = page.counter(_TOPICS + "messagesin", "Records that clients produced to this node")
+    traffic = sources.node.replicas.traffic
+    for topic, counters in (("", traffic.total()), *traffic.topics.items()):
+        series = labels(topic=topic) if topic else ""
+        received.add(counters.bytes_in, series)
+        sent.add(counters.bytes_out, series)
+        records.add(counters.messages_in, series)
+        yield
+
+
+def _replication(page: Page, sources: Sources) -> None:
+    replicas, prefix = sources.node.replicas, "kafka_server_replicamanager_isr"
+    fetched = page.counter(_TOPICS + "replicationbytesin", "Bytes of record batches fetched from leaders")
+    sent = page.counter(_TOPICS + "replicationbytesout", "Bytes of record batches sent to followers")
+    joined = page.counter(prefix + "expands", "Replicas that joined the ISR of a partition led by this node")
+    left = page.counter(prefix + "shrinks", "Replicas that left the ISR of a partition led by this node")
+    total = replicas.traffic.total()
+    fetched.add(total.replication_bytes_in)
+    sent.add(total.replication_bytes_out)
+    joined.add(replicas.isr_expands)
+    left.add(replicas.isr_shrinks)
+
+
+def _listeners(page: Page, sources: Sources) -> None:
+    connections = page.gauge("odradek_listener_connections", "Open connections")
+    accepted = page.counter("odradek_listener_accepted_connections", "Accepted connections")
+    refused = page.counter("odradek_listener_refused_connections", "Connections rejected by a limit")
+    received = page.counter("odradek_listener_received_bytes", "Bytes read from clients")
+    sent = page.counter("odradek_listener_sent_bytes", "Bytes written to clients")
+    for listener in sources.listeners:
+        series = labels(listener=listener.name)
+        connections.add(listener.connection_count, series)
+        accepted.add(listener.accepted, series)
+        refused.add(listener.refused, series)
+        received.add(listener.bytes_in, series)
+        sent.add(listener.bytes_out, series)
+
+
+def _security(page: Page, sources: Sources) -> None:
+    node = sources.node
+    logins = page.counter("odradek_logins", "Successful logins")
+    failures = page.counter("odradek_failed_logins", "Refused logins")
+    for family, counts in (logins, node.logins.successes), (failures, node.logins.failures):
+        for (listener, mechanism), count in counts.items():
+            family.add(count, labels(listener=listener, mechanism=mechanism))
+    handshakes = page.counter("odradek_tls_failed_handshakes", "TLS handshakes that failed")
+    expiry = page.gauge(
+        "odradek_tls_certificate_expiry_timestamp_seconds", "When the certificate of a listener expires"
+    )
+    for listener, tls in list(node.certificates.loaded.items()):
+        if listener != GRPC_LISTENER:  # gRPC does not report its handshakes
+            handshakes.add(node.certificates.failed_handshakes[listener], labels(listener=listener))
+        if tls.expires_ms:
+            expiry.add(tls.expires_ms // 1000, labels(listener=listener))
+    denials = page.counter("odradek_denials", "Operations that the ACLs denied")
+    for resource, count in node.access.denials.items():
+        denials.add(count, labels(resource_type=resource))
+    throttled = page.counter("odradek_throttle_seconds", "Throttle time that clients got")
+    for quota in Quota:
+        throttled.add(node.quotas.throttled_ms[quota] / 1000, labels(quota=quota.value))
+
+
+def _memory(page: Page, sources: Sources) -> None:
+    memory, prefix = sources.node.memory, "odradek_request_memory_"
+    page.gauge(prefix + "limit_bytes", "Limit for requests and responses on their way").add(
+        memory.limit_bytes
+    )
+    page.gauge(prefix + "used_bytes", "Memory of requests and responses on their way").add(memory.used_bytes)
+    page.gauge(prefix + "waiters", "Requests and responses that wait for memory").add(memory.waiters)
+    stalls = page.counter(prefix + "stalls", "Connections closed because they stalled while memory was short")
+    stalls.add(memory.stalls)
+
+
+def _log_dirs(page: Page, sources: Sources) -> None:
+    online = page.gauge(
+        "odradek_log_directory_online", "1 while a log directory is online, 0 after it failed"
+    )
+    writable = page.gauge(
+        "odradek_log_directory_writable",
+        "1 while a log directory takes writes, 0 while it is full, hangs or has failed",
+    )
+    files = page.counter("odradek_fsync_files", "Files and directories synced")
+    times = page.histogram("odradek_fsync_seconds", "Duration of one sync of a log directory")
+    homes = sources.node.log_dirs.dirs
+    for home in homes:
+        series = labels(directory=home.path)
+        online.add(int(home.error is None), series)
+        obstacle = home.error or home.obstacle(sources.node.monotonic_ms())
+        writable.add(int(obstacle is None), series)
+        files.add(home.flusher.synced_targets, series)
+        times.add_durations(home.flusher.durations, series)
+    failed = [home for home in homes if home.error is not None]
+    page.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed").add(
+        len(failed)
+    )
+    page.gauge(
+        "kafka_server_replicamanager_offlinereplicacount",
+        "Replicas on this node in log directories that failed",
+    ).add(sum(home.log_count for home in failed))
+
+
+def _compaction(page: Page, sources: Sources) -> None:
+    cleaner, prefix = sources.cleaner, "odradek_compaction_"
+    page.counter(prefix + "runs", "Compactions of a log that have ended").add(cleaner.compactions)
+    page.counter(prefix + "failures", "Compactions that ended at a full disk or at damage").add(
+        cleaner.failures
+    )
+    page.counter(prefix + "read_bytes", "Bytes that compaction has read").add(cleaner.read_bytes)
+    page.counter(prefix + "written_bytes", "Bytes that compaction has kept").add(cleaner.written_bytes)
+    dirty = page.gauge(prefix + "max_dirty_ratio", "Largest share of a log that waits for compaction")
+    dirty.add(cleaner.max_dirty_ratio)
+
+
+def _raft(page: Page, sources: Sources) -> None:
+    if not sources.node.config.is_controller:
+        return
+    prefix = "odradek_raft_"
+    leads = page.gauge(prefix + "is_leader", "1 if this node leads the Raft group")
+    leader = page.gauge(prefix + "leader", "Node id of the leader of the Raft group, -1 if it is not known")
+    term = page.gauge(prefix + "term", "Current term of the Raft group")
+    last = page.gauge(prefix + "last_index", "Index of the last entry in the Raft log of this node")
+    commit = page.gauge(
+        prefix + "commit_index", "Index of the last entry that this node knows to be committed"
+    )
+    applied = page.gauge(prefix + "applied_index", "Index of the last entry that this node has applied")
+    match = page.gauge(
+        prefix + "match_index",
+        "Index up to which the durable log of a member equals that of the leader, reported by the leader",
+    )
+    for group in sources.node.quorum.groups:
+        status = group.status()
+        series = labels(group=group.group_id)
+        leads.add(int(group.is_leader), series)
+        leader.add(-1 if status.leader_id is None else status.leader_id, series)
+        term.add(status.term, series)
+        last.add(status.last_index, series)
+        commit.add(status.commit_index, series)
+        applied.add(status.applied_index, series)
+        for member in status.members:
+            match.add(member.match_index, labels(group=group.group_id, node=member.node_id))
+    times = page.histogram(prefix + "fsync_seconds", "Duration of one sync of the Raft log")
+    for name, durations in sources.node.quorum.sync_durations.items():
+        times.add_durations(durations, labels(file=name))
+
+
+def _clients(page: Page, sources: Sources) -> Iterator[None]:
+    """What clients pushed. A scraper rejects the whole page for a repeated series or family, so those are left out."""
+    families: dict[str, tuple[str, bool, Family]] = {}
+    for samples in sources.node.client_metrics.current(sources.node.monotonic_ms()):
+        seen = set()
+        for name, is_counter, values, value in samples:
+            name = f"kafka_client_{name}"
+            stem = re.sub(r"(_total|_created)+$", "", name)
+            if stem not in families:
+                make = page.counter if is_counter else page.gauge
+                families[stem] = name, is_counter, make(stem if is_counter else name, "Pushed by clients")
+            series = labels(**dict(sorted(values.items())))
+            if families[stem][:2] == (name, is_counter) and (name, series) not in seen:
+                seen.add((name, series))
+                families[stem][2].add(value, series)
+            yield

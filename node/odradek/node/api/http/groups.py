@@ -1,0 +1,84 @@
+"""Metrics of consumer groups, with kafka_exporter's names: committed offsets, lag, members.
+
+The lag of a partition comes from the leader of the partition: it knows the high watermark, and its replica of the
+coordinator shard knows what is committed. So no node needs another one, and each lag is reported once. The leader of
+the group's shard reports the members.
+
+A node that is only a broker has no shards. For the partitions that it leads, the leader of the shard reports the
+committed offset, and nobody the lag.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from prometheus_client import Metric
+
+from odradek.node.api.http.text import Page, labels
+from odradek.node.groups.commands import CommittedOffset
+from odradek.node.groups.shard import GroupShard
+from odradek.node.node import Services
+from odradek.proto.kafka.schema import ZERO_UUID
+
+
+def write_groups(
+    page: Page, node: Services, high_watermarks: Mapping[tuple[str, int], int]
+) -> Iterator[None]:
+    """`high_watermarks` are those of the partitions led here. Groups may change between two steps."""
+    prefix, led_here = "kafka_consumergroup_", "of a group in the partitions led by this node"
+    members = page.gauge(prefix + "members", "Members of a group")
+    offsets = page.gauge(prefix + "current_offset", "Committed offset of a group in a partition")
+    lags = page.gauge(prefix + "lag", "Records between the committed offset and the high watermark")
+    # Unknown by type, because linters keep the suffix _sum for histograms. Dashboards want the names.
+    offset_sums = page.family(
+        Metric(prefix + "current_offset_sum", f"Sum of the committed offsets {led_here}", "unknown")
+    )
+    lag_sums = page.family(Metric(prefix + "lag_sum", f"Sum of the lag {led_here}", "unknown"))
+    per_partition = node.config.http_metrics_partitions
+
+    voters = (
+        node.quorum.metadata.membership.members if node.config.is_controller and node.quorum.groups else ()
+    )
+
+    def write_topic(
+        series: str, topic: str, committed: Mapping[int, CommittedOffset], is_coordinator: bool
+    ) -> Iterator[None]:
+        seen = total = total_lag = 0
+        known = node.image.topic(topic)
+        ids = (known.topic_id, ZERO_UUID) if known else ()  # not that of a deleted topic with this name
+        for partition, commit in committed.items():
+            yield
+            high_watermark = high_watermarks.get((topic, partition))
+            if commit.topic_id not in ids:
+                continue
+            if high_watermark is None:
+                place = node.image.partition(topic, partition) if is_coordinator and per_partition else None
+                if place is not None and place.leader >= 0 and place.leader not in voters:
+                    offsets.add(commit.offset, f'{series},partition="{partition}"')
+                continue
+            # A high watermark from a checkpoint may be older than the commit.
+            lag = max(0, high_watermark - commit.offset)
+            seen += 1
+            total += commit.offset
+            total_lag += lag
+            if per_partition:
+                offsets.add(commit.offset, f'{series},partition="{partition}"')
+                lags.add(lag, f'{series},partition="{partition}"')
+        if seen:
+            offset_sums.add(total, series)
+            lag_sums.add(total_lag, series)
+
+    for shard in node.coordinators.state_machines():
+        if shard.is_loading:  # its old offsets would show as lag
+            continue
+        machine = shard.machine(GroupShard)
+        for group_id in list(machine.stored.groups):
+            for topic, committed in machine.committed_offsets(group_id).items():
+                yield from write_topic(
+                    labels(consumergroup=group_id, topic=topic), topic, committed, shard.is_leading
+                )
+            yield
+        for group_id in list(machine.groups):
+            if (live := machine.groups.get(group_id)) is not None:
+                members.add(len(live.members), labels(consumergroup=group_id))
+            yield

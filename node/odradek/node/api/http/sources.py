@@ -1,0 +1,52 @@
+"""The parts of a node that the HTTP listener reads, and whether the node is alive and ready.
+
+They are read on the loop, also before the node has joined its cluster and while it leaves.
+
+A node is ready when it has joined its cluster, was not fenced at the last heartbeat, and the controller has confirmed a
+heartbeat within a session: the same conditions allow it to acknowledge records. A node that waits for a quorum is
+alive, because a restart would not help. A node that is only a controller is ready while it knows the active one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from odradek.node.log_dirs.cleaner import Cleaner
+from odradek.node.net.listener import Listener
+from odradek.node.node import Services
+from odradek.node.runtime.metrics import GcPauses, LoopLag
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """`listeners` may still grow."""
+
+    node: Services
+    cleaner: Cleaner
+    listeners: Sequence[Listener]
+    failure: asyncio.Future[BaseException]
+    is_joined: Callable[[], bool]
+    loop_lag: LoopLag = field(default_factory=lambda: LoopLag(asyncio.get_running_loop()))
+    gc_pauses: GcPauses = field(default_factory=GcPauses)
+
+    def why_not_alive(self) -> list[str]:
+        failure = self.failure.result() if self.failure.done() else None
+        return [] if failure is None else [f"the node failed and has to be started again: {failure!r}"]
+
+    def why_not_ready(self) -> list[str]:
+        problems = self.why_not_alive()
+        lifecycle = self.node.lifecycle  # None on a single node, and before the registration
+        if lifecycle is not None and not lifecycle.is_serving:
+            problems.append(
+                "the node is fenced: the controller has not confirmed that it has caught up with the metadata"
+            )
+        elif not self.is_joined():
+            problems.append("the node has not joined its cluster yet, or is leaving it")
+        elif not self.node.config.is_broker:
+            if self.node.controller.active_controller_id is None:
+                problems.append("the quorum has no active controller")
+        elif not self.node.lease.is_held():
+            problems.append("no active controller has confirmed a heartbeat within broker.session.timeout.ms")
+        return problems

@@ -1,0 +1,116 @@
+"""DescribeAcls, CreateAcls, DeleteAcls. `security/authorization/acls` has their rules."""
+
+from __future__ import annotations
+
+from itertools import groupby
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect, run
+from odradek.node.controller.operations import ControllerError
+from odradek.node.node import Services
+from odradek.node.requests.context import RequestContext
+from odradek.node.security.authorization import acls
+from odradek.node.security.authorization.acls import CHANGES_MAX, Acl, Filter
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.acls import (
+    CreateAclsRequest,
+    CreateAclsResponse,
+    DeleteAclsRequest,
+    DeleteAclsResponse,
+    DescribeAclsRequest,
+    DescribeAclsResponse,
+)
+
+_DISABLED: Final = "No Authorizer is configured: set authorizer.class.name on all nodes"
+_TOO_MANY: Final = f"one request can change at most {CHANGES_MAX} ACLs"
+
+
+def describe_acls(
+    node: Services, context: RequestContext, request: DescribeAclsRequest, version: int
+) -> Steps[DescribeAclsResponse]:
+    if not node.access.is_enabled:
+        return DescribeAclsResponse(error_code=ErrorCode.SECURITY_DISABLED, error_message=_DISABLED)
+    wanted = _filter(request)
+    response = DescribeAclsResponse(**_outcome(wanted.fault()))
+    found = [] if response.error_code else (yield from acls.find(node.image, wanted))
+    for (resource_type, pattern_type, name), same in groupby(found, lambda acl: acl.pattern):
+        entries = yield from collect(response.AclDescription(**_entry(acl)) for acl in same)
+        response.resources.append(
+            response.DescribeAclsResource(
+                resource_type=resource_type, resource_name=name, pattern_type=pattern_type, acls=entries
+            )
+        )
+    return response
+
+
+async def create_acls(
+    node: Services, context: RequestContext, request: CreateAclsRequest, version: int
+) -> CreateAclsResponse:
+    _require(node, len(request.creations))
+    asked = await run(collect(map(_acl, request.creations)))
+    faults = await run(collect(map(Acl.fault, asked)))
+    if valid := [acl for acl, fault in zip(asked, faults, strict=True) if fault is None]:
+        await node.data_format.require_tables()
+        await node.controller.run(lambda image: acls.create(image, valid))
+        node.data_format.on_acls_changed(acl.pattern for acl in valid)
+    results = collect(CreateAclsResponse.AclCreationResult(**_outcome(fault)) for fault in faults)
+    return CreateAclsResponse(results=await run(results))
+
+
+async def delete_acls(
+    node: Services, context: RequestContext, request: DeleteAclsRequest, version: int
+) -> DeleteAclsResponse:
+    _require(node, len(request.filters))
+    filters = await run(collect(map(_filter, request.filters)))
+    faults = await run(collect(map(Filter.fault, filters)))
+    valid = [one for one, fault in zip(filters, faults, strict=True) if fault is None]
+    matches = await node.controller.run(lambda image: acls.delete(image, valid))
+    if matches is None:
+        raise ControllerError(ErrorCode.INVALID_REQUEST, f"{_TOO_MANY}: use narrower filters")
+    node.data_format.on_acls_changed(acl.pattern for found in matches for acl in found)
+    return await run(_deleted(faults, matches))
+
+
+def _deleted(faults: list[str | None], matches: list[list[Acl]]) -> Steps[DeleteAclsResponse]:
+    response, remaining = DeleteAclsResponse(), iter(matches)
+    for fault in faults:
+        matching = yield from collect(
+            response.DeleteAclsMatchingAcl(
+                resource_type=acl.resource_type,
+                resource_name=acl.name,
+                pattern_type=acl.pattern_type,
+                error_message=None,
+                **_entry(acl),
+            )
+            for acl in (() if fault else next(remaining))
+        )
+        response.filter_results.append(
+            response.DeleteAclsFilterResult(matching_acls=matching, **_outcome(fault))
+        )
+        yield
+    return response
+
+
+def _require(node: Services, count: int) -> None:
+    if not node.access.is_enabled:
+        raise ControllerError(ErrorCode.SECURITY_DISABLED, _DISABLED)
+    if count > CHANGES_MAX:
+        raise ControllerError(ErrorCode.INVALID_REQUEST, _TOO_MANY)
+
+
+def _acl(one: CreateAclsRequest.AclCreation) -> Acl:
+    pattern = one.resource_type, one.resource_pattern_type, one.resource_name
+    return Acl(*pattern, one.principal, one.host, one.operation, one.permission_type)
+
+
+def _filter(one: DescribeAclsRequest | DeleteAclsRequest.DeleteAclsFilter) -> Filter:
+    pattern = one.resource_type_filter, one.pattern_type_filter, one.resource_name_filter
+    return Filter(*pattern, one.principal_filter, one.host_filter, one.operation, one.permission_type)
+
+
+def _entry(acl: Acl) -> dict[str, Any]:
+    return {name: getattr(acl, name) for name in ("principal", "host", "operation", "permission_type")}
+
+
+def _outcome(fault: str | None) -> dict[str, Any]:
+    return {"error_code": ErrorCode.INVALID_REQUEST if fault else ErrorCode.NONE, "error_message": fault}

@@ -1,0 +1,198 @@
+"""ApiVersions, DescribeCluster, UpdateFeatures.
+
+Source: KIP-511, KIP-584, KIP-1022; Kafka 4.3 FeatureControlManager, compared.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping
+from functools import cache
+from typing import Final
+
+from odradek.node.cluster.addresses import BrokerAddress
+from odradek.node.controller.features import SUPPORTED, FeatureUpdate, UpgradeType, is_supported
+from odradek.node.controller.operations import ControllerError
+from odradek.node.node import Services
+from odradek.node.requests.api import Api, Owner, Resource
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import NoAnswerError, after
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from odradek.proto.kafka.messages.cluster import (
+    DescribeClusterRequest,
+    DescribeClusterResponse,
+    UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
+)
+
+_SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
+_BROKERS: Final = 1
+_CONTROLLERS: Final = 2
+_ENDPOINT_TYPES: Final = {_BROKERS: "brokers", _CONTROLLERS: "controllers"}
+_ASK_TIMEOUT_S: Final = 2
+_TELEMETRY: Final = (ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY)
+"""Advertised only by a node that can show the metrics, because each librdkafka client logs a line about them."""
+_ALSO_ON_CONTROLLERS: Final = (
+    ApiKey.API_VERSIONS,
+    ApiKey.SASL_HANDSHAKE,
+    ApiKey.SASL_AUTHENTICATE,
+    ApiKey.DESCRIBE_CLUSTER,
+    ApiKey.DESCRIBE_CONFIGS,
+    ApiKey.DESCRIBE_ACLS,
+    ApiKey.DESCRIBE_DELEGATION_TOKEN,
+    ApiKey.DESCRIBE_USER_SCRAM_CREDENTIALS,
+)
+
+
+def is_served_by_controllers(api: Api) -> bool:
+    """Whether a controller listener has the API."""
+    return api.owner is Owner.CONTROLLER or api.is_inter_broker or api.key in _ALSO_ON_CONTROLLERS
+
+
+def api_versions(
+    node: Services, context: RequestContext, request: ApiVersionsRequest, version: int
+) -> ApiVersionsResponse:
+    software = request.client_software_name, request.client_software_version
+    if version >= 3 and not all(map(_SOFTWARE.fullmatch, software)):
+        return ApiVersionsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    if version >= 3:
+        node.client_metrics.note_software(context, *software)
+    response = ApiVersionsResponse(finalized_features_epoch=node.image.applied_index)
+    is_controller = context.listener in node.config.controller_listener_names
+    table = tuple(node.calls.apis.values())
+    response.api_keys = _advertised(table, is_controller, bool(node.config.http_listener))
+    response.supported_features = [
+        response.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
+        for name, levels in sorted(SUPPORTED.items())
+        if levels.lowest > 0 or version >= 4  # older clients reject a range from 0 (KAFKA-17011)
+    ]
+    response.finalized_features = [
+        response.FinalizedFeatureKey(name=name, min_version_level=level, max_version_level=level)
+        for name, level in sorted(node.image.features.items())
+        if level > 0
+    ]
+    return response
+
+
+@cache
+def _advertised(
+    table: tuple[Api, ...], is_controller: bool, has_telemetry: bool
+) -> list[ApiVersionsResponse.ApiVersion]:
+    return [
+        ApiVersionsResponse.ApiVersion(
+            api_key=api.key,
+            # Older librdkafka silently stops compressing unless Produce 0 is listed (KAFKA-18659).
+            min_version=0 if api.key is ApiKey.PRODUCE else api.min_version,
+            # As in Kafka. Version 6 adds only two-phase commit, and is served to refuse that with an error.
+            max_version=5 if api.key is ApiKey.INIT_PRODUCER_ID else api.max_version,
+        )
+        for api in sorted(table)
+        if (is_served_by_controllers(api) if is_controller else not api.is_inter_broker)
+        and api.key < ApiKey.OPEN_RAFT_STREAM  # from there on they are not Kafka's
+        and (has_telemetry or api.key not in _TELEMETRY)
+    ]
+
+
+def describe_cluster(
+    node: Services, context: RequestContext, request: DescribeClusterRequest, version: int
+) -> DescribeClusterResponse:
+    served = _CONTROLLERS if context.listener in node.config.controller_listener_names else _BROKERS
+    if request.endpoint_type not in _ENDPOINT_TYPES:
+        message = f"endpoint type {request.endpoint_type} is unknown: 1 is brokers, 2 is controllers"
+        return DescribeClusterResponse(error_code=ErrorCode.UNSUPPORTED_ENDPOINT_TYPE, error_message=message)
+    if request.endpoint_type != served:
+        # Version 0 has neither the field nor its error.
+        error = ErrorCode.MISMATCHED_ENDPOINT_TYPE if version else ErrorCode.INVALID_REQUEST
+        message = (
+            f"this listener describes {_ENDPOINT_TYPES[served]}, not {_ENDPOINT_TYPES[request.endpoint_type]}"
+        )
+        return DescribeClusterResponse(error_code=error, error_message=message)
+    if served == _CONTROLLERS:
+        controller_id, brokers = _controllers(node, context)
+    else:
+        controller_id = node.cluster.controller_id
+        brokers = node.cluster.brokers(context, include_fenced=request.include_fenced_brokers)
+    asks_operations = request.include_cluster_authorized_operations
+    return DescribeClusterResponse(
+        cluster_id=node.image.cluster_id,
+        endpoint_type=served,
+        controller_id=controller_id,
+        brokers=[
+            DescribeClusterResponse.DescribeClusterBroker(
+                broker_id=broker.broker_id,
+                host=broker.host,
+                port=broker.port,
+                rack=broker.rack,
+                is_fenced=broker.fenced,
+            )
+            for broker in brokers
+        ],
+        cluster_authorized_operations=Resource.CLUSTER.authorized_operations(asks_operations),
+    )
+
+
+def _controllers(node: Services, context: RequestContext) -> tuple[int, list[BrokerAddress]]:
+    """The active controller, and where the client reaches the controllers."""
+    quorum, active_id = node.quorum, node.controller.active_controller_id
+    members = {*quorum.voters, *node.image.controllers}
+    known = quorum.peers.addresses_at(context.listener, node.image.controllers)
+    addresses = {node_id: address for node_id, address in known.items() if node_id in members}
+    if context.listener in node.config.advertised_listeners or node.node_id not in addresses:
+        addresses[node.node_id] = quorum.peers.own_addresses[context.listener]
+    if active_id is not None and active_id not in addresses:
+        active_id = node.node_id  # it forwards
+    controllers = [BrokerAddress(node_id, *address, None) for node_id, address in sorted(addresses.items())]
+    return -1 if active_id is None else active_id, controllers
+
+
+async def update_features(
+    node: Services, context: RequestContext, request: UpdateFeaturesRequest, version: int
+) -> UpdateFeaturesResponse:
+    """The features change together or not at all, and only to levels that every broker and controller supports."""
+    updates = []
+    for one in request.feature_updates:
+        kind = UpgradeType.SAFE_DOWNGRADE if one.allow_downgrade else one.upgrade_type
+        updates.append(FeatureUpdate(one.feature, one.max_version_level, kind))
+    if len({update.name for update in updates}) != len(updates):
+        raise ControllerError(ErrorCode.INVALID_REQUEST, "the request names a feature more than once")
+    changed = {
+        name: level
+        for name, level, _ in updates
+        if 0 < level != node.image.features.get(name, 0) and is_supported(SUPPORTED.get(name), level)
+    }
+    nodes = {*node.image.brokers, *node.image.controllers, *node.quorum.voters}
+    others = sorted(nodes - {node.node_id}) if changed else []
+    for reason in await asyncio.gather(*(_unsupported(node, other, changed) for other in others)):
+        if reason is not None:
+            raise ControllerError(ErrorCode.INVALID_UPDATE_VERSION, reason)
+    outcome = await node.controller.update_features(
+        updates, validate_only=request.validate_only, timeout_ms=request.timeout_ms
+    )
+    response = UpdateFeaturesResponse(error_code=outcome.error, error_message=outcome.message)
+    if outcome.error is ErrorCode.NONE and version < 2:
+        response.results = [
+            response.UpdatableFeatureResult(feature=one.name, error_message=None) for one in updates
+        ]
+    return response
+
+
+async def _unsupported(node: Services, node_id: int, wanted: Mapping[str, int]) -> str | None:
+    """Why a node does not support these levels, or None."""
+    who = f"{'Broker' if node_id in node.image.brokers else 'Controller'} {node_id}"
+    request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
+    try:
+        response = await node.calls.attempt(node.calls.own, request, after(_ASK_TIMEOUT_S), to=node_id)
+    except NoAnswerError as error:
+        advice = "start it, or unregister it"
+        return f"{who} does not answer, and may run an earlier release: {advice} ({error})."
+    supported = {one.name: (one.min_version, one.max_version) for one in response.supported_features}
+    for name, level in wanted.items():
+        if not is_supported(levels := supported.get(name), level):
+            only = "does not support it" if levels is None else f"supports only {levels[0]}-{levels[1]}"
+            return (
+                f"Invalid update version {level} for feature {name}. {who} {only}: upgrade all nodes first."
+            )
+    return None

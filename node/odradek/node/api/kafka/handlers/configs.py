@@ -1,0 +1,240 @@
+"""DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
+
+Resources are topics, brokers, loggers, groups and client metrics subscriptions. A client describes and changes the
+configs of a broker through that broker. Loggers cannot be changed.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from functools import lru_cache, partial
+from typing import Any, Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps, collect, in_order, release
+from odradek.node.config.describe import ConfigEntry, broker_entries, cluster_entries, topic_entries
+from odradek.node.config.node_config import ConfigSource, NodeConfig
+from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation, ConfigOutcome
+from odradek.node.controller.resource_definitions import client_metrics_definitions, group_configs
+from odradek.node.metadata.image import Configs, ResourceType
+from odradek.node.metadata.topic_names import name_error
+from odradek.node.node import Services
+from odradek.node.requests.context import RequestContext
+from odradek.node.security import findings
+from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.configs import (
+    AlterConfigsRequest,
+    AlterConfigsResponse,
+    DescribeConfigsRequest,
+    DescribeConfigsResponse,
+    IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+    ListConfigResourcesRequest,
+    ListConfigResourcesResponse,
+)
+from odradek.proto.kafka.schema import Message
+
+SHARED_ENTRIES_MAX: Final = 256
+
+Refusal = tuple[ErrorCode, str]
+_ROOT_LOGGER: Final = ConfigEntry(
+    "root", "INFO", ConfigSource.DYNAMIC_BROKER_LOGGER_CONFIG, False, False, (), None, ""
+)
+
+
+def describe_configs(
+    node: Services, context: RequestContext, request: DescribeConfigsRequest, version: int
+) -> Steps[DescribeConfigsResponse]:
+    response = DescribeConfigsResponse()
+    # Topics have most entries in common. Unshared, ten thousand topics would need a million objects.
+    shared = lru_cache(SHARED_ENTRIES_MAX)(partial(_result, request))
+    for resource in request.resources:
+        yield
+        kind, name, wanted = (
+            resource.resource_type,
+            resource.resource_name,
+            set(resource.configuration_keys or ()),
+        )
+        result = response.DescribeConfigsResult(resource_type=kind, resource_name=name, error_message=None)
+        entries = _describe(node, kind, name, wanted)
+        if isinstance(entries, tuple):
+            result.error_code, result.error_message = entries
+        else:
+            result.configs = [shared(one) for one in entries if not wanted or one.name in wanted]
+        response.results.append(result)
+    return response
+
+
+def _result(
+    request: DescribeConfigsRequest, entry: ConfigEntry
+) -> DescribeConfigsResponse.DescribeConfigsResourceResult:
+    return DescribeConfigsResponse.DescribeConfigsResourceResult(
+        name=entry.name,
+        value=entry.value,
+        read_only=entry.is_read_only,
+        config_source=entry.source,
+        is_sensitive=entry.is_sensitive,
+        synonyms=[
+            DescribeConfigsResponse.DescribeConfigsSynonym(name=name, value=value, source=source)
+            for name, value, source in (entry.synonyms if request.include_synonyms else ())
+        ],
+        config_type=entry.type or 0,
+        documentation=(entry.documentation or None) if request.include_documentation else None,
+    )
+
+
+def described_topic(overrides: Configs, config: NodeConfig) -> list[ConfigEntry]:
+    return _topic_entries(tuple(overrides.items()), config)
+
+
+@lru_cache(maxsize=16)
+def _topic_entries(overrides: tuple[tuple[str, str], ...], config: NodeConfig) -> list[ConfigEntry]:
+    return topic_entries(dict(overrides), config)
+
+
+def _describe(node: Services, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | Refusal:
+    config, own = node.node_config, node.image.config(kind, name)
+    if kind == ResourceType.TOPIC:
+        if wrong := name_error(name):
+            return ErrorCode.INVALID_TOPIC_EXCEPTION, wrong
+        if name in node.internal_topics.names():
+            return described_topic({"cleanup.policy": "compact"}, config)
+        if node.image.topic(name) is None:
+            return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'"
+        return described_topic(own, config)
+    if kind == ResourceType.BROKER and name and wanted == {findings.SETTING}:
+        return _other_broker(node.node_id, name) or [_security_findings(node)]
+    if kind == ResourceType.BROKER:
+        return (
+            (_other_broker(node.node_id, name) or broker_entries(config)) if name else cluster_entries(config)
+        )
+    if kind == ResourceType.BROKER_LOGGER:
+        return _other_broker(node.node_id, name) or [_ROOT_LOGGER]
+    if kind not in (ResourceType.CLIENT_METRICS, ResourceType.GROUP):
+        return ErrorCode.INVALID_REQUEST, f"resource type {kind} has no settings"
+    if not name:
+        return ErrorCode.INVALID_REQUEST, f"a {ResourceType(kind).name} resource needs a name"
+    if kind == ResourceType.GROUP:
+        source = ConfigSource.DYNAMIC_GROUP_CONFIG
+        return [
+            _entry(one.definition, own, source, config, one.default_setting)
+            for one in group_configs().values()
+        ]
+    source = ConfigSource.DYNAMIC_CLIENT_METRICS_CONFIG
+    return [_entry(one, own, source, config) for one in client_metrics_definitions().values()]
+
+
+def _security_findings(node: Services) -> ConfigEntry:
+    found = findings.findings(node.node_config, node.certificates.loaded, node.wall_ms())
+    text = json.dumps([one._asdict() for one in found])
+    return ConfigEntry(
+        findings.SETTING, text, ConfigSource.DEFAULT_CONFIG, True, False, (), ConfigType.STRING, ""
+    )
+
+
+def _entry(
+    definition: ConfigDefinition, own: Configs, source: ConfigSource, config: NodeConfig, setting: str = ""
+) -> ConfigEntry:
+    """A config of a group or a subscription; none of them is secret. The broker's `setting` is its default."""
+    name, default = definition.name, ConfigSource.DEFAULT_CONFIG
+    synonyms: list[tuple[str, str | None, ConfigSource]] = [(name, own[name], source)] if name in own else []
+    if setting:
+        given = config.set_values(setting)
+        synonyms.append((setting, format_value(config.value(setting)), given[0].source if given else default))
+    _, value, source = synonyms[0] if synonyms else (name, definition.default, default)
+    return ConfigEntry(
+        name, value, source, False, False, tuple(synonyms), definition.type, definition.documentation
+    )
+
+
+async def alter_configs(
+    node: Services,
+    context: RequestContext,
+    request: AlterConfigsRequest | IncrementalAlterConfigsRequest,
+    version: int,
+) -> Message:
+    """AlterConfigs replaces all configs of a resource. IncrementalAlterConfigs has an operation for each."""
+    asked_node = node.node_id if context.received_by is None else context.received_by
+    replaces = isinstance(request, AlterConfigsRequest)
+    response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
+    alterations, results = await slices.run(_alterations(asked_node, request, response))
+    alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
+    outcomes = await alter(alterations, validate_only=request.validate_only)
+    await slices.run(_fill_in(results, outcomes))
+    await slices.run(release(alterations))
+    return response
+
+
+def _alterations(
+    asked_node: int, request: Any, response: Any
+) -> Steps[tuple[list[ConfigAlteration], list[Any]]]:
+    """The changes for the controller, and their elements of the response. The other elements get their errors."""
+    alterations, results = [], []
+    for resource in request.resources:
+        yield
+        result = response.AlterConfigsResourceResponse(
+            resource_type=resource.resource_type, resource_name=resource.resource_name
+        )
+        response.responses.append(result)
+        if refusal := _refusal(asked_node, resource.resource_type, resource.resource_name):
+            result.error_code, result.error_message = refusal
+            continue
+        changes = [
+            ConfigChange(one.name, getattr(one, "config_operation", ConfigOperation.SET), one.value)
+            for one in resource.configs
+        ]
+        alterations.append(ConfigAlteration(resource.resource_type, resource.resource_name, changes))
+        results.append(result)
+    return alterations, results
+
+
+def _fill_in(results: list[Any], outcomes: list[ConfigOutcome]) -> Steps[None]:
+    for result, outcome in zip(results, outcomes, strict=True):
+        result.error_code, result.error_message = outcome.error, outcome.message
+        yield
+
+
+def _refusal(asked: int, resource_type: int, name: str) -> Refusal | None:
+    """Why a change is not for the controller. `asked`: the node that the client sent it to."""
+    if resource_type == ResourceType.BROKER and name:
+        return _other_broker(asked, name)
+    if resource_type == ResourceType.BROKER_LOGGER:
+        return _other_broker(asked, name) or (
+            ErrorCode.INVALID_REQUEST,
+            "log levels cannot be changed while the node runs",
+        )
+    return None
+
+
+def _other_broker(asked: int, name: str) -> Refusal | None:
+    if name == str(asked):
+        return None
+    return (
+        ErrorCode.INVALID_REQUEST,
+        f"this is broker {asked}: send requests for broker '{name}' to that broker",
+    )
+
+
+def list_config_resources(
+    node: Services, context: RequestContext, request: ListConfigResourcesRequest, version: int
+) -> Steps[ListConfigResourcesResponse]:
+    """Version 0 lists only client metrics subscriptions."""
+    kinds: Iterable[int] = [ResourceType.CLIENT_METRICS] if version == 0 else request.resource_types
+    response, image = ListConfigResourcesResponse(), node.image
+    for kind in dict.fromkeys(kinds or ResourceType):
+        if kind == ResourceType.TOPIC:
+            names = yield from in_order(image.topics_by_name)
+        elif kind in (ResourceType.BROKER, ResourceType.BROKER_LOGGER):
+            names = [str(broker) for broker in sorted(image.brokers)]
+        elif kind in tuple(ResourceType):
+            names = yield from in_order(
+                name for resource_type, name in image.configs if resource_type == kind
+            )
+        else:
+            return ListConfigResourcesResponse(error_code=ErrorCode.UNSUPPORTED_VERSION)
+        response.config_resources += yield from collect(
+            response.ConfigResource(resource_name=name, resource_type=kind) for name in names
+        )
+    return response

@@ -1,0 +1,75 @@
+"""The requests with which a node that is only a broker follows the controllers: see `quorum/feed`."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from odradek.node.node import Services
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    AnswerControllerRequest,
+    AnswerControllerResponse,
+    PollControllerRequest,
+    PollControllerResponse,
+    ReadIndexRequest,
+    ReadIndexResponse,
+)
+
+_QUORUM_TIMEOUT_S: Final = 1.0
+
+
+async def poll_controller(
+    node: Services, context: RequestContext, request: PollControllerRequest, version: int
+) -> PollControllerResponse:
+    """A request without a broker id only asks for the voters.
+
+    The metadata has credentials. Without an authorizer, the listener for other brokers may be that of clients too.
+    """
+    if context.listener not in node.config.controller_listener_names:
+        return PollControllerResponse(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED)
+    if not node.config.is_controller or not node.quorum.groups:
+        return PollControllerResponse(error_code=ErrorCode.NOT_CONTROLLER)
+    if request.broker_id in node.quorum.metadata.membership.voters:
+        return PollControllerResponse(error_code=ErrorCode.DUPLICATE_BROKER_REGISTRATION)
+    if node.controller.is_active and request.applied_index > node.image.applied_index:
+        index = await _read_index(node)
+        if index is not None and request.applied_index > index:
+            return PollControllerResponse(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
+    response = PollControllerResponse(node_id=node.node_id)
+    if request.broker_id >= 0:
+        response = await node.feed.poll(request, node.quorum.groups)
+    addresses = node.quorum.peers.addresses_at(context.listener, node.image.controllers)
+    for voter in sorted(node.quorum.metadata.membership.voters):
+        host, port = addresses.get(voter, ("", 0))
+        if port or voter == node.node_id:
+            response.voters.append(response.Voter(node_id=voter, host=host, port=port))
+    return response
+
+
+def answer_controller(
+    node: Services, context: RequestContext, request: AnswerControllerRequest, version: int
+) -> AnswerControllerResponse:
+    node.feed.on_answer(request.broker_id, request.request_id, request.frame)
+    return AnswerControllerResponse()
+
+
+async def read_index(
+    node: Services, context: RequestContext, request: ReadIndexRequest, version: int
+) -> ReadIndexResponse:
+    index = await _read_index(node)
+    return (
+        ReadIndexResponse(error_code=ErrorCode.NOT_CONTROLLER)
+        if index is None
+        else ReadIndexResponse(index=index)
+    )
+
+
+async def _read_index(node: Services) -> int | None:
+    try:
+        async with asyncio.timeout(_QUORUM_TIMEOUT_S):
+            await node.current()
+    except TimeoutError:
+        return None
+    return node.image.applied_index

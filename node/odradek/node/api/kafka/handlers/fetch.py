@@ -1,0 +1,226 @@
+"""Fetch: the handler, and the lane, which packs small answers without messages. `dataplane/fetch` has the rules of
+both.
+
+Behaviour: incremental sessions (KIP-227), long poll until min_bytes, at least one whole batch (KIP-74).
+Version notes: 7 adds sessions, 9 the leader epoch, 11 racks (KIP-392), 12 is flexible, 13 names topics by id,
+15 moves the replica id, 16 tells who leads instead (KIP-951).
+Not implemented: tiered offsets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from struct import Struct
+from typing import Any, cast
+
+from odradek.common import slices
+from odradek.node.api.kafka.leader_hints import add_leader_hint
+from odradek.node.api.kafka.replies import Lane, Reply, SessionRoute
+from odradek.node.cluster.addresses import GRPC_LISTENER
+from odradek.node.dataplane.fetch import Fetch
+from odradek.node.dataplane.fetch_reader import FIRST_WITH_RACK, FIRST_WITH_TOPIC_IDS, READ_COMMITTED
+from odradek.node.net.outbox import DIRECT_BYTES_MAX, PIECE_BYTES
+from odradek.node.node import Services
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.codec import decode, decode_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.frames import allocate, keep
+from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
+from odradek.proto.kafka.primitives import uvarint
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.log.region import Region, RegionGoneError
+
+_PARTITIONS_PER_STEP = 64
+_FIRST_FLEXIBLE = 12
+_FIRST_WITH_LEADER_HINTS = 16
+_LED_ELSEWHERE = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH))
+
+
+def fetch(
+    node: Services, context: RequestContext, request: FetchRequest, version: int
+) -> Deferred[FetchResponse]:
+    pending = _PendingFetch(node, context)
+    if pending.start(node.fetch, node.access, context, request, version):
+        pending.on_answer()
+    return pending.response
+
+
+class _PendingFetch(Fetch):
+    """For callers in this process. They get bytes, but a gRPC call reads its regions: see `gateway/own_requests`."""
+
+    copied_bytes_max = 64 * 1024
+
+    def __init__(self, node: Services, context: RequestContext) -> None:
+        self._node = node
+        self._context = context
+        self.response: Deferred[FetchResponse] = Deferred(self.abandon)
+
+    def on_answer(self) -> None:
+        self.run(self._respond())
+
+    def _respond(self) -> slices.Steps[None]:
+        takes_regions = self._context.listener == GRPC_LISTENER and self._context.received_by is None
+        for read in () if takes_regions else self.reads:
+            if isinstance(read.records, Region):
+                read.records = yield from _copy(read.records)
+        response = FetchResponse()
+        yield from _fill(response, self._node, self._context, self)
+        self.response.resolve(response)
+
+
+def _copy(region: Region) -> slices.Steps[Buffer]:
+    """No records if they are gone. The next request learns why."""
+    records = allocate(len(region))
+    try:
+        for at in range(0, len(records), PIECE_BYTES):
+            records[at : at + PIECE_BYTES] = region.take(PIECE_BYTES)
+            yield
+    except RegionGoneError:
+        return b""
+    return records
+
+
+def _fill(
+    response: FetchResponse, node: Services, context: RequestContext, done: Fetch
+) -> slices.Steps[None]:
+    """Empties `done.reads`, so that they are freed in steps too."""
+    topics: list[FetchResponse.FetchableTopicResponse] = []
+    response.error_code, response.session_id = done.plan.error, done.plan.session_id
+    response.responses = topics
+    reads = done.reads
+    reads.reverse()
+    while reads:
+        if not len(reads) % _PARTITIONS_PER_STEP:
+            yield
+        read = reads.pop()
+        name, topic_id, index = read.asked.topic, read.asked.topic_id, read.asked.index
+        if not topics or topics[-1].topic_id != topic_id or topics[-1].topic != name:
+            topics.append(FetchResponse.FetchableTopicResponse(topic=name, topic_id=topic_id, partitions=[]))
+        aborted = [
+            FetchResponse.AbortedTransaction(producer_id=producer_id, first_offset=first_offset)
+            for producer_id, first_offset in read.aborted
+        ]
+        answer = FetchResponse.PartitionData(
+            partition_index=index,
+            error_code=read.error,
+            high_watermark=read.high_watermark,
+            last_stable_offset=read.last_stable_offset,
+            log_start_offset=read.log_start_offset,
+            aborted_transactions=aborted if done.request.isolation_level == READ_COMMITTED else None,
+            preferred_read_replica=read.preferred_read_replica,
+            records=cast(Buffer, read.records),  # the encoder passes a Region on by its length
+        )
+        topics[-1].partitions.append(answer)
+        if read.purge_point is not None:
+            answer.purge_point = list(read.purge_point)
+        if read.diverging is not None:
+            epoch, end_offset = read.diverging
+            answer.diverging_epoch = FetchResponse.EpochEndOffset(epoch=epoch, end_offset=end_offset)
+        if read.error in _LED_ELSEWHERE and done.version >= _FIRST_WITH_LEADER_HINTS:
+            add_leader_hint(node, context, response, answer, node.topic_name(topic_id) or "", index)
+
+
+# -- the lane
+
+_DECODED_AT_ONCE_BYTES_MAX = 4096
+_COPIED_BYTES_MAX = 16 * 1024
+"""Of a partition's records. The general encoder passes larger ones on without a copy."""
+# Size, correlation id, session id, count of topics. The zeros between are throttle time and error.
+_HEAD, _FLEXIBLE_HEAD = Struct(">ii6xii"), Struct(">ii7xiB")
+# Index, three offsets, count of aborted transactions, preferred replica, and size of the records.
+_PARTITION, _FLEXIBLE_PARTITION = Struct(">i2xqqqiii"), Struct(">i2xqqqBi")
+
+
+def lane(node: Services, route: SessionRoute) -> Lane:
+    def take(frame: memoryview, correlation_id: int) -> Reply:
+        reply = _FetchReply(route, correlation_id)
+        reply.node = node
+        if len(frame) > _DECODED_AT_ONCE_BYTES_MAX:
+            reply.start_long(keep(frame))
+        elif reply.start(
+            node.fetch,
+            node.access,
+            route.context,
+            decode(FetchRequest, route.version, frame, route.body_at),
+            route.version,
+        ):
+            reply.buffers = reply.encode()
+        return reply
+
+    return take
+
+
+class _FetchReply(Fetch, Reply):
+    node: Services
+    copied_bytes_max = DIRECT_BYTES_MAX
+
+    def start_long(self, frame: memoryview) -> None:
+        self.frees_request = True
+        self._work = slices.later(self._decode_and_start(frame))
+
+    def _decode_and_start(self, frame: memoryview) -> slices.Steps[None]:
+        route = self.route
+        try:
+            request = yield from decode_steps(FetchRequest, route.version, frame, route.body_at)
+            if self.start(self.node.fetch, self.node.access, route.context, request, route.version):
+                self.on_answer()
+        except Exception as error:
+            route.fail(self, error)
+
+    def on_answer(self) -> None:
+        self.route.complete(self)
+
+    def encode(self) -> Sequence[Buffer] | None:
+        is_short = 0 < len(self.reads) <= _PARTITIONS_PER_STEP and self.copy_room >= 0
+        packed = self._pack() if is_short and self.version >= FIRST_WITH_RACK else None
+        if packed is not None:
+            return (packed,)
+        self.outcome = FetchResponse()
+        return super().encode()
+
+    def _frame(self, response: Any) -> slices.Steps[list[Buffer]]:
+        yield from _fill(response, self.node, self.route.context, self)
+        buffers = yield from super()._frame(response)
+        for topic in response.responses:
+            if len(topic.partitions) > _PARTITIONS_PER_STEP:
+                yield from slices.release(topic.partitions)
+        return buffers
+
+    def _pack(self) -> bytearray | None:
+        """The frame of an answer that has only offsets and few records, of one topic. None for any other."""
+        reads, first = self.reads, self.reads[0].asked
+        is_flexible = self.version >= _FIRST_FLEXIBLE
+        aborted = 0 if self.request.isolation_level == READ_COMMITTED else -1
+        head = _FLEXIBLE_HEAD if is_flexible else _HEAD
+        out = bytearray(head.size)
+        if self.version >= FIRST_WITH_TOPIC_IDS:
+            out += first.topic_id
+        else:
+            name = first.topic.encode()
+            out += uvarint(len(name) + 1) if is_flexible else len(name).to_bytes(2)
+            out += name
+        out += uvarint(len(reads) + 1) if is_flexible else len(reads).to_bytes(4)
+        for read in reads:
+            records: Any = read.records  # no Region, because `copy_room` is left
+            asked, size = read.asked, len(records)
+            is_same_topic = asked.topic_id == first.topic_id and asked.topic == first.topic
+            if read.end_offset < 0 or size > _COPIED_BYTES_MAX or not is_same_topic:
+                return None
+            if read.aborted or read.purge_point:
+                return None
+            high, stable, start = read.high_watermark, read.last_stable_offset, read.log_start_offset
+            if is_flexible:
+                out += _FLEXIBLE_PARTITION.pack(asked.index, high, stable, start, aborted + 1, -1)
+                out += uvarint(size + 1)
+                out += records
+                out += b"\0"  # no tagged fields
+            else:
+                out += _PARTITION.pack(asked.index, high, stable, start, aborted, -1, size)
+                out += records
+        if is_flexible:
+            out += b"\0\0"  # nor for the topic and the response
+        head.pack_into(
+            out, 0, len(out) - 4, self.correlation_id, self.plan.session_id, 2 if is_flexible else 1
+        )
+        return out

@@ -1,0 +1,347 @@
+"""FindCoordinator, and the members of classic consumer groups. `groups` decides what a group answers.
+
+Source: Kafka's `GroupCoordinatorService` for the checks before the shard is asked.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import partial
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect, release
+from odradek.node.groups import commands
+from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
+from odradek.node.groups.shard import GroupShard
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, TRANSACTION_STATE
+from odradek.node.node import Services
+from odradek.node.requests.api import Resource
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.coordinator_proxy import front_of
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.error_responses import error_response
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.classic_group import (
+    DeleteGroupsRequest,
+    DeleteGroupsResponse,
+    DescribeGroupsRequest,
+    DescribeGroupsResponse,
+    HeartbeatRequest,
+    HeartbeatResponse,
+    JoinGroupRequest,
+    JoinGroupResponse,
+    LeaveGroupRequest,
+    LeaveGroupResponse,
+    ListGroupsRequest,
+    ListGroupsResponse,
+    SyncGroupRequest,
+    SyncGroupResponse,
+)
+from odradek.proto.kafka.messages.coordinator import FindCoordinatorRequest, FindCoordinatorResponse
+from odradek.proto.kafka.schema import Message
+
+_GROUP, _TRANSACTION, _SHARE = range(3)
+_INTERNAL_TOPICS: Final = {_GROUP: CONSUMER_OFFSETS, _TRANSACTION: TRANSACTION_STATE}
+_LEAVING_PER_STEP: Final = 100
+_UNSUPPORTED: Final = {
+    _GROUP: "group.protocol=consumer: set group.protocol=classic",
+    _SHARE: "share groups: use a consumer group",
+}
+
+
+def find_coordinator(
+    node: Services, context: RequestContext, request: FindCoordinatorRequest, version: int
+) -> Steps[FindCoordinatorResponse]:
+    if request.key_type in _INTERNAL_TOPICS:
+        node.internal_topics.note_use(_INTERNAL_TOPICS[request.key_type])
+    if version >= 4:
+        found = yield from collect(
+            _find(node, context, request.key_type, key) for key in request.coordinator_keys
+        )
+        return FindCoordinatorResponse(coordinators=found)
+    one = _find(node, context, request.key_type, request.key)
+    message = one.error_message or "NONE"
+    return FindCoordinatorResponse(
+        error_code=one.error_code, error_message=message, node_id=one.node_id, host=one.host, port=one.port
+    )
+
+
+def _find(
+    node: Services, context: RequestContext, kind: int, key: str
+) -> FindCoordinatorResponse.Coordinator:
+    """The empty group id has a coordinator too: offsets can be committed to it, as in Kafka."""
+    found = FindCoordinatorResponse.Coordinator(key=key, node_id=-1, port=-1)
+    leader_id = front_of(node.image, node.coordinators.leader_of(key))
+    if leader_id is None and node.remote_quorum is not None:
+        # This broker repeats the requests until one is elected. librdkafka would stop asking after three errors.
+        leader_id = node.node_id
+    if kind not in _INTERNAL_TOPICS:
+        found.error_code, found.error_message = ErrorCode.INVALID_REQUEST, _reject(node, context, kind)
+    elif leader_id is None or (broker := node.cluster.broker(context, leader_id)) is None:
+        found.error_code = ErrorCode.COORDINATOR_NOT_AVAILABLE
+        found.error_message = f"the coordinator of '{key}' is being elected"
+    else:
+        found.node_id, found.host, found.port = leader_id, broker.host, broker.port
+    return found
+
+
+def unsupported(node: Services, context: RequestContext, request: Message, version: int) -> Any:
+    """Heartbeats of KIP-848 and KIP-932, answered as by a Kafka that has these protocols switched off.
+
+    They are advertised because librdkafka waits without an error for a cluster that has them.
+    """
+    kind = _SHARE if request.INFO.key == ApiKey.SHARE_GROUP_HEARTBEAT else _GROUP
+    return error_response(request, ErrorCode.UNSUPPORTED_VERSION, _reject(node, context, kind))
+
+
+def _reject(node: Services, context: RequestContext, kind: int) -> str:
+    """The message is logged too, because some clients show only the error code."""
+    message = f"this cluster does not support {_UNSUPPORTED.get(kind, 'this type of coordinator')}"
+    node.warnings.warn(
+        message, "rejected client %r at %s: %s", context.client_id, context.client_host, message
+    )
+    return message
+
+
+def _write(node: Services, operation: Any, command: Any) -> Deferred[Any]:
+    """The result of the operation, or an ErrorCode."""
+    if not command.group_id:
+        return Deferred.resolved(ErrorCode.INVALID_GROUP_ID)
+    return node.coordinators.write(GroupShard, command.group_id, operation, command)
+
+
+def _all(answers: Iterable[Deferred[Any]]) -> Steps[Deferred[list[Any]]]:
+    """Takes one of `answers` in each step. The result has their values in the same order."""
+    values: list[Any] = []
+    whole: Deferred[list[Any]] = Deferred()
+    waiting, is_asking = 0, True
+
+    def on_answer(place: int, value: object) -> None:
+        nonlocal waiting
+        values[place] = value
+        waiting -= 1
+        if not waiting and not is_asking:
+            whole.resolve(values)
+
+    for place, answer in enumerate(answers):
+        values.append(None)
+        waiting += 1
+        answer.then(partial(on_answer, place))
+        yield
+    is_asking = False
+    return whole if waiting else Deferred.resolved(values)
+
+
+def join_group(
+    node: Services, context: RequestContext, request: JoinGroupRequest, version: int
+) -> Deferred[JoinGroupResponse]:
+    """Answered when the join barrier opens, which may take the group's rebalance timeout."""
+
+    def respond(answer: JoinResult | ErrorCode) -> JoinGroupResponse:
+        return _joined(
+            JoinResult(answer, request.member_id) if isinstance(answer, ErrorCode) else answer, version
+        )
+
+    least_ms, most_ms = node.group_config.min_session_timeout_ms, node.group_config.max_session_timeout_ms
+    if request.group_id and not least_ms <= request.session_timeout_ms <= most_ms:
+        return Deferred.resolved(respond(ErrorCode.INVALID_SESSION_TIMEOUT))
+    command = commands.JoinGroup(
+        request.group_id,
+        request.member_id,
+        request.group_instance_id,
+        context.client_id or "",
+        f"/{context.client_host}",  # Java's way of writing an address, which Kafka's tools show
+        request.session_timeout_ms,
+        request.rebalance_timeout_ms if version >= 1 else request.session_timeout_ms,
+        request.protocol_type,
+        tuple(commands.GroupProtocol(protocol.name, protocol.metadata) for protocol in request.protocols),
+        known_member_id_required=version >= 4,
+        can_skip_assignment=version >= 9,
+    )
+    return _write(node, GroupShard.join, command).map(respond)
+
+
+def _joined(result: JoinResult, version: int) -> JoinGroupResponse:
+    name = result.protocol_name
+    return JoinGroupResponse(
+        error_code=result.error,
+        generation_id=result.generation,
+        protocol_type=result.protocol_type,
+        protocol_name="" if name is None and version < 7 else name,
+        leader=result.leader_id,
+        skip_assignment=result.skip_assignment,
+        member_id=result.member_id,
+        members=[
+            JoinGroupResponse.JoinGroupResponseMember(
+                member_id=member.member_id, group_instance_id=member.instance_id, metadata=member.metadata
+            )
+            for member in result.members
+        ],
+    )
+
+
+def sync_group(
+    node: Services, context: RequestContext, request: SyncGroupRequest, version: int
+) -> Deferred[SyncGroupResponse]:
+    """Answered when the leader's assignment is committed."""
+    if version >= 5 and (request.protocol_type is None or request.protocol_name is None):
+        return Deferred.resolved(_synced(ErrorCode.INCONSISTENT_GROUP_PROTOCOL))
+    command = commands.SyncGroup(
+        request.group_id,
+        request.generation_id,
+        request.member_id,
+        request.group_instance_id,
+        request.protocol_type,
+        request.protocol_name,
+        {entry.member_id: entry.assignment for entry in request.assignments},
+    )
+    return _write(node, GroupShard.sync, command).map(_synced)
+
+
+def _synced(result: SyncResult | ErrorCode) -> SyncGroupResponse:
+    error, assignment, kind, name = SyncResult(result) if isinstance(result, ErrorCode) else result
+    return SyncGroupResponse(error_code=error, protocol_type=kind, protocol_name=name, assignment=assignment)
+
+
+def heartbeat(
+    node: Services, context: RequestContext, request: HeartbeatRequest, version: int
+) -> HeartbeatResponse:
+    command = commands.Heartbeat(
+        request.group_id, request.generation_id, request.member_id, request.group_instance_id
+    )
+    return HeartbeatResponse(error_code=heartbeat_error(node, command))
+
+
+def heartbeat_error(node: Services, command: commands.Heartbeat) -> ErrorCode:
+    if not command.group_id:
+        return ErrorCode.INVALID_GROUP_ID
+    shard = node.coordinators.read(GroupShard, command.group_id)
+    if isinstance(shard, ErrorCode):
+        # No session times out while the groups are loading: the member keeps its place.
+        return ErrorCode.NONE if shard is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS else shard
+    return shard.heartbeat(command, node.coordinators.monotonic_ms())
+
+
+def leave_group(
+    node: Services, context: RequestContext, request: LeaveGroupRequest, version: int
+) -> Steps[Deferred[LeaveGroupResponse]]:
+    """Before version 3 one member leaves, and its error is that of the response."""
+
+    def respond(result: LeaveResult | ErrorCode) -> LeaveGroupResponse:
+        error, left = LeaveResult(result) if isinstance(result, ErrorCode) else result
+        member = LeaveGroupResponse.MemberResponse
+        return LeaveGroupResponse(
+            error_code=left[0].error if version < 3 and left and not error else error,
+            members=[
+                member(member_id=one.member_id, group_instance_id=one.instance_id, error_code=one.error)
+                for one in left
+            ],
+        )
+
+    asked = request.members if version >= 3 else [request.MemberIdentity(member_id=request.member_id)]
+
+    def leave(start: int) -> Deferred[LeaveGroupResponse]:
+        some = asked[start : start + _LEAVING_PER_STEP]
+        members = tuple(
+            commands.LeavingMember(one.member_id, one.group_instance_id, one.reason) for one in some
+        )
+        return _write(node, GroupShard.leave, commands.LeaveGroup(request.group_id, members)).map(respond)
+
+    def joined(parts: list[LeaveGroupResponse]) -> LeaveGroupResponse:
+        failed = next((part for part in parts if part.error_code), None)
+        return failed or LeaveGroupResponse(members=[one for part in parts for one in part.members])
+
+    return (yield from _all(map(leave, range(0, len(asked) or 1, _LEAVING_PER_STEP)))).map(joined)
+
+
+def describe_groups(
+    node: Services, context: RequestContext, request: DescribeGroupsRequest, version: int
+) -> Steps[DescribeGroupsResponse]:
+    response = DescribeGroupsResponse()
+    for name in request.groups:
+        shard = node.coordinators.read(GroupShard, name)
+        group = (
+            GroupDescription(shard, name, state="") if isinstance(shard, ErrorCode) else shard.describe(name)
+        )
+        response.groups.append((yield from _described(group, request.include_authorized_operations)))
+        if request.include_generations:
+            response.generations.append(group.generation)
+        yield
+    return response
+
+
+def _described(
+    group: GroupDescription, with_operations: bool
+) -> Steps[DescribeGroupsResponse.DescribedGroup]:
+    members = yield from collect(
+        DescribeGroupsResponse.DescribedGroupMember(
+            member_id=member.member_id,
+            group_instance_id=member.instance_id,
+            client_id=member.client_id,
+            client_host=member.client_host,
+            member_metadata=member.metadata,
+            member_assignment=member.assignment,
+        )
+        for member in group.members
+    )
+    missing = group.error is ErrorCode.GROUP_ID_NOT_FOUND
+    return DescribeGroupsResponse.DescribedGroup(
+        error_code=group.error,
+        error_message=f"Group {group.group_id} not found." if missing else None,
+        group_id=group.group_id,
+        group_state=group.state,
+        protocol_type=group.protocol_type,
+        protocol_data=group.protocol_name,
+        authorized_operations=Resource.GROUP.authorized_operations(with_operations and not group.error),
+        members=members,
+    )
+
+
+def list_groups(
+    node: Services, context: RequestContext, request: ListGroupsRequest, version: int
+) -> Steps[ListGroupsResponse]:
+    """The groups of the shards that this node leads. Filters ignore case."""
+    states = {state.strip().lower() for state in request.states_filter}
+    kinds = {kind.strip().lower() for kind in request.types_filter}
+    response = ListGroupsResponse()
+    shards = []
+    for number, shard in enumerate(node.coordinators.read_all(GroupShard)):
+        if shard is ErrorCode.NOT_COORDINATOR:
+            continue
+        if isinstance(shard, ErrorCode):
+            response.error_code = shard
+            continue
+        shards.append(number)
+        for name, protocol, state, kind in shard.list_groups():
+            if (not states or state.lower() in states) and (not kinds or kind.lower() in kinds):
+                response.groups.append(
+                    response.ListedGroup(
+                        group_id=name, protocol_type=protocol, group_state=state, group_type=kind
+                    )
+                )
+            yield
+    if request.include_shards:
+        response.shards = shards
+    elif response.error_code:
+        yield from release(response.groups)  # a Kafka client could not tell which are missing
+    return response
+
+
+def delete_groups(
+    node: Services, context: RequestContext, request: DeleteGroupsRequest, version: int
+) -> Steps[Deferred[DeleteGroupsResponse]]:
+    names: dict[str, None] = {}
+    for name in request.groups_names:
+        names[name] = None
+        yield
+
+    def delete(name: str) -> Deferred[DeleteGroupsResponse.DeletableGroupResult]:
+        answer = node.coordinators.write(
+            GroupShard, name, GroupShard.delete_group, commands.DeleteGroup(name)
+        )
+        return answer.map(
+            lambda error: DeleteGroupsResponse.DeletableGroupResult(group_id=name, error_code=error)
+        )
+
+    return (yield from _all(map(delete, names))).map(lambda results: DeleteGroupsResponse(results=results))

@@ -1,0 +1,133 @@
+"""WriteTxnMarkers: a partition or a group shard stores the end of a transaction.
+
+The markers of a coordinator are numbered (`transactions/states`). One that is not needed is a success too.
+Others come from an administrator, as in `kafka-transactions.sh abort`, and follow Kafka's rules.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from odradek.common.slices import Steps, run
+from odradek.node.groups.records import OffsetMarkerRecord
+from odradek.node.groups.shard import GroupShard
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
+from odradek.node.node import Services
+from odradek.node.partition.partition import Partition
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.transactions import WriteTxnMarkersRequest, WriteTxnMarkersResponse
+from odradek.proto.kafka.record_batch import EndTxnMarker
+
+_TIMEOUT_S: Final = 5.0
+"""The request has no timeout of its own."""
+_NUMBERED_TIMEOUT_S: Final = 0.25
+"""Other markers wait for the coordinator's request to end. It asks again for those that are not confirmed."""
+_MARKERS_PER_STEP: Final = 16
+"""The markers of one step share a round of syncs."""
+
+_Marker = WriteTxnMarkersRequest.WritableTxnMarker
+_Written = tuple[WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult, Deferred[ErrorCode]]
+
+
+async def write_txn_markers(
+    node: Services, context: RequestContext, request: WriteTxnMarkersRequest, version: int
+) -> WriteTxnMarkersResponse:
+    """Answered when the markers are below the high watermark."""
+    response: WriteTxnMarkersResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
+    if not node.data_format.require():
+        return response
+    writes = await run(_write_all(node, request, response))
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(_NUMBERED_TIMEOUT_S if request.are_numbered else _TIMEOUT_S):
+            for _, write in writes:
+                await write.wait()
+    for result, write in writes:
+        if write.done:
+            result.error_code = write.value
+    return response
+
+
+def _write_all(
+    node: Services, request: WriteTxnMarkersRequest, response: WriteTxnMarkersResponse
+) -> Steps[list[_Written]]:
+    writes = []
+    for marker, answer in zip(request.markers, response.markers, strict=True):
+        for topic in answer.topics:
+            for result in topic.partitions:
+                write: Deferred[ErrorCode]
+                if request.are_numbered and topic.name == CONSUMER_OFFSETS:
+                    write = _to_groups(node, marker, result.partition_index)
+                elif marker.producer_id < 0 or marker.producer_epoch < 0:
+                    write = Deferred.resolved(ErrorCode.INVALID_REQUEST)
+                else:
+                    found = yield from node.produce.find(topic.name, result.partition_index)
+                    write = _Write(node, marker, found, is_numbered=request.are_numbered)
+                writes.append((result, write))
+                if len(writes) % _MARKERS_PER_STEP == 0:
+                    yield
+    return writes
+
+
+def _to_groups(node: Services, marker: _Marker, index: int) -> Deferred[ErrorCode]:
+    shards = node.coordinators.state_machines()
+    if not 0 <= index < len(shards):
+        return Deferred.resolved(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    node.calls.order.on_marker(marker.producer_id)
+    record = OffsetMarkerRecord(
+        producer_id=marker.producer_id, number=marker.coordinator_epoch, is_commit=marker.transaction_result
+    )
+    return shards[index].write(GroupShard, GroupShard.end_transaction, record)
+
+
+class _Write(Deferred[ErrorCode]):
+    """The marker of one partition."""
+
+    def __init__(
+        self, node: Services, marker: _Marker, found: Partition | ErrorCode, *, is_numbered: bool
+    ) -> None:
+        super().__init__()
+        if not isinstance(found, Partition):
+            self.resolve(found)
+        elif not (is_numbered and _is_superseded(found, marker)) and (error := _append(node, marker, found)):
+            self.resolve(error)
+        elif found.log.is_offline:
+            self.resolve(ErrorCode.KAFKA_STORAGE_ERROR)
+        elif found.replica.high_watermark >= (end_offset := _end_offset(found, marker)):
+            self.resolve(ErrorCode.NONE)
+        elif not found.replica.has_enough_replicas:
+            self.resolve(ErrorCode.NOT_ENOUGH_REPLICAS)
+        else:  # also for a duplicate, whose original a new leader may lack
+            found.produce_waiters.add(end_offset, self)
+
+    def on_passed(self, partition: Partition) -> None:
+        self.resolve(ErrorCode.NONE)
+
+    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+        self.resolve(error)
+
+
+def _end_offset(partition: Partition, marker: _Marker) -> int:
+    """The offset behind the marker. With busy producers, no repetition might see the log's end replicated."""
+    entry = partition.log.producer(marker.producer_id)
+    if entry is None:
+        return partition.replica.log_end_offset
+    return max(entry.marker_offset, entry.last_offset) + 1
+
+
+def _is_superseded(partition: Partition, marker: _Marker) -> bool:
+    """Whether the log has this marker or something later. An open transaction is then not the marker's own."""
+    entry = partition.log.producer(marker.producer_id)
+    return entry is not None and (
+        marker.coordinator_epoch <= entry.coordinator_epoch or marker.producer_epoch < entry.epoch
+    )
+
+
+def _append(node: Services, marker: _Marker, partition: Partition) -> ErrorCode:
+    end = EndTxnMarker(marker.transaction_result, marker.coordinator_epoch)
+    producer = marker.producer_id, marker.producer_epoch
+    return node.replicas.append_marker(partition, *producer, end, marker.transaction_version, node.wall_ms())

@@ -1,0 +1,225 @@
+"""Metadata, DescribeTopicPartitions.
+
+An empty list of topics asks for all in Metadata 0, and for none later. Versions 10 and 11 have topic ids that must not
+be used. Version 0 has no offline replicas: it leaves them out, with REPLICA_NOT_AVAILABLE.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from itertools import chain
+from typing import Any
+
+from odradek.common.slices import Steps, collect, in_order
+from odradek.node.cluster.auto_topics import INTERNAL_TOPICS
+from odradek.node.metadata.image import BrokerImage, PartitionImage, TopicImage
+from odradek.node.metadata.topic_names import name_error
+from odradek.node.node import Services
+from odradek.node.requests.api import Resource
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.metadata import (
+    DescribeTopicPartitionsRequest,
+    DescribeTopicPartitionsResponse,
+    MetadataRequest,
+    MetadataResponse,
+)
+from odradek.proto.kafka.schema import ZERO_UUID
+
+_Topic = MetadataResponse.MetadataResponseTopic
+_Partition = MetadataResponse.MetadataResponsePartition
+
+
+def metadata(
+    node: Services, context: RequestContext, request: MetadataRequest, version: int
+) -> Steps[MetadataResponse]:
+    """The whole response is of the image at the request's arrival."""
+    image, view = node.image, _View(node.image.brokers, context.listener)
+    internal = node.internal_topics
+    brokers, controller_id = node.cluster.brokers(context), node.cluster.controller_id
+    operations = Resource.TOPIC.authorized_operations(request.include_topic_authorized_operations)
+
+    def described(name: str | None, topic_id: bytes) -> Steps[_Topic]:
+        if topic_id != ZERO_UUID:
+            if (topic := image.topics_by_id.get(topic_id) or internal.topic(None, topic_id)) is None:
+                return _Topic(error_code=ErrorCode.UNKNOWN_TOPIC_ID, name=None, topic_id=topic_id)
+            name = topic.name
+        elif name is None:
+            return _Topic(error_code=ErrorCode.INVALID_REQUEST, name=None)
+        answer = _Topic(
+            name=name, is_internal=name in INTERNAL_TOPICS, topic_authorized_operations=operations
+        )
+        if (topic := image.topic(name) or internal.topic(name)) is None:
+            answer.error_code = _missing(name)
+            return answer
+        known = node.described_partitions.get(topic.topic_id, {}).get(context.listener)
+        if known is None or known[0] is not topic or known[1] is not image.brokers:
+            known = topic, image.brokers, (yield from collect(_partitions(topic, view)))
+            if node.image.topic(name) is topic:
+                node.described_partitions.setdefault(topic.topic_id, {})[context.listener] = known
+        answer.topic_id, answer.partitions = topic.topic_id, known[2]
+        if version == 0:
+            answer.partitions = yield from collect(map(view.only_alive, answer.partitions))
+        return answer
+
+    asked = yield from collect((topic.name, topic.topic_id) for topic in request.topics or ())
+    if request.topics is None or (version == 0 and not asked):
+        names = yield from in_order(chain(image.topics_by_name, internal.listed()))
+        asked += yield from collect((name, ZERO_UUID) for name in names)
+    if version < 12 and any(name is None or topic_id != ZERO_UUID for name, topic_id in asked):
+        invalid = ErrorCode.INVALID_REQUEST
+        topics = yield from collect(
+            _Topic(error_code=invalid, name=name or "", topic_id=topic_id) for name, topic_id in asked
+        )
+    else:
+        topics = []
+        for key in dict.fromkeys(asked):
+            topics.append((yield from described(*key)))
+            yield
+        if request.allow_auto_topic_creation:
+            unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            node.auto_topics.create(
+                context, (one.name for one in topics if one.name and one.error_code == unknown)
+            )
+    broker = MetadataResponse.MetadataResponseBroker
+    asks_operations = request.include_cluster_authorized_operations
+    return MetadataResponse(
+        brokers=[
+            broker(node_id=one.broker_id, host=one.host, port=one.port, rack=one.rack) for one in brokers
+        ],
+        cluster_id=image.cluster_id,
+        controller_id=controller_id,
+        topics=topics,
+        cluster_authorized_operations=Resource.CLUSTER.authorized_operations(asks_operations),
+    )
+
+
+def describe_topic_partitions(
+    node: Services, context: RequestContext, request: DescribeTopicPartitionsRequest, version: int
+) -> Steps[Any]:
+    """A page of partitions, by the name of their topic, from the cursor on. No topics ask for all."""
+    cursor = request.cursor or request.Cursor()
+    if cursor.partition_index < 0:
+        return (yield from error_response_steps(request, ErrorCode.INVALID_REQUEST))
+    image, view = node.image, _View(node.image.brokers, context.listener)
+    budget = max(min(request.response_partition_limit, node.config.max_request_partition_size_limit), 1)
+    response = DescribeTopicPartitionsResponse()
+    names = {topic.name for topic in request.topics} or chain(
+        image.topics_by_name, node.internal_topics.listed()
+    )
+    for name in (yield from in_order(name for name in names if name >= cursor.topic_name)):
+        yield
+        answer = response.DescribeTopicPartitionsResponseTopic(
+            name=name,
+            is_internal=name in INTERNAL_TOPICS,
+            topic_authorized_operations=Resource.TOPIC.authorized_operations(True),
+        )
+        if (topic := image.topic(name) or node.internal_topics.topic(name)) is None:
+            answer.error_code = _missing(name)
+            response.topics.append(answer)
+            continue
+        first = cursor.partition_index if name == cursor.topic_name else 0
+        end = min(len(topic.partitions), first + budget)
+        if first < end:
+            answer.topic_id = topic.topic_id
+            answer.partitions = yield from collect(
+                _with_elr(index, topic.partitions[index], view) for index in range(first, end)
+            )
+            response.topics.append(answer)
+            budget -= end - first
+        if end < len(topic.partitions):
+            response.next_cursor = response.Cursor(topic_name=name, partition_index=end)
+            break
+    return response
+
+
+def _missing(name: str) -> ErrorCode:
+    return ErrorCode.INVALID_TOPIC_EXCEPTION if name_error(name) else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+
+
+class _View:
+    """The brokers as a client of one listener sees them."""
+
+    def __init__(self, brokers: Mapping[int, BrokerImage], listener: str) -> None:
+        self._brokers = brokers
+        self._listener = listener
+
+    def leader(self, image: PartitionImage) -> tuple[int, ErrorCode]:
+        leader = self._brokers.get(image.leader)
+        if leader is None or leader.fenced:
+            return -1, ErrorCode.LEADER_NOT_AVAILABLE
+        if self._listener not in leader.endpoints:
+            return -1, ErrorCode.LISTENER_NOT_FOUND
+        return image.leader, ErrorCode.NONE
+
+    def offline(self, image: PartitionImage) -> list[int]:
+        """The replicas whose broker is not alive here, or has lost their log directory."""
+        offline = []
+        for place, broker_id in enumerate(image.replicas):
+            broker = self._brokers.get(broker_id)
+            directory = image.directories[place] if image.directories else ZERO_UUID
+            if not self._is_alive(broker_id) or (
+                broker is not None
+                and broker.directories
+                and directory != ZERO_UUID
+                and directory not in broker.directories
+            ):
+                offline.append(broker_id)
+        return offline
+
+    def only_alive(self, partition: _Partition) -> _Partition:
+        replicas = [broker_id for broker_id in partition.replica_nodes if self._is_alive(broker_id)]
+        isr = [broker_id for broker_id in partition.isr_nodes if self._is_alive(broker_id)]
+        error = partition.error_code
+        if not error and (len(replicas), len(isr)) != (
+            len(partition.replica_nodes),
+            len(partition.isr_nodes),
+        ):
+            error = ErrorCode.REPLICA_NOT_AVAILABLE
+        return _Partition(
+            error_code=error,
+            partition_index=partition.partition_index,
+            leader_id=partition.leader_id,
+            replica_nodes=replicas,
+            isr_nodes=isr,
+        )
+
+    def _is_alive(self, broker_id: int) -> bool:
+        broker = self._brokers.get(broker_id)
+        return broker is not None and not broker.fenced and self._listener in broker.endpoints
+
+
+def _partitions(topic: TopicImage, view: _View) -> Iterator[_Partition]:
+    """Equal neighbours, which are one object in the image, share their lists of brokers."""
+    previous: PartitionImage | None = None
+    for index, image in enumerate(topic.partitions):
+        if image is not previous:
+            previous = image
+            leader, error = view.leader(image)
+            replicas, isr = list(image.replicas), list(image.isr)
+            offline = view.offline(image)
+        yield _Partition(
+            error_code=error,
+            partition_index=index,
+            leader_id=leader,
+            leader_epoch=image.leader_epoch,
+            replica_nodes=replicas,
+            isr_nodes=isr,
+            offline_replicas=offline,
+        )
+
+
+def _with_elr(
+    index: int, image: PartitionImage, view: _View
+) -> DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponsePartition:
+    return DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponsePartition(
+        partition_index=index,
+        leader_id=view.leader(image)[0],  # without an error: leader -1 says it
+        leader_epoch=image.leader_epoch,
+        replica_nodes=list(image.replicas),
+        isr_nodes=list(image.isr),
+        eligible_leader_replicas=list(image.eligible_leader_replicas),
+        last_known_elr=list(image.last_known_elr),
+        offline_replicas=view.offline(image),
+    )

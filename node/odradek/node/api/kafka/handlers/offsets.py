@@ -1,0 +1,308 @@
+"""OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete. `groups/offsets` decides all but the topics.
+
+A request is one entry of the shard's log, so it takes effect as a whole or not at all.
+From version 10 on (TxnOffsetCommit: 6), topics are named by id. Member epochs (OffsetFetch 9) are not implemented.
+
+Source: KIP-211, KIP-447, KIP-709, KIP-848; Kafka's `KafkaApis` for topic resolution.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterable, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from odradek.common.slices import Steps, collect, finish, release, run
+from odradek.node.coordinator.runtime import Shard
+from odradek.node.groups.commands import CommitOffsets, CommitResult, DeleteOffsets, OffsetToCommit
+from odradek.node.groups.shard import GroupShard
+from odradek.node.groups.stored import STEP_ITEMS, TopicOffsets
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
+from odradek.node.node import Services
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.deferred import Deferred
+from odradek.node.transactions.states import Producer
+from odradek.node.transactions.verification import RETRY, verify
+from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.offsets import (
+    OffsetCommitRequest,
+    OffsetCommitResponse,
+    OffsetDeleteRequest,
+    OffsetDeleteResponse,
+    OffsetFetchRequest,
+    OffsetFetchResponse,
+)
+from odradek.proto.kafka.messages.transactions import TxnOffsetCommitRequest, TxnOffsetCommitResponse
+from odradek.proto.kafka.schema import ZERO_UUID
+
+_FIRST_WITH_GROUPS: Final = 8
+_FIRST_WITH_TOPIC_IDS: Final = 10
+_FIRST_OF_V2: Final = 5
+_FIRST_TXN_WITH_TOPIC_IDS: Final = 6
+_RESULTS: Final[dict[type, tuple[Any, Any]]] = {
+    OffsetCommitResponse: (
+        OffsetCommitResponse.OffsetCommitResponseTopic,
+        OffsetCommitResponse.OffsetCommitResponsePartition,
+    ),
+    TxnOffsetCommitResponse: (
+        TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic,
+        TxnOffsetCommitResponse.TxnOffsetCommitResponsePartition,
+    ),
+}
+_T = TypeVar("_T")
+_Group = OffsetFetchResponse.OffsetFetchResponseGroup
+_Topic = OffsetFetchResponse.OffsetFetchResponseTopics
+
+
+def offset_commit(
+    node: Services, context: RequestContext, request: OffsetCommitRequest, version: int
+) -> Steps[Deferred[Any] | Awaitable[Any]]:
+    """Answered when the offsets are committed in the shard's log."""
+    commit = _Commit(node, context, request, version, OffsetCommitResponse())
+    yield from commit.resolve(by_id=version >= _FIRST_WITH_TOPIC_IDS)
+    if not commit.offsets:
+        return Deferred.resolved(commit.response)
+    return commit.write_few() if len(commit.offsets) <= STEP_ITEMS else commit.write()
+
+
+async def txn_offset_commit(
+    node: Services, context: RequestContext, request: TxnOffsetCommitRequest, version: int
+) -> Any:
+    """Stores the offsets of a transaction, which are pending until its marker."""
+    commit = _Commit(node, context, request, version, TxnOffsetCommitResponse())
+    shard = node.coordinators.shard(request.group_id)
+    await run(commit.resolve(by_id=version >= _FIRST_TXN_WITH_TOPIC_IDS))
+    error = shard.error if request.group_id else ErrorCode.INVALID_GROUP_ID
+    if commit.offsets and not error:
+        producer, place = Producer(request.producer_id, request.producer_epoch), frozenset((shard.index,))
+        verified = await verify(
+            node.calls,
+            request.transactional_id,
+            producer,
+            {CONSUMER_OFFSETS: place},
+            adds=version >= _FIRST_OF_V2,
+        )
+        error, commit.transaction = verified.error, (request.producer_id, verified.number)
+    if not error:
+        return await commit.write() if commit.offsets else commit.response
+    # NOT_AVAILABLE would send the client to look for the coordinator of the group again.
+    return await run(commit.respond(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS if error is RETRY else error))
+
+
+class _Admission:
+    """The `admit` of a command. The shard goes on with a large one also when its caller was cancelled."""
+
+    def __init__(self, node: Services, context: RequestContext, request: Any, version: int) -> None:
+        self._admit = partial(node.calls.admit, context, request, version)
+        self._is_given_up = False
+
+    def __call__(self) -> bool:
+        return not self._is_given_up and self._admit()
+
+    async def wait(self, answer: Deferred[_T]) -> _T:
+        try:
+            return await answer.wait()
+        finally:
+            self._is_given_up = True
+
+
+class _Commit:
+    """The offsets of one request, each with its slot in the response."""
+
+    def __init__(
+        self,
+        node: Services,
+        context: RequestContext,
+        request: Any,
+        version: int,
+        response: OffsetCommitResponse | TxnOffsetCommitResponse,
+    ) -> None:
+        self._node, self._request = node, request
+        self._admission = _Admission(node, context, request, version)
+        self.response: Any = response
+        self.transaction: tuple[int, int] | None = None
+        self.offsets: list[OffsetToCommit] = []
+        self._results: list[Any] = []
+
+    def resolve(self, *, by_id: bool) -> Steps[None]:
+        image, internal = self._node.image, self._node.internal_topics
+        topic_result, partition_result = _RESULTS[type(self.response)]
+        for asked in self._request.topics:
+            topic = image.topics_by_id.get(asked.topic_id) if by_id else image.topic(asked.name)
+            topic = topic or internal.topic(asked.name, asked.topic_id)
+            is_unknown_id = by_id and topic is None
+            missing = ErrorCode.UNKNOWN_TOPIC_ID if is_unknown_id else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            self.response.topics.append(topic_result(name=asked.name, topic_id=asked.topic_id))
+            for count, at in enumerate(asked.partitions, 1):
+                result = partition_result(partition_index=at.partition_index, error_code=missing)
+                self.response.topics[-1].partitions.append(result)
+                if topic is not None and 0 <= at.partition_index < len(topic.partitions):
+                    value = at.committed_offset, at.committed_leader_epoch, at.committed_metadata or ""
+                    self.offsets.append(
+                        OffsetToCommit(topic.name, topic.topic_id, at.partition_index, *value)
+                    )
+                    self._results.append(result)
+                    result.error_code = ErrorCode.NONE
+                if count % STEP_ITEMS == 0:
+                    yield
+            yield
+
+    def write_few(self) -> Deferred[Any]:
+        """`write` without the cost of a task."""
+        return self._ask().map(lambda answer: finish(self.respond(answer)))
+
+    async def write(self) -> Any:
+        return await run(self.respond(await self._admission.wait(self._ask())))
+
+    def _ask(self) -> Deferred[CommitResult | ErrorCode]:
+        request = self._request
+        member = request.generation_id_or_member_epoch, request.member_id, request.group_instance_id
+        retention_ms = -1 if self.transaction else request.retention_time_ms
+        command = CommitOffsets(
+            request.group_id, *member, retention_ms, tuple(self.offsets), self.transaction, self._admission
+        )
+        return self._node.coordinators.write(GroupShard, request.group_id, GroupShard.commit, command)
+
+    def respond(self, answer: CommitResult | ErrorCode) -> Steps[Any]:
+        if answer is ErrorCode.UNKNOWN_SERVER_ERROR:
+            # The log rejects an entry for good only if it is too large.
+            answer = ErrorCode.INVALID_COMMIT_OFFSET_SIZE
+        errors = (answer,) * len(self._results) if isinstance(answer, ErrorCode) else answer.errors
+        if any(errors):
+            yield from _fill_in(self._results, errors)
+        if len(self.offsets) > STEP_ITEMS:
+            yield from release(self.offsets)
+        return self.response
+
+
+def _fill_in(results: Sequence[Any], errors: Sequence[ErrorCode]) -> Steps[None]:
+    for result, error in zip(results, errors, strict=True):
+        result.error_code = error
+        yield
+
+
+async def offset_fetch(
+    node: Services, context: RequestContext, request: OffsetFetchRequest, version: int
+) -> Any:
+    """No offset is older than a commit that any coordinator acknowledged before the request."""
+    asked: Sequence[Any] = request.groups if version >= _FIRST_WITH_GROUPS else [request]
+    shards = await run(collect(node.coordinators.shard(one.group_id) for one in asked))
+    distinct = dict.fromkeys(shards)
+    errors = dict(zip(distinct, await asyncio.gather(*map(Shard.confirm, distinct)), strict=True))
+
+    def fetch_all() -> Steps[list[_Group]]:
+        groups = []
+        for one, shard in zip(asked, shards, strict=True):
+            if errors[shard]:
+                groups.append(_Group(group_id=one.group_id, error_code=errors[shard]))
+            else:
+                machine = shard.machine(GroupShard)
+                offsets = machine.committed_offsets(one.group_id)
+                unstable = (
+                    machine.unstable_partitions(one.group_id) if request.require_stable else frozenset()
+                )
+                found = yield from _fetch(node, offsets, unstable, one.topics, version)
+                groups.append(_Group(group_id=one.group_id, topics=found))
+            yield
+        return groups
+
+    groups = await run(fetch_all())
+    if version >= _FIRST_WITH_GROUPS:
+        return OffsetFetchResponse(groups=groups)
+    (group,) = groups
+    if group.error_code and version < 2:
+        return await run(error_response_steps(request, ErrorCode(group.error_code)))
+    topics: Any = group.topics  # the structures of both layouts have the same fields
+    return OffsetFetchResponse(error_code=group.error_code, topics=topics)
+
+
+def _fetch(
+    node: Services,
+    offsets: TopicOffsets,
+    unstable: frozenset[tuple[str, int]],
+    asked: Sequence[Any] | None,
+    version: int,
+) -> Steps[list[_Topic]]:
+    """`asked` None asks for all offsets of the group. A partition without one has offset -1 and no error."""
+    by_id = version >= _FIRST_WITH_TOPIC_IDS
+    image, deleted = node.image, node.coordinators.now().deleted_topics
+
+    def with_name(name: str) -> _Topic:
+        known = image.topic(name) or node.internal_topics.topic(name)
+        return _Topic(name=name, topic_id=known.topic_id if known else ZERO_UUID)
+
+    def with_id(topic_id: bytes) -> _Topic:
+        known = image.topics_by_id.get(topic_id) or node.internal_topics.topic(None, topic_id)
+        return _Topic(name=known.name if known else "", topic_id=topic_id)
+
+    def fill(topic: _Topic, indexes: Iterable[int] | None) -> Steps[None]:
+        stored, topic_id = offsets.get(topic.name, {}), topic.topic_id
+        for count, index in enumerate(stored if indexes is None else indexes, 1):
+            if count % STEP_ITEMS == 0:
+                yield
+            at = OffsetFetchResponse.OffsetFetchResponsePartitions(partition_index=index, committed_offset=-1)
+            one = stored.get(index)
+            if by_id and not topic.name:
+                at.error_code = ErrorCode.UNKNOWN_TOPIC_ID
+            elif unstable and (topic.name, index) in unstable:
+                at.error_code = ErrorCode.UNSTABLE_OFFSET_COMMIT  # the client asks again
+            # An offset of a deleted topic says nothing about a new topic with its name, which the image may still lack.
+            elif one is not None and (
+                one.topic_id == topic_id
+                or (ZERO_UUID in (one.topic_id, topic_id) and one.topic_id not in deleted)
+            ):
+                at.committed_offset, at.committed_leader_epoch = one.offset, one.leader_epoch
+                at.metadata = one.metadata
+            elif indexes is None:
+                continue
+            topic.partitions.append(at)
+        yield
+
+    topics = []
+    if asked is None:
+        for topic in map(with_name, offsets):
+            yield from fill(topic, None)
+            if topic.partitions and not (by_id and topic.topic_id == ZERO_UUID):
+                topics.append(topic)
+    else:
+        for one in asked:
+            topics.append(with_id(one.topic_id) if by_id else with_name(one.name))
+            yield from fill(topics[-1], one.partition_indexes)
+    return topics
+
+
+async def offset_delete(
+    node: Services, context: RequestContext, request: OffsetDeleteRequest, version: int
+) -> OffsetDeleteResponse:
+    if not request.group_id:
+        return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID)
+    response = OffsetDeleteResponse()
+    known, results = [], []
+
+    def resolve() -> Steps[None]:
+        for asked in request.topics:
+            response.topics.append(response.OffsetDeleteResponseTopic(name=asked.name))
+            for at in asked.partitions:
+                result = response.OffsetDeleteResponsePartition(
+                    partition_index=at.partition_index, error_code=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+                )
+                response.topics[-1].partitions.append(result)
+                if node.image.partition(asked.name, at.partition_index) is not None:
+                    known.append((asked.name, at.partition_index))
+                    results.append(result)
+                yield
+            yield
+
+    await run(resolve())
+    # Also without a known partition, because the group may be unknown too.
+    admission = _Admission(node, context, request, version)
+    command = DeleteOffsets(request.group_id, tuple(known), admission)
+    answer = await admission.wait(
+        node.coordinators.write(GroupShard, request.group_id, GroupShard.delete_offsets, command)
+    )
+    if isinstance(answer, ErrorCode) or answer.error:
+        return OffsetDeleteResponse(error_code=answer if isinstance(answer, ErrorCode) else answer.error)
+    await run(_fill_in(results, answer.errors))
+    return response

@@ -1,0 +1,232 @@
+"""ListOffsets, OffsetForLeaderEpoch, DeleteRecords, DescribeProducers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter, defaultdict
+from typing import Final
+
+from odradek.common.slices import Steps, collect, release, run
+from odradek.node.node import Services
+from odradek.node.partition.partition import Partition
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.deferred import Deferred
+from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.list_offsets import (
+    ListOffsetsRequest,
+    ListOffsetsResponse,
+    OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse,
+)
+from odradek.proto.kafka.messages.topics import DeleteRecordsRequest, DeleteRecordsResponse
+from odradek.proto.kafka.messages.transactions import (
+    DescribeProducersRequest,
+    DescribeProducersResponse,
+)
+from odradek.storage.log.timestamps import search_newest, search_timestamp
+
+_CONSUMER, _DEBUGGER = -1, -2
+"""In the place of a replica id. A debugger may look at any replica."""
+_LATEST, _EARLIEST, _MAX_TIMESTAMP, _EARLIEST_LOCAL, _LATEST_TIERED, _PENDING_UPLOAD = range(-1, -7, -1)
+_FIRST_VERSION: Final = {_MAX_TIMESTAMP: 7, _EARLIEST_LOCAL: 8, _LATEST_TIERED: 9, _PENDING_UPLOAD: 11}
+_READ_COMMITTED: Final = 1
+_Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
+
+
+def list_offsets(
+    node: Services, context: RequestContext, request: ListOffsetsRequest, version: int
+) -> Steps[ListOffsetsResponse]:
+    counts: defaultdict[str, Counter[int]] = defaultdict(Counter)
+    for topic in request.topics:
+        for at in topic.partitions:
+            counts[topic.name][at.partition_index] += 1
+            yield
+    response = ListOffsetsResponse()
+    for topic in request.topics:
+        response.topics.append(response.ListOffsetsTopicResponse(name=topic.name))
+        for at in topic.partitions:
+            if counts[topic.name][at.partition_index] > 1:
+                listed = _Listed(error_code=ErrorCode.INVALID_REQUEST)
+            elif at.timestamp < _PENDING_UPLOAD or version < _FIRST_VERSION.get(at.timestamp, 0):
+                listed = _Listed(error_code=ErrorCode.UNSUPPORTED_VERSION)
+            else:
+                listed = yield from _list_offset(node, request, topic.name, at)
+            listed.partition_index = at.partition_index
+            response.topics[-1].partitions.append(listed)
+            yield
+        yield
+    return response
+
+
+def _list_offset(
+    node: Services, request: ListOffsetsRequest, topic: str, at: ListOffsetsRequest.ListOffsetsPartition
+) -> Steps[_Listed]:
+    is_debugger = request.replica_id == _DEBUGGER
+    yield from node.replicas.prepare(topic, at.partition_index)
+    partition = (node.replicas.find_own if is_debugger else node.replicas.find)(topic, at.partition_index)
+    if isinstance(partition, ErrorCode):
+        if node.internal_topics.has(topic, at.partition_index):
+            is_bound = at.timestamp in (_LATEST, _EARLIEST, _EARLIEST_LOCAL)
+            return _Listed(offset=0, leader_epoch=0) if is_bound else _Listed()
+        return _Listed(error_code=partition)
+    if partition.log.is_offline:
+        return _Listed(error_code=ErrorCode.KAFKA_STORAGE_ERROR)
+    replica = partition.replica
+    if error := (replica.check_epoch if is_debugger else replica.check_leader_epoch)(at.current_leader_epoch):
+        return _Listed(error_code=error)
+    if request.replica_id != _CONSUMER:
+        return (yield from _look_up(partition, at.timestamp, partition.log.log_end_offset))
+    end = (
+        partition.last_stable_offset if request.isolation_level == _READ_COMMITTED else replica.high_watermark
+    )
+    is_catching_up = replica.high_watermark < replica.epoch_start_offset
+    found = yield from _look_up(partition, at.timestamp, end)
+    depends_on_end = at.timestamp in (_LATEST, _MAX_TIMESTAMP) or (at.timestamp >= 0 and found.offset < 0)
+    if depends_on_end and is_catching_up:  # an earlier leader may have told a later end
+        return _Listed(error_code=ErrorCode.OFFSET_NOT_AVAILABLE)
+    return found
+
+
+def _look_up(partition: Partition, timestamp: int, end: int) -> Steps[_Listed]:
+    """`end` is where the log ends for this client."""
+    log, epoch = partition.log, partition.replica.leader_epoch
+    if timestamp == _LATEST:
+        return _Listed(offset=end, leader_epoch=epoch)
+    if timestamp in (_EARLIEST, _EARLIEST_LOCAL):
+        start = log.log_start_offset
+        return _Listed(
+            offset=start, leader_epoch=epoch if start == log.log_end_offset else log.epoch_at(start)
+        )
+    if timestamp in (_LATEST_TIERED, _PENDING_UPLOAD):  # there is no tiered storage
+        return _Listed()
+    found = yield from (
+        search_newest(log, end) if timestamp == _MAX_TIMESTAMP else search_timestamp(log, timestamp)
+    )
+    if partition.is_closed or partition.replica.leader_epoch != epoch:
+        return _Listed(error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER)
+    if isinstance(found, ErrorCode):
+        return _Listed(error_code=found)
+    if found is None or found.offset >= end:
+        return _Listed()
+    return _Listed(timestamp=found.timestamp, offset=found.offset, leader_epoch=found.leader_epoch)
+
+
+def offset_for_leader_epoch(
+    node: Services, context: RequestContext, request: OffsetForLeaderEpochRequest, version: int
+) -> Steps[OffsetForLeaderEpochResponse]:
+    response = OffsetForLeaderEpochResponse()
+    for topic in request.topics:
+        response.topics.append(response.OffsetForLeaderTopicResult(topic=topic.topic))
+        for at in topic.partitions:
+            result = response.EpochEndOffset(partition=at.partition)
+            yield from node.replicas.prepare(topic.topic, at.partition)
+            partition = node.replicas.find(topic.topic, at.partition)
+            if node.internal_topics.has(topic.topic, at.partition):
+                result.leader_epoch = result.end_offset = 0
+            elif isinstance(partition, ErrorCode):
+                result.error_code = partition
+            elif error := partition.replica.check_leader_epoch(at.current_leader_epoch):
+                result.error_code = error
+            elif partition.log.is_offline:
+                result.error_code = ErrorCode.KAFKA_STORAGE_ERROR
+            else:
+                result.leader_epoch, result.end_offset = partition.end_of_epoch(at.leader_epoch)
+            response.topics[-1].partitions.append(result)
+            yield
+        yield
+    return response
+
+
+async def delete_records(
+    node: Services, context: RequestContext, request: DeleteRecordsRequest, version: int
+) -> DeleteRecordsResponse:
+    """Answered when no live replica has the records, or at the timeout."""
+    response: DeleteRecordsResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
+    deletions = await run(_begin_deletions(node, request, response))
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(request.timeout_ms / 1000):
+            for deletion in deletions:
+                if not deletion.done:
+                    await deletion.wait()
+    await run(release(deletions))
+    return response
+
+
+def _begin_deletions(
+    node: Services, request: DeleteRecordsRequest, response: DeleteRecordsResponse
+) -> Steps[list[_Deletion]]:
+    deletions = []
+    for topic, results in zip(request.topics, response.topics, strict=True):
+        for at, result in zip(topic.partitions, results.partitions, strict=True):
+            yield from node.replicas.prepare(topic.name, at.partition_index)
+            deletions.append(_Deletion(node, topic.name, at.offset, result))
+            yield
+    return deletions
+
+
+class _Deletion(Deferred[None]):
+    """Deletes the records below `offset`, or with -1 below the high watermark, and waits for the followers."""
+
+    def __init__(
+        self,
+        node: Services,
+        topic: str,
+        offset: int,
+        result: DeleteRecordsResponse.DeleteRecordsPartitionResult,
+    ) -> None:
+        super().__init__()
+        self._replicas = node.replicas
+        self._result = result
+        partition = node.replicas.find(topic, result.partition_index)
+        if isinstance(partition, ErrorCode) and node.internal_topics.has(topic, result.partition_index):
+            partition = ErrorCode.INVALID_TOPIC_EXCEPTION
+        if error := partition if isinstance(partition, ErrorCode) else self._delete(partition, offset):
+            self._end(error, -1)
+
+    def _delete(self, partition: Partition, offset: int) -> ErrorCode:
+        if partition.log.is_offline:
+            return ErrorCode.KAFKA_STORAGE_ERROR
+        if partition.log.config.cleanup_policy == {"compact"}:
+            return ErrorCode.POLICY_VIOLATION
+        target = partition.replica.high_watermark if offset == _LATEST else offset
+        if not 0 <= target <= partition.replica.high_watermark:
+            return ErrorCode.OFFSET_OUT_OF_RANGE
+        if error := self._replicas.delete_before(partition, target):
+            return error
+        if self._replicas.low_watermark(partition) >= target:
+            self.on_passed(partition)
+        else:
+            partition.start_waiters.add(partition.log.log_start_offset, self)
+        return ErrorCode.NONE
+
+    def on_passed(self, partition: Partition) -> None:
+        self._end(ErrorCode.NONE, self._replicas.low_watermark(partition))
+
+    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+        self._end(error, -1)
+
+    def _end(self, error: ErrorCode, low_watermark: int) -> None:
+        self._result.error_code, self._result.low_watermark = error, low_watermark
+        self.resolve(None)
+
+
+def describe_producers(
+    node: Services, context: RequestContext, request: DescribeProducersRequest, version: int
+) -> Steps[DescribeProducersResponse]:
+    response: DescribeProducersResponse = yield from error_response_steps(request, ErrorCode.NONE)
+    for topic in response.topics:
+        for result in topic.partitions:
+            yield from node.replicas.prepare(topic.name, result.partition_index)
+            partition = node.replicas.find(topic.name, result.partition_index)
+            if isinstance(partition, ErrorCode):
+                is_internal = node.internal_topics.has(topic.name, result.partition_index)
+                result.error_code = ErrorCode.NONE if is_internal else partition
+            else:
+                producers = partition.log.active_producers()
+                result.active_producers = yield from collect(
+                    response.ProducerState(**one._asdict()) for one in producers
+                )
+            yield
+    return response

@@ -1,0 +1,389 @@
+"""Produce: the handler, and the lane for a request with one partition. `dataplane/produce` has the rules of both.
+
+Behaviour: one batch per partition; acks 0 gets no response, and closes the connection when it fails.
+Version notes: 13 names topics by id in both directions; 10 names the current leader (KIP-951); 9 is flexible; 8 adds
+record errors; 5 the log start offset.
+From version 12 on, a transactional batch adds its partition to the transaction (`transactions/verification`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import struct
+from dataclasses import replace
+from functools import cache, partial
+from typing import cast
+
+from odradek.common.slices import Steps, begin, finish, release, run
+from odradek.node.api.kafka.leader_hints import add_leader_hint
+from odradek.node.api.kafka.replies import Lane, Reply, SessionRoute
+from odradek.node.dataplane.produce import ATTRIBUTES_AT, VALID_ACKS, Records
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
+from odradek.node.node import Services
+from odradek.node.partition.replicas import Partition
+from odradek.node.requests.api import CloseConnection, Operation, Outcome, Resource
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.deferred import Deferred
+from odradek.node.transactions.states import NO_PARTITIONS, NO_PRODUCER, Partitions, Producer
+from odradek.node.transactions.verification import Verified, is_open, verify
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
+from odradek.proto.kafka.primitives import long_uvarint
+from odradek.proto.kafka.record_batch import CODEC_MASK, HEADER_SIZE, parse_header
+from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.validation.batch_validator import Rejected, Validated
+
+_FIRST_WITH_LOG_START = 5
+_FIRST_WITH_RECORD_ERRORS = 8
+_FIRST_FLEXIBLE = 9
+_FIRST_WITH_LEADER_HINTS = 10
+_FIRST_OF_V2 = 12
+_FIRST_WITH_TOPIC_IDS = 13
+_INTERNAL = AppendResult(
+    ErrorCode.INVALID_TOPIC_EXCEPTION, error_message="clients cannot write to an internal topic"
+)
+_NAMED_TWICE = AppendResult(ErrorCode.INVALID_REQUEST, error_message="the request names this partition twice")
+_BULK_FROM = 33
+"""The logs of a request with so many partitions are synced after those of smaller requests (`storage.backlog`)."""
+_UNPAUSED_PARTITIONS = 8
+_SMALL_BYTES = 16 * 1024
+
+log = logging.getLogger(__name__)
+
+_Topic = tuple[str, bytes, list[int]]
+"""Name, id and partitions. The name is empty if the request has an id that is unknown."""
+
+
+def produce(
+    node: Services, context: RequestContext, request: ProduceRequest, version: int
+) -> Deferred[Outcome]:
+    """The buffers of the batches must stay valid until the response."""
+    pending = _PendingProduce(node, context, request, version)
+    gate = None if request.transactional_id is None else pending.begin_verification(request)
+    node.produce.in_order(context.connection_id, pending.guarded(pending.append_all(request)), gate)
+    return pending
+
+
+class _PendingProduce(Deferred[Outcome]):
+    """The `WaitingProduce` of a request with any number of partitions."""
+
+    def __init__(
+        self, node: Services, context: RequestContext, request: ProduceRequest, version: int
+    ) -> None:
+        super().__init__()
+        self._node, self.context, self._version = node, context, version
+        self._acks, self._timeout_ms = request.acks, request.timeout_ms
+        count = sum(len(topic.partition_data) for topic in request.topic_data[:_BULK_FROM])
+        self._bulk = context.connection_id if count >= _BULK_FROM else None
+        self._is_small = max(count, len(request.topic_data)) <= _UNPAUSED_PARTITIONS
+        self._is_appended = False
+        self._topics: list[_Topic] = []
+        self._results: list[AppendResult] = []
+        self._waiting: dict[Partition, int] = {}  # -> its place among the results
+        self._timed_out: list[int] = []
+        self._verified: Verified | None = None
+
+    def begin_verification(self, request: ProduceRequest) -> asyncio.Future[None] | None:
+        """It runs beside those of the connection's earlier requests. None if no batch opens a transaction."""
+        self._verified = Verified(NO_PRODUCER, NO_PARTITIONS, ErrorCode.NONE)
+        opening = run(self._opening(request))
+        if opening.done() and not opening.result()[1]:
+            return None
+
+        async def verify_all() -> None:
+            producer, partitions = await opening
+            if partitions:
+                name, adds = request.transactional_id or "", self._version >= _FIRST_OF_V2
+                self._verified = await verify(self._node.calls, name, producer, partitions, adds=adds)
+
+        return asyncio.create_task(verify_all())
+
+    def _opening(self, request: ProduceRequest) -> Steps[tuple[Producer, Partitions]]:
+        """The partitions that are led here and in which a batch would open a transaction, with the first's producer."""
+        node, producer = self._node, None
+        found: dict[str, set[int]] = {}
+        for topic in request.topic_data:
+            name = self._name_of(topic)
+            # The marker for this name would go to a group shard, not to a stored topic.
+            for asked in () if name == CONSUMER_OFFSETS else topic.partition_data:
+                records = asked.records or b""
+                if len(records) >= HEADER_SIZE and (header := parse_header(records)).is_transactional:
+                    place, partition = (
+                        node.image.partition(name, asked.index),
+                        node.replicas.get(name, asked.index),
+                    )
+                    entry = None if partition is None else partition.log.producer(header.producer_id)
+                    if place is not None and place.leader == node.node_id and not is_open(entry, header):
+                        producer = producer or Producer(header.producer_id, header.producer_epoch)
+                        found.setdefault(name, set()).add(asked.index)
+                if not self._is_small:
+                    yield
+        return producer or NO_PRODUCER, {name: frozenset(indexes) for name, indexes in found.items()}
+
+    def _name_of(self, topic: ProduceRequest.TopicProduceData) -> str:
+        if self._version < _FIRST_WITH_TOPIC_IDS:
+            return topic.name
+        name = self._node.topic_name(topic.topic_id)
+        internal = None if name else self._node.internal_topics.topic(None, topic.topic_id)
+        return internal.name if internal else name or ""
+
+    def guarded(self, steps: Steps[None]) -> Steps[None]:
+        """After a pause the session would not hear of an exception, and the client would wait for ever."""
+        try:
+            yield from steps
+        except Exception:
+            log.exception("bug: PRODUCE request of version %d failed", self._version)
+            self.resolve(CloseConnection("its Produce request failed"))
+
+    def append_all(self, request: ProduceRequest) -> Steps[None]:
+        produces, by_id = self._node.produce, self._version >= _FIRST_WITH_TOPIC_IDS
+        seen: set[Partition] = set()
+        for topic in request.topic_data:
+            name = self._name_of(topic)
+            self._topics.append((name, topic.topic_id, []))
+            for asked in topic.partition_data:
+                self._topics[-1][2].append(asked.index)
+                records = cast("Records | None", asked.records)
+                if self._acks not in VALID_ACKS:
+                    message = f"acks={self._acks} is invalid: use -1 (all), 0 or 1"
+                    self._results.append(AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message))
+                elif not isinstance(partition := (yield from produces.find(name, asked.index)), Partition):
+                    is_internal = self._node.internal_topics.has(name, asked.index)
+                    self._results.append(_INTERNAL if is_internal else AppendResult(partition))
+                elif by_id and partition.topic_id != topic.topic_id:  # created again during a pause
+                    self._results.append(AppendResult(ErrorCode.UNKNOWN_TOPIC_ID))
+                elif partition in seen:
+                    self._results.append(_NAMED_TWICE)
+                else:
+                    seen.add(partition)
+                    if records and produces.takes_long(partition, records):
+                        append, place = partial(self._append, partition, records), len(self._results)
+                        yield from produces.append_long(partition, records, self._version, append)
+                        assert len(self._results) > place, f"{partition}: failed in another request's step"
+                    else:
+                        self._append(partition, records, None)
+                if not self._is_small or len(records or ()) > 8 * _SMALL_BYTES:
+                    yield
+            if not self._is_small:
+                yield
+        self._is_appended = True
+        if not self._waiting:
+            self._end()
+
+    def _append(
+        self, partition: Partition, records: Records | None, checked: Validated | Rejected | None
+    ) -> None:
+        if partition.is_closed and isinstance(checked, Rejected):
+            self._results.append(AppendResult(checked.error))
+            return
+        result, waits = self._node.produce.append(
+            self,
+            partition,
+            records,
+            self._acks,
+            self._timeout_ms,
+            self._version,
+            self._bulk,
+            checked,
+            self._verified,
+        )
+        if waits:
+            self._waiting[partition] = len(self._results)
+        self._results.append(result)
+
+    def on_passed(self, partition: Partition) -> None:
+        if self._waiting.pop(partition, None) is not None and not self._waiting:
+            self._end()
+
+    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+        place = self._waiting.get(partition)
+        if place is not None:
+            self._results[place] = replace(self._results[place], error=error)
+            self.on_passed(partition)
+
+    def expire(self) -> None:
+        self._timed_out += self._waiting.values()
+        self._waiting.clear()
+        self._end()
+
+    def _end(self) -> None:
+        self._node.produce.finish(self)
+        if self._is_appended:
+            begin(self.guarded(self._respond()), 4 * _UNPAUSED_PARTITIONS)
+
+    def _respond(self) -> Steps[None]:
+        results = self._results
+        for place in self._timed_out:
+            results[place] = replace(results[place], error=ErrorCode.REQUEST_TIMED_OUT)
+            yield
+        self.resolve(
+            (yield from _outcome(self._node, self.context, self._version, self._acks, self._topics, results))
+        )
+        yield from release(results)
+
+
+def _outcome(
+    node: Services,
+    context: RequestContext,
+    version: int,
+    acks: int,
+    topics: list[_Topic],
+    results: list[AppendResult],
+) -> Steps[Outcome]:
+    response = ProduceResponse(responses=[])
+    remaining = iter(results)
+    for name, topic_id, indexes in topics:
+        answers = []
+        for index, result in zip(indexes, remaining):
+            answer = _answer(index, result)
+            answers.append(answer)
+            yield
+            if not result.error:
+                continue
+            if acks == 0:
+                reason = f"{result.error.name} for partition {index} of topic '{name}'"
+                return CloseConnection(f"{reason}, and a producer with acks=0 gets no response")
+            if not name and version >= _FIRST_WITH_TOPIC_IDS:
+                answer.error_code = ErrorCode.UNKNOWN_TOPIC_ID
+            elif result.error is ErrorCode.NOT_LEADER_OR_FOLLOWER and version >= _FIRST_WITH_LEADER_HINTS:
+                add_leader_hint(node, context, response, answer, name, index)
+        response.responses.append(
+            ProduceResponse.TopicProduceResponse(name=name, topic_id=topic_id, partition_responses=answers)
+        )
+        yield
+    return response if acks else None
+
+
+def _answer(index: int, result: AppendResult) -> ProduceResponse.PartitionProduceResponse:
+    return ProduceResponse.PartitionProduceResponse(
+        index=index,
+        error_code=result.error,
+        base_offset=-1 if result.error else result.base_offset,
+        log_append_time_ms=-1 if result.error else result.log_append_time_ms,
+        log_start_offset=result.log_start_offset,
+        record_errors=[
+            ProduceResponse.BatchIndexAndErrorMessage(batch_index=at, batch_index_error_message=message)
+            for at, message in result.record_errors
+        ],
+        error_message=result.error_message,
+    )
+
+
+# -- the lane
+
+
+@cache
+def _layouts(version: int, length: int) -> tuple[struct.Struct, struct.Struct, bytes]:
+    """A request for one partition up to its batch, the answer, and the bytes that end an answer without error.
+
+    `length` is the last byte of the length field of the topic's name.
+    """
+    if version < _FIRST_FLEXIBLE:
+        # No record errors, a null error message, no throttle time.
+        end = bytes(4) + b"\xff\xff" + bytes(4) if version >= _FIRST_WITH_RECORD_ERRORS else bytes(4)
+        request, answer = f">hhiih{length}siii", f">iiih{length}sii2xqqq{len(end)}s"
+    else:
+        end = b"\x01" + bytes(8)  # the same, and three times no tagged fields
+        topic = "0s16s" if version >= _FIRST_WITH_TOPIC_IDS else f"b{length - 1}s"
+        request, answer = f">BhiB{topic}BiB", f">iixB{topic}Bi2xqqq{len(end)}s"
+    return struct.Struct(request), struct.Struct(answer), end
+
+
+def lane(node: Services, route: SessionRoute) -> Lane | None:
+    version, body_at = route.version, route.body_at
+    if version < _FIRST_WITH_LOG_START:
+        return None
+    is_flexible, by_id = version >= _FIRST_FLEXIBLE, version >= _FIRST_WITH_TOPIC_IDS
+    # How this version writes a null string and a count of one, and how many counts of tagged fields end it.
+    null, one, tags = (0, 2, 3) if is_flexible else (-1, 1, 0)
+    length_at = body_at + (8 if is_flexible else 13)
+    produces, led, topic_name = node.produce, node.replicas.led, node.topic_name
+    appending, connection_id = produces.appending, route.context.connection_id
+    may_write = None
+    if node.access.is_enabled:
+        may_write = partial(node.access.lane_allows, route.context, Operation.WRITE, Resource.TOPIC)
+    last_topic: bytes | None = None
+    name: str | None = None
+
+    def take(frame: memoryview, correlation_id: int) -> Reply | None:
+        nonlocal last_topic, name
+        try:
+            request, answer, ending = _layouts(version, 0 if by_id else frame[length_at])
+            fields = request.unpack_from(frame, body_at)
+            transactional_id, acks, timeout_ms, topics, length, topic, partitions, index, size = fields
+            at = body_at + request.size
+            if is_flexible:
+                if size > 127 and (high := frame[at]) < 128:
+                    size, at = size - 128 + high * 128, at + 1
+                elif size > 127:
+                    size, at = long_uvarint(frame, at, size)
+                size -= 1
+            if topic != last_topic:
+                name, last_topic = topic_name(topic) if by_id else topic.decode(), topic
+        except (struct.error, IndexError, ValueError):
+            return None
+        if transactional_id != null or topics != one or partitions != one or acks not in VALID_ACKS:
+            return None
+        if not by_id and length != frame[length_at]:  # the name is longer than its last length byte says
+            return None
+        end = at + size
+        if size < 0 or end + tags != len(frame) or (tags and (frame[-3] or frame[-2] or frame[-1])):
+            return None
+        partition = led(name or "", index)
+        if partition is None or (by_id and partition.topic_id != topic):
+            last_topic = None  # the id may be of a deleted topic, or of one that is not known yet
+            return None
+        if may_write is not None and not may_write(partition.topic):
+            return None
+        if appending and (connection_id in appending or partition.long_append):
+            return None
+        records = frame[at:end]
+        is_plain = ATTRIBUTES_AT < size <= _SMALL_BYTES and not records[ATTRIBUTES_AT] & CODEC_MASK
+        if not is_plain and produces.takes_long(partition, records):
+            return None
+        reply = _ProduceReply(route, correlation_id)
+        result, waits = produces.append(reply, partition, records, acks, timeout_ms, version)
+        reply.node, reply.partition, reply.acks, reply.result = node, partition, acks, result
+        if result.error:
+            reply.outcome = reply.failure(result.error)
+            reply.buffers = reply.encode()
+            return reply
+        size, base = answer.size - 4, result.base_offset
+        ms, start = result.log_append_time_ms, result.log_start_offset
+        packed = answer.pack(size, correlation_id, one, length, topic, one, index, base, ms, start, ending)
+        reply.success = (packed,) if acks else ()
+        if not waits:
+            reply.buffers = reply.success
+        return reply
+
+    return take
+
+
+class _ProduceReply(Reply):
+    """The `WaitingProduce` of the lane. Its answer is packed in advance, for the case that the batch becomes safe."""
+
+    __slots__ = ("acks", "node", "partition", "result", "success")
+
+    node: Services
+    partition: Partition
+    acks: int
+    result: AppendResult
+    success: tuple[bytes, ...]
+
+    def on_passed(self, partition: Partition) -> None:
+        if self.node.produce.finish(self):
+            self.buffers = self.success
+            self.route.complete(self)
+
+    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+        if self.node.produce.finish(self):
+            self.resolve(self.failure(error))
+
+    def expire(self) -> None:
+        self.on_failed(self.partition, ErrorCode.REQUEST_TIMED_OUT)
+
+    def failure(self, error: ErrorCode) -> Outcome:
+        topics = [(self.partition.topic, self.partition.topic_id, [self.partition.index])]
+        results = [replace(self.result, error=error)]
+        return finish(_outcome(self.node, self.route.context, self.route.version, self.acks, topics, results))

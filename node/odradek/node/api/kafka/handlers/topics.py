@@ -1,0 +1,213 @@
+"""CreateTopics, DeleteTopics, CreatePartitions. Each topic succeeds or fails alone (`controller/topics`).
+
+CreateTopics takes -1 for the broker's defaults also before version 4, as Kafka 4 does.
+
+Each partition that is created or deleted counts against `controller_mutation_rate` (KIP-599). While the client is in
+debt, new versions get THROTTLING_QUOTA_EXCEEDED for further topics. Old versions get only the throttle time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import lru_cache
+
+from odradek.common import slices
+from odradek.common.slices import Steps, collect, release
+from odradek.node.api.kafka.handlers.configs import SHARED_ENTRIES_MAX, described_topic
+from odradek.node.config.describe import ConfigEntry
+from odradek.node.controller import topics as rules
+from odradek.node.controller.operations import ControllerError
+from odradek.node.controller.topics import MorePartitions, NewTopic, TopicOutcome
+from odradek.node.node import Services
+from odradek.node.quotas.buckets import Quota
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.topics import (
+    CreatePartitionsRequest,
+    CreatePartitionsResponse,
+    CreateTopicsRequest,
+    CreateTopicsResponse,
+    DeleteTopicsRequest,
+    DeleteTopicsResponse,
+)
+from odradek.proto.kafka.schema import ZERO_UUID
+
+
+class _Mutations:
+    """What the quota of a client allows of one request."""
+
+    def __init__(self, node: Services, context: RequestContext, is_strict: bool) -> None:
+        self._node = node
+        self._bucket = node.quotas.buckets_of(context).get(Quota.MUTATION)
+        self._is_strict = is_strict
+        self.refused: list[TopicOutcome] = []
+        self.throttle_ms = 0
+
+    async def charge(
+        self, trial: Callable[[], Awaitable[list[TopicOutcome]]], cost: Callable[[TopicOutcome], int]
+    ) -> set[str | bytes | None]:
+        """The names and ids of the topics to leave out. Those that fail in the trial cost nothing."""
+        return set() if self._bucket is None else await slices.run(self._charge(await trial(), cost))
+
+    def _charge(
+        self, outcomes: list[TopicOutcome], cost: Callable[[TopicOutcome], int]
+    ) -> Steps[set[str | bytes | None]]:
+        quotas, bucket = self._node.quotas, self._bucket
+        assert bucket is not None
+        left_out: set[str | bytes | None] = set()
+        for one in outcomes:
+            yield
+            if one.error:
+                continue
+            if self._is_strict and (self.refused or bucket.wait_ms(quotas.now_ms())):
+                message = (
+                    "the client is above its controller_mutation_rate: try again after the throttle time"
+                )
+                topic_id = one.topic_id if one.topic_id in self._node.image.topics_by_id else ZERO_UUID
+                self.refused.append(
+                    TopicOutcome(one.name, ErrorCode.THROTTLING_QUOTA_EXCEEDED, message, topic_id)
+                )
+                left_out |= {one.name, one.topic_id}
+            else:
+                bucket.take(cost(one), quotas.now_ms())
+        if self.refused or not self._is_strict:
+            self.throttle_ms = bucket.throttle_ms(quotas.now_ms())
+            quotas.throttled_ms[Quota.MUTATION] += self.throttle_ms
+        return left_out
+
+
+def _partitions(node: Services, name: str | None) -> int:
+    topic = node.image.topic(name or "")
+    return 0 if topic is None else len(topic.partitions)
+
+
+async def create_topics(
+    node: Services, context: RequestContext, request: CreateTopicsRequest, version: int
+) -> CreateTopicsResponse:
+    topics = await slices.run(
+        collect(
+            NewTopic(
+                topic.name,
+                topic.num_partitions,
+                topic.replication_factor,
+                [(one.partition_index, one.broker_ids) for one in topic.assignments],
+                {config.name: config.value for config in topic.configs},
+            )
+            for topic in request.topics
+        )
+    )
+    mutations = _Mutations(node, context, is_strict=version >= 6)
+    if not request.validate_only and (
+        left_out := await mutations.charge(
+            lambda: node.controller.create_topics(topics, validate_only=True), lambda one: one.num_partitions
+        )
+    ):
+        topics = [topic for topic in topics if topic.name not in left_out]
+    outcomes = await node.controller.create_topics(
+        topics, validate_only=request.validate_only, timeout_ms=request.timeout_ms
+    )
+    await slices.run(release(topics))
+    response = await slices.run(_created(node, outcomes + mutations.refused, version))
+    response.throttle_time_ms = mutations.throttle_ms
+    return response
+
+
+def _created(node: Services, outcomes: list[TopicOutcome], version: int) -> Steps[CreateTopicsResponse]:
+    config, shared = node.node_config, lru_cache(SHARED_ENTRIES_MAX)(_config)
+    defaults = list(map(shared, described_topic({}, config)))  # one list for all topics without configs
+    response = CreateTopicsResponse()
+    for outcome in outcomes:
+        yield
+        result = response.CreatableTopicResult(
+            name=outcome.name or "",
+            topic_id=outcome.topic_id,
+            error_code=outcome.error,
+            error_message=outcome.message,
+            num_partitions=outcome.num_partitions,
+            replication_factor=outcome.replication_factor,
+        )
+        if outcome.error is ErrorCode.NONE and version >= 5:
+            result.configs = (
+                list(map(shared, described_topic(outcome.configs, config))) if outcome.configs else defaults
+            )
+        response.topics.append(result)
+    return response
+
+
+def _config(entry: ConfigEntry) -> CreateTopicsResponse.CreatableTopicConfigs:
+    return CreateTopicsResponse.CreatableTopicConfigs(
+        name=entry.name,
+        value=entry.value,
+        read_only=entry.is_read_only,
+        config_source=entry.source,
+        is_sensitive=entry.is_sensitive,
+    )
+
+
+async def delete_topics(
+    node: Services, context: RequestContext, request: DeleteTopicsRequest, version: int
+) -> DeleteTopicsResponse:
+    if not node.config.delete_topic_enable:
+        raise ControllerError(ErrorCode.TOPIC_DELETION_DISABLED, "delete.topic.enable is false")
+    names, topic_ids, outcomes = await slices.run(_to_delete(request))
+
+    async def trial() -> list[TopicOutcome]:
+        return (await slices.run(rules.delete_topics(node.image, names, topic_ids))).response
+
+    mutations = _Mutations(node, context, is_strict=version >= 5)
+    if left_out := await mutations.charge(trial, lambda one: _partitions(node, one.name)):
+        names = [name for name in names if name not in left_out]
+        topic_ids = [topic_id for topic_id in topic_ids if topic_id not in left_out]
+    outcomes += await node.controller.delete_topics(names, topic_ids, timeout_ms=request.timeout_ms)
+    result = DeleteTopicsResponse.DeletableTopicResult
+    results = collect(
+        result(name=one.name, topic_id=one.topic_id, error_code=one.error, error_message=one.message)
+        for one in outcomes + mutations.refused
+    )
+    return DeleteTopicsResponse(throttle_time_ms=mutations.throttle_ms, responses=await slices.run(results))
+
+
+def _to_delete(request: DeleteTopicsRequest) -> Steps[tuple[list[str], list[bytes], list[TopicOutcome]]]:
+    """Names, ids, and the errors of topics that have both or neither."""
+    names, topic_ids, outcomes = list(request.topic_names), [], []
+    for topic in request.topics:
+        yield
+        if topic.name is not None and topic.topic_id != ZERO_UUID:
+            message = "name the topic by its name or by its id, not by both"
+            outcomes.append(TopicOutcome(topic.name, ErrorCode.INVALID_REQUEST, message, topic.topic_id))
+        elif topic.name is not None:
+            names.append(topic.name)
+        elif topic.topic_id != ZERO_UUID:
+            topic_ids.append(topic.topic_id)
+        else:
+            message = "the request has neither a name nor an id for a topic"
+            outcomes.append(TopicOutcome(None, ErrorCode.INVALID_REQUEST, message))
+    return names, topic_ids, outcomes
+
+
+async def create_partitions(
+    node: Services, context: RequestContext, request: CreatePartitionsRequest, version: int
+) -> CreatePartitionsResponse:
+    topics = await slices.run(collect(map(_more_partitions, request.topics)))
+    mutations = _Mutations(node, context, is_strict=version >= 3)
+    if not request.validate_only and (
+        left_out := await mutations.charge(
+            lambda: node.controller.create_partitions(topics, validate_only=True),
+            lambda one: one.num_partitions - _partitions(node, one.name),
+        )
+    ):
+        topics = [topic for topic in topics if topic.name not in left_out]
+    outcomes = await node.controller.create_partitions(
+        topics, validate_only=request.validate_only, timeout_ms=request.timeout_ms
+    )
+    result = CreatePartitionsResponse.CreatePartitionsTopicResult
+    results = collect(
+        result(name=one.name or "", error_code=one.error, error_message=one.message)
+        for one in outcomes + mutations.refused
+    )
+    return CreatePartitionsResponse(throttle_time_ms=mutations.throttle_ms, results=await slices.run(results))
+
+
+def _more_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> MorePartitions:
+    replicas = None if topic.assignments is None else [one.broker_ids for one in topic.assignments]
+    return MorePartitions(topic.name, topic.count, replicas)

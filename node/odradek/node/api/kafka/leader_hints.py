@@ -1,0 +1,24 @@
+"""Names the current leader in a Produce or Fetch response, so that the client need not ask for metadata (KIP-951)."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from odradek.node.node import Services
+from odradek.node.requests.context import RequestContext
+
+
+def add_leader_hint(
+    node: Services, context: RequestContext, response: Any, answer: Any, topic: str, index: int
+) -> None:
+    """`answer` is a partition of `response`. Both APIs have classes of the same names and fields for this."""
+    place = node.image.partition(topic, index)
+    if place is None:
+        return
+    answer.current_leader = response.LeaderIdAndEpoch(leader_id=place.leader, leader_epoch=place.leader_epoch)
+    address = node.cluster.broker(context, place.leader) if place.leader >= 0 else None
+    if address is not None and all(known.node_id != place.leader for known in response.node_endpoints):
+        endpoint = response.NodeEndpoint(
+            node_id=place.leader, host=address.host, port=address.port, rack=address.rack
+        )
+        response.node_endpoints = [*response.node_endpoints, endpoint]

@@ -1,0 +1,254 @@
+"""SASL on a Kafka connection: a gate in front of its session.
+
+The gate decides which frames pass. The two SASL requests pass too, to routes of this connection, so the session keeps
+their responses in order with those of requests that are still under way when a client logs in again. While one of them
+is open, the gate keeps the next frame. After SaslHandshake 0 the messages of the mechanism are frames without a header.
+
+Source: KIP-43, KIP-152, KIP-368; Kafka 4.4.0's SaslServerAuthenticator.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Awaitable, Callable, Mapping
+from enum import Enum, auto
+from typing import Any, Final
+
+from odradek.node.net.connection import Connection, FrameHandler, PeerError
+from odradek.node.node import Services
+from odradek.node.requests.api import Route
+from odradek.node.requests.context import RequestContext
+from odradek.node.security.authentication.sasl import Login, LoginError, Step, TryLaterError
+from odradek.node.security.authentication.scram_users import STARTING
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.error_responses import error_response
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.frames import keep
+from odradek.proto.kafka.messages.sasl import (
+    SaslAuthenticateRequest,
+    SaslAuthenticateResponse,
+    SaslHandshakeRequest,
+    SaslHandshakeResponse,
+)
+from odradek.proto.kafka.schema import Message
+
+LOGIN_S_MAX = 30.0
+"""From the connection, or from the SaslHandshake of a later login. Java clients give up after as long."""
+_SASL: Final = frozenset((ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE))
+_ABOUT_THE_QUORUM: Final = frozenset(
+    (ApiKey.API_VERSIONS, ApiKey.DESCRIBE_CLUSTER, ApiKey.DESCRIBE_QUORUM, ApiKey.FIND_QUORUM)
+)
+
+log = logging.getLogger(__name__)
+
+
+class _State(Enum):
+    NEW = auto()
+    REQUESTS = auto()
+    RAW = auto()
+    LOGGED_IN = auto()
+    ENDED = auto()
+
+
+class Gate:
+    """A session that serves only ApiVersions and SASL until it has set `connection.principal`."""
+
+    def __init__(
+        self,
+        node: Services,
+        listener: str,
+        connection: Connection,
+        served: Mapping[int, Route],
+        open_session: Callable[[Mapping[int, Route]], FrameHandler],
+    ) -> None:
+        self._node = node
+        self._listener = listener
+        self._offered = node.logins.listeners[listener]
+        self._connection = connection
+        self._loop = asyncio.get_running_loop()
+        self._state = _State.NEW
+        self._mechanism = self._asked = ""
+        self._next: Callable[[bytes], Awaitable[Step]] | None = None
+        self._refusal = ""  # of a login that has failed, and waits for the client to acknowledge that
+        self._login: Login | None = None
+        self._is_provisional = False
+        self._lifetime_ms = 0
+        self._expires_at = math.inf
+        self._is_deciding = False
+        self._held: memoryview | None = None
+        self._raw_step: asyncio.Task[None] | None = None
+        self._timer = self._loop.call_later(LOGIN_S_MAX, connection.close)
+        self._served, self._routes = served, dict(served)
+        for key, call in (
+            (ApiKey.SASL_HANDSHAKE, self._handshake),
+            (ApiKey.SASL_AUTHENTICATE, self._authenticate),
+        ):
+            self._routes[key] = served[key]._replace(call=call)
+        self._session = open_session(self._routes)
+        connection.limit_frames(self._offered.message_bytes_max)
+
+    # -- FrameHandler
+
+    def receive(self, frame: memoryview) -> bool:
+        if self._is_deciding:
+            self._held = keep(frame)
+            return False
+        if self._state is _State.RAW:
+            self._is_deciding = True
+            self._raw_step = self._loop.create_task(self._take_raw(bytes(frame)))
+            return True
+        key = int.from_bytes(frame[:2])
+        if key in _SASL:
+            self._is_deciding = True
+        elif self._state is _State.LOGGED_IN:
+            if self._lifetime_ms and self._loop.time() > self._expires_at:
+                raise PeerError("its SASL session has expired, and the client has not logged in again")
+            if self._is_provisional:
+                self._check_provisional(key)
+        elif self._state is not _State.NEW or key != ApiKey.API_VERSIONS:
+            self._node.logins.failures[self._listener, self._mechanism] += 1
+            raise PeerError(
+                f"a request with API key {key} came before the login: the listener {self._listener} needs SASL"
+                " (security.protocol and sasl.mechanism of the client)"
+            )
+        return self._session.receive(frame)
+
+    def unanswered(self) -> int:
+        return self._session.unanswered() + (self._held is not None) + (self._raw_step is not None)
+
+    def cost(self, head: memoryview, size: int) -> tuple[int, str]:
+        return self._session.cost(head, size) if self._login else (size, "login")
+
+    def closed(self) -> None:
+        self._state, self._held = _State.ENDED, None
+        self._timer.cancel()
+        self._session.closed()
+        self._routes.update(self._served)  # the gate's own routes are a reference cycle
+
+    # -- requests
+
+    async def _handshake(self, context: RequestContext, request: SaslHandshakeRequest, version: int) -> Any:
+        is_again = self._state is _State.LOGGED_IN and self._lifetime_ms > 0 and version > 0
+        if self._state is not _State.NEW and not is_again:
+            return await self._out_of_turn(request)
+        response = SaslHandshakeResponse(mechanisms=self._offered.names)
+        if request.mechanism not in self._offered.names:
+            response.error_code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
+            await self._fail(LoginError(f"the client asks for none of {', '.join(self._offered.names)}"))
+        else:
+            if is_again:
+                self._timer = self._loop.call_later(LOGIN_S_MAX, self._connection.close)
+            self._asked = request.mechanism
+            self._mechanism = self._mechanism or request.mechanism
+            self._state = _State.REQUESTS if version else _State.RAW
+        return self._decided(response)
+
+    async def _authenticate(
+        self, context: RequestContext, request: SaslAuthenticateRequest, version: int
+    ) -> Any:
+        if self._state is not _State.REQUESTS:
+            return await self._out_of_turn(request)
+        response = SaslAuthenticateResponse(error_message=None)
+        try:
+            response.auth_bytes = await self._step(bytes(request.auth_bytes))
+            response.session_lifetime_ms = 0 if self._next else self._lifetime_ms
+        except LoginError as error:
+            # Java clients give up after an error of authentication. After any other they connect again.
+            is_final = not isinstance(error, TryLaterError)
+            response.error_code = (
+                ErrorCode.SASL_AUTHENTICATION_FAILED if is_final else ErrorCode.NETWORK_EXCEPTION
+            )
+            response.error_message = str(error)
+            await self._fail(error)
+        return self._decided(response)
+
+    async def _out_of_turn(self, request: Message) -> Any:
+        reason = f"{request.INFO.name} is not the next step of a login"
+        if self._state is not _State.LOGGED_IN:
+            await self._fail(LoginError(reason))
+        return self._decided(error_response(request, ErrorCode.ILLEGAL_SASL_STATE, reason))
+
+    async def _take_raw(self, message: bytes) -> None:
+        try:
+            reply = await self._step(message)
+            self._raw_step = None
+            self._connection.write([len(reply).to_bytes(4) + reply])
+        except LoginError as error:
+            await self._fail(error)
+        self._decided(None)
+
+    # -- the login
+
+    async def _step(self, message: bytes) -> bytes:
+        """The reply. Raises LoginError."""
+        if self._refusal:
+            raise LoginError(self._refusal)
+        if self._asked != self._mechanism:
+            raise LoginError(f"Authentication failed: the connection has logged in with {self._mechanism}")
+        if self._next is None:
+            reply, then = await self._node.logins.begin(self._listener, self._mechanism, message)
+        else:
+            reply, then = await self._next(message)
+        if isinstance(then, LoginError):
+            self._refusal = str(then)
+            await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, then)
+        elif not isinstance(then, Login):
+            self._next = then
+        elif self._state is not _State.ENDED:
+            self._admit(then)
+        return reply
+
+    def _admit(self, login: Login) -> None:
+        if self._login is not None and login.principal != self._login.principal:
+            raise LoginError("Authentication failed: the principal cannot change during re-authentication")
+        limits_ms = [self._offered.session_ms_max[self._mechanism]]
+        if login.expires_ms is not None:
+            limits_ms.append(max(login.expires_ms - self._node.wall_ms(), 1))
+        self._lifetime_ms = min((limit for limit in limits_ms if limit > 0), default=0)
+        self._expires_at = self._loop.time() + self._lifetime_ms / 1000
+        self._state, self._login, self._next = _State.LOGGED_IN, login, None
+        self._timer.cancel()
+        self._connection.principal, self._connection.is_token_login = login.principal, login.is_token
+        self._connection.limit_frames(None)
+        self._node.logins.succeed(self._listener, self._mechanism, self._connection.peer_host, login)
+        if login.provisional and (transport := self._connection.transport) is not None:
+            self._is_provisional = True
+            self._node.logins.users.watch(transport, login.provisional)
+
+    def _check_provisional(self, key: int) -> None:
+        """A wrong session must leave nothing behind when it ends: no change, and no secret of a delegation token."""
+        users, transport, route = self._node.logins.users, self._connection.transport, self._served.get(key)
+        if transport is None or transport.is_closing():
+            raise PeerError("its login was provisional, and the connection has ended")
+        if not users.is_current and key not in _ABOUT_THE_QUORUM:
+            assert self._login is not None
+            if not users.is_of_controller(self._listener, self._login.provisional):
+                raise PeerError(
+                    f"no controller has named {self._login.principal!r} as its user, and {STARTING}"
+                )
+            if route and (route.api.is_change or key in (ApiKey.ENVELOPE, ApiKey.DESCRIBE_DELEGATION_TOKEN)):
+                raise PeerError(f"it asks for a change or a secret, but {STARTING}")
+        self._is_provisional = not users.are_known
+
+    async def _fail(self, error: LoginError) -> None:
+        self._state = _State.ENDED
+        if not self._refusal:
+            await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, error)
+
+    def _decided(self, response: Message | None) -> Message | None:
+        """The connection goes on, or is closed, when the session has written the response."""
+        self._loop.call_soon(self._go_on)
+        return response
+
+    def _go_on(self) -> None:
+        held, self._held, self._is_deciding = self._held, None, False
+        try:
+            if self._state is _State.ENDED:
+                self._connection.close()
+            elif held is not None and self.receive(held):
+                self._connection.resume()
+        except Exception as error:
+            log.warning("closing connection of %s: %s", self._connection.peer_host, error)
+            self._connection.close()

@@ -1,0 +1,144 @@
+"""What a session and the direct lanes share: the route of a request, and the place of its answer.
+
+A *lane* serves the common form of a frequent request from its frame, and packs the answer itself. It leaves every
+other frame to the handler of its API, before it has changed anything. Both apply the same rules and give the same
+bytes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from struct import pack
+
+from odradek.common import slices
+from odradek.common.durations import Durations
+from odradek.node.api.kafka.error_codes import for_client
+from odradek.node.net.connection import Connection, PeerError
+from odradek.node.requests.api import Api, CloseConnection, EncodedResponse, Outcome
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.memory_limit import Claim
+from odradek.proto.kafka.headers import response_frame_steps
+from odradek.proto.kafka.schema import Buffer, Message
+
+_STEPS_WITHOUT_RESERVATION = 16
+LONG_RESPONSE_BYTES = 16 * 1024 * 1024
+"""Reserved for its objects or its bytes while the size is unknown. DescribeConfigs of 10,000 topics has 13 MB."""
+
+
+@dataclass(slots=True)
+class SessionRoute:
+    """What the requests of one connection have in common whose headers differ only in the correlation id."""
+
+    api: Api
+    version: int
+    context: RequestContext
+    header_rest: bytes
+    """The header after the correlation id: client id and tagged fields."""
+    body_at: int
+    durations: Durations
+    complete: Callable[[Reply], None]
+    """Tells the session that a reply which had to wait can be encoded."""
+    fail: Callable[[Reply, Exception], None]
+    """Has the session close the connection."""
+    connection: Connection
+    is_from_node: bool = False
+    """Its responses do not wait for memory behind those of clients."""
+    lane: Lane | None = None
+    stamp: Callable[[Outcome], Outcome] | None = None
+    """Gives the response its throttle time: see `meter`."""
+
+
+class Reply:
+    """One answer in the order of its connection. A lane's subclass is also what waits for the partitions."""
+
+    __slots__ = ("buffers", "correlation_id", "outcome", "route", "started_ns")
+
+    started_ns: int
+    outcome: Outcome
+
+    def __init__(self, route: SessionRoute, correlation_id: int) -> None:
+        self.route = route
+        self.correlation_id = correlation_id
+        self.buffers: Sequence[Buffer] | None = None
+        """The encoded answer; None while the request waits."""
+
+    def resolve(self, outcome: Outcome) -> None:
+        self.outcome = outcome
+        self.route.complete(self)
+
+    def encode(self) -> Sequence[Buffer] | None:
+        """None for a long response, which completes when it is encoded. Raises PeerError to close the connection."""
+        if self.route.stamp is not None:
+            self.outcome = self.route.stamp(self.outcome)
+        outcome = self.outcome
+        if outcome is None:
+            return ()
+        if isinstance(outcome, CloseConnection):
+            raise PeerError(str(outcome))
+        if isinstance(outcome, EncodedResponse):
+            return pack(">ii", len(outcome.data), self.correlation_id), memoryview(outcome.data)[4:]
+        steps = self._frame(outcome)
+        try:
+            next(steps)
+        except StopIteration as end:
+            buffers: list[Buffer] = end.value
+            return buffers
+        slices.run(_first_steps(steps)).add_done_callback(partial(self._on_begun, steps))
+        return None
+
+    def _frame(self, response: Message) -> slices.Steps[list[Buffer]]:
+        key, version = self.route.api.key, self.route.version
+        response = yield from for_client(response, key, version)
+        return (yield from response_frame_steps(self.correlation_id, key, version, response))
+
+    def _on_begun(self, rest: slices.Steps[list[Buffer]], begun: asyncio.Future[list[Buffer]]) -> None:
+        if begun.exception() or begun.result():
+            self._on_encoded(begun)
+            return
+
+        def go_on() -> None:
+            encoding = slices.run(rest)
+            encoding.add_done_callback(self._on_encoded)
+            encoding.add_done_callback(lambda _: route.connection.release_when_sent(claim))
+
+        route = self.route
+        claim = Claim(route.connection.memory)
+        receiver = "node" if route.is_from_node else "client"
+        if claim.reserve(LONG_RESPONSE_BYTES, f"{route.api.key.name} response to a {receiver}", go_on):
+            go_on()
+
+    def _on_encoded(self, encoding: asyncio.Future[list[Buffer]]) -> None:
+        try:
+            self.buffers = encoding.result()
+        except Exception as error:
+            self.route.fail(self, error)
+            return
+        assert isinstance(self.outcome, Message), self.outcome
+        elements: list[object] = []
+        for field in self.outcome.FIELDS:
+            if field.kind == "array":
+                elements += getattr(self.outcome, field.name) or ()
+        self.outcome = None
+        slices.spawn(slices.release(elements))
+        self.route.complete(self)
+
+    def abandon(self) -> None:
+        """The connection is gone."""
+
+
+def _first_steps(encoding: slices.Steps[list[Buffer]]) -> slices.Steps[list[Buffer]]:
+    """No buffers if the encoding needs more steps."""
+    buffers: list[Buffer] = []
+    try:
+        for _ in range(_STEPS_WITHOUT_RESERVATION):
+            yield next(encoding)
+    except StopIteration as end:
+        buffers = end.value
+    return buffers
+
+
+Lane = Callable[[memoryview, int], Reply | None]
+"""Takes a frame and its correlation id. None leaves the frame to the handler."""

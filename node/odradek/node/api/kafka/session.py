@@ -1,0 +1,340 @@
+"""One Kafka connection: header, version check, dispatch to a lane or a handler, and answers in request order.
+
+Kafka serves one request of a connection at a time, and clients rely on what follows from it (a ListOffsets sent
+after a Produce sees its records). Here only Produce requests overlap, with Produce requests, because each waits for
+a group commit that others share; anything else waits until the answers before it have left. The connection reads on
+until such a request arrives, because pausing and resuming cost two system calls.
+
+Errors: an unknown key, an unsupported version or bytes that do not decode close this connection;
+only ApiVersions answers an unsupported version, in the layout of version 0 (KIP-511).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from struct import Struct
+from time import perf_counter_ns
+from typing import Any
+
+from odradek.common.durations import SUM
+from odradek.common.slices import Steps
+from odradek.common.work_time import accounted
+from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
+from odradek.node.api.kafka.throttle import Meter
+from odradek.node.net.connection import Connection, PeerError
+from odradek.node.net.peer import CLIENT_ID
+from odradek.node.quotas.buckets import Quota, Quotas
+from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.deferred import Deferred
+from odradek.node.runtime.memory_limit import Claim
+from odradek.proto.kafka.api import ApiKey, request_class
+from odradek.proto.kafka.codec import DecodeError, decode_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.frames import keep
+from odradek.proto.kafka.headers import decode_request_header
+from odradek.proto.kafka.schema import Message
+
+_PREFIX = Struct(">hhi")  # api key, api version, correlation id
+_HEADER_BYTES_MIN = 10
+_KEPT_HEADER_BYTES_MAX = 512
+_API_VERSIONS_REFUSAL = Struct(">iihihhh")
+_PRODUCE = int(ApiKey.PRODUCE)
+_PRODUCE_IN_FLIGHT_MAX = 128
+_FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
+_GREETING = CLIENT_ID + " "
+_MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
+_DECODED_BYTES_PER_BYTE = 24
+"""A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""
+
+log = logging.getLogger(__name__)
+
+
+class _DeferredReply(Reply):
+    __slots__ = ("deferred",)
+
+    deferred: Deferred[Outcome]
+
+    def abandon(self) -> None:
+        self.deferred.abandon()
+
+
+class Session:
+    """`FrameHandler` of a connection on a Kafka listener."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        served: Mapping[int, Route],
+        make_context: Callable[[Connection, str | None], RequestContext],
+        quotas: Quotas | None = None,
+    ) -> None:
+        self._connection: Connection | None = connection
+        self._served = served
+        self._make_context = make_context
+        self._quotas = quotas
+        self._meter: Meter | None = None  # from the first request with a quota on
+        self._greeting: str | None = None
+        self._routes: dict[int, SessionRoute] = {}  # of the last request of each API that has a lane
+        self._replies: deque[Reply] = deque()
+        self._may_overlap = False  # the replies that wait are those of Produce requests
+        self._held: memoryview | None = None  # a whole request that must wait for the answers before it
+        self._listing: Claim | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    # -- FrameHandler
+
+    def receive(self, frame: memoryview) -> bool:
+        started_ns = perf_counter_ns()
+        if len(frame) < _HEADER_BYTES_MIN:
+            raise PeerError(f"a request of {len(frame)} bytes is too short for its header")
+        key, version, correlation_id = _PREFIX.unpack_from(frame)
+        replies = self._replies
+        if replies and not (key == _PRODUCE and self._may_overlap and len(replies) < _PRODUCE_IN_FLIGHT_MAX):
+            self._held = keep(frame)
+            return False
+        route = self._routes.get(key)
+        if (
+            route is None
+            or route.version != version
+            or frame[8 : route.body_at].tobytes() != route.header_rest
+        ):
+            route = self._new_route(frame)
+            if route is None:
+                return True
+        if self._quotas is not None and self._quotas.is_used:
+            return self._serve_metered(self._quotas, route, frame, correlation_id, started_ns)
+        self._serve(route, frame, correlation_id, started_ns)
+        return True
+
+    def unanswered(self) -> int:
+        return len(self._replies) + (self._held is not None)
+
+    def cost(self, head: memoryview, size: int) -> tuple[int, str]:
+        """Requests of other nodes are kinds of their own, so that replication does not wait behind consumers."""
+        key = _PREFIX.unpack_from(head)[0]
+        is_node = head[8 : 8 + len(_FROM_A_NODE)] == _FROM_A_NODE and self._may_be_node()
+        sender = "node" if is_node else "client"
+        return (size, f"{sender} {key}") if key in _MOSTLY_BYTES else (size * _DECODED_BYTES_PER_BYTE, sender)
+
+    def closed(self) -> None:
+        if self._meter is not None:
+            self._meter.close()
+        self._connection = self._held = self._meter = None
+        for route in self._routes.values():
+            route.lane = None  # they refer to each other, and would wait for the garbage collector
+        self._routes.clear()
+        if self._listing is not None and self._listing.is_reserved:
+            self._listing.release()
+        while self._replies:
+            self._replies.popleft().abandon()
+        # Why tasks are not cancelled: what they began (a commit, a topic) has to end in one piece.
+
+    # -- inside
+
+    def _may_be_node(self) -> bool:
+        """Nodes of earlier releases do not greet, and have only their client id to show."""
+        if self._quotas is None or self._connection is None:
+            return False
+        return self._quotas.is_node(self._make_context(self._connection, CLIENT_ID))
+
+    def _serve(self, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int) -> None:
+        self._may_overlap = route.api.key == _PRODUCE
+        reply = None if route.lane is None else route.lane(frame, correlation_id)
+        if reply is None:
+            reply = self._call_handler(route, frame, correlation_id)
+        reply.started_ns = started_ns
+        self._replies.append(reply)
+        if reply.buffers is not None:
+            self._complete(reply)
+
+    def _serve_metered(
+        self, quotas: Quotas, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int
+    ) -> bool:
+        buckets = quotas.buckets_of(route.context)
+        if not buckets or quotas.is_exempt(route.api, route.context):
+            self._serve(route, frame, correlation_id, started_ns)
+            return True
+        meter = self._meter = self._meter or Meter(quotas, route.connection, self._on_unmuted)
+        admitted = meter.admit(route, frame, buckets)
+        if admitted is None:
+            self._held = keep(frame)
+            return False
+        if Quota.REQUEST in buckets:
+            account = meter.account(buckets[Quota.REQUEST])
+            admitted.complete = partial(account.call, self._complete)
+            account.call(self._serve, admitted, frame, correlation_id, started_ns)
+        else:
+            self._serve(admitted, frame, correlation_id, started_ns)
+        return True
+
+    def _on_unmuted(self) -> None:
+        if self._connection is not None and self._held is not None:
+            try:
+                self._take_held(self._connection, self._held)
+            except Exception as error:
+                self._give_up("a throttled request", error)
+
+    def _new_route(self, frame: memoryview) -> SessionRoute | None:
+        """None if the request is answered already."""
+        assert self._connection is not None
+        key, version, correlation_id = _PREFIX.unpack_from(frame)
+        if key not in self._served:
+            raise PeerError(_not_served(key))
+        api, _, durations, new_lane = self._served[key]
+        lowest, highest = api.min_version, api.max_version
+        if not lowest <= version <= highest:
+            if key != ApiKey.API_VERSIONS:
+                raise PeerError(
+                    f"version {version} of {api.key.name} is not supported: use {lowest} to {highest}"
+                )
+            size, error = _API_VERSIONS_REFUSAL.size - 4, ErrorCode.UNSUPPORTED_VERSION
+            self._connection.write(
+                [_API_VERSIONS_REFUSAL.pack(size, correlation_id, error, 1, key, lowest, highest)]
+            )
+            return None
+        header, body_at = decode_request_header(frame)
+        context = self._make_context(self._connection, header.client_id)
+        if key == ApiKey.API_VERSIONS and (header.client_id or "").startswith(_GREETING):
+            self._greeting = header.client_id
+        if self._greeting is not None:
+            context = replace(context, greeting=self._greeting)
+        route = SessionRoute(
+            api,
+            version,
+            context,
+            bytes(frame[8:body_at]),
+            body_at,
+            durations,
+            self._complete,
+            self._fail,
+            self._connection,
+            header.client_id == CLIENT_ID and self._may_be_node(),
+        )
+        if api.lane is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
+            self._routes[key] = route
+            if new_lane is not None:
+                route.lane = new_lane(route)
+        return route
+
+    def _call_handler(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
+        if route.api.key == _PRODUCE:
+            frame = keep(frame)  # the handler may append its records in a later turn
+        request = _decode_short(route, frame)
+        if request is None:
+            answer = answer_of(self._decode_and_call(route, keep(frame)))
+        elif _asks_for_everything(route.api.key, request):
+            answer = self._call_with_room(route, request)
+        else:
+            answer = self._served[route.api.key].call(route.context, request, route.version)
+        if isinstance(answer, Deferred):
+            if not answer.done:
+                later = _DeferredReply(route, correlation_id)
+                later.deferred = answer
+                answer.then(later.resolve)
+                return later
+            answer = answer.value
+        reply = Reply(route, correlation_id)
+        if answer is None or isinstance(answer, (Message, CloseConnection)):
+            reply.outcome = answer
+            reply.buffers = reply.encode()
+        else:
+            self._may_overlap = False
+            task = asyncio.get_running_loop().create_task(self._run(accounted(answer), reply))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        return reply
+
+    def _decode_and_call(self, route: SessionRoute, frame: memoryview) -> Steps[Any]:
+        request = yield from decode_steps(request_class(route.api.key), route.version, frame, route.body_at)
+        return self._served[route.api.key].call(route.context, request, route.version)
+
+    async def _call_with_room(self, route: SessionRoute, request: Message) -> Any:
+        claim = self._listing = Claim(route.connection.memory)
+        await claim.reserved(LONG_RESPONSE_BYTES, route.api.key.name)
+        if self._connection is None:
+            claim.release()
+            return None
+        return await settled(self._served[route.api.key].call(route.context, request, route.version))
+
+    async def _run(self, answer: Awaitable[Outcome], reply: Reply) -> None:
+        try:
+            reply.resolve(await answer)
+        except Exception as error:
+            self._fail(reply, error)
+
+    def _complete(self, reply: Reply) -> None:
+        """Write the answers whose turn has come. Never raises, because the caller has others to answer."""
+        connection, replies = self._connection, self._replies
+        if connection is None:
+            return
+        try:
+            if reply.buffers is None:
+                reply.buffers = reply.encode()
+                if reply.buffers is None:
+                    return
+            if self._meter is not None:
+                self._meter.on_response(reply)
+            elapsed_ns, durations = perf_counter_ns() - reply.started_ns, reply.route.durations
+            durations[elapsed_ns.bit_length()] += 1
+            durations[SUM] += elapsed_ns
+            buffers = reply.buffers
+            if len(replies) == 1 and replies[0] is reply:
+                replies.pop()
+            else:
+                buffers = []
+                while replies and (ready := replies[0].buffers) is not None:
+                    buffers += ready
+                    replies.popleft()
+            if self._listing is not None:
+                self._listing.release()
+                self._listing = None
+            connection.write(buffers)
+            if self._held is not None and len(replies) <= _PRODUCE_IN_FLIGHT_MAX // 2:
+                self._take_held(connection, self._held)
+        except Exception as error:
+            self._fail(reply, error)
+
+    def _take_held(self, connection: Connection, held: memoryview) -> None:
+        if not self._replies or (self._may_overlap and _PREFIX.unpack_from(held)[0] == _PRODUCE):
+            self._held = None
+            if self.receive(held):
+                connection.resume()
+
+    def _fail(self, reply: Reply, error: Exception) -> None:
+        self._give_up(f"{reply.route.api.key.name} request of version {reply.route.version}", error)
+
+    def _give_up(self, request: str, error: Exception) -> None:
+        """A bug in a handler costs its connection, not the node."""
+        connection = self._connection
+        if not isinstance(error, (DecodeError, PeerError)):
+            log.error("bug: %s failed", request, exc_info=error)
+        elif connection is not None:
+            log.warning("closing connection of %s:%d: %s", connection.peer_host, connection.peer_port, error)
+        if connection is not None:
+            connection.close()
+
+
+def _decode_short(route: SessionRoute, frame: memoryview) -> Any:
+    """The request, or None if it needs more than one step."""
+    try:
+        next(decode_steps(request_class(route.api.key), route.version, frame, route.body_at))
+    except StopIteration as end:
+        return end.value
+    return None
+
+
+def _asks_for_everything(key: int, request: Any) -> bool:
+    if key == ApiKey.OFFSET_FETCH:
+        return any(group.topics is None for group in request.groups or (request,))
+    return key == ApiKey.LIST_GROUPS or getattr(request, "topics", ()) is None
+
+
+def _not_served(key: int) -> str:
+    name = ApiKey(key).name if key in list(ApiKey) else "unknown"
+    return f"API key {key} ({name}) is not supported"

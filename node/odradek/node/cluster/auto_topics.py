@@ -1,0 +1,76 @@
+"""Creates the topics that clients name, if `auto.create.topics.enable` says so.
+
+The request that names a topic does not wait. It gets UNKNOWN_TOPIC_OR_PARTITION, as in Kafka 4, and the client retries.
+The controller is asked in the client's name, so the client's permissions and quotas apply.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from itertools import islice
+from typing import Final
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.config import NodeConfig
+from odradek.node.controller.operations import TIMEOUT_MS
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.topics import CreateTopicsRequest
+
+AT_ONCE_MAX: Final = 1000
+INTERNAL_TOPICS: Final = frozenset((*INTERNAL_TOPIC_IDS, "__share_group_state"))
+"""Never created: their state is in the coordinator shards."""
+_EXPECTED: Final = (
+    ErrorCode.NONE,
+    ErrorCode.TOPIC_ALREADY_EXISTS,
+    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ErrorCode.THROTTLING_QUOTA_EXCEEDED,
+)
+
+log = logging.getLogger(__name__)
+
+
+class AutoTopics:
+    def __init__(self, calls: Calls, config: Callable[[], NodeConfig]) -> None:
+        self._calls = calls
+        self._config = config
+        self._creating: dict[str, asyncio.Task[None]] = {}
+        self._refusals = Repeats(log)
+
+    def is_creating(self, name: str) -> bool:
+        return name in self._creating
+
+    def create(self, context: RequestContext, names: Iterable[str]) -> None:
+        if not self._config().auto_create_topics_enable:
+            return
+        new = (name for name in names if name not in self._creating and name not in INTERNAL_TOPICS)
+        if fresh := list(dict.fromkeys(islice(new, AT_ONCE_MAX - len(self._creating)))):
+            self._creating |= dict.fromkeys(fresh, asyncio.create_task(self._create(context, fresh)))
+
+    async def _create(self, context: RequestContext, names: list[str]) -> None:
+        topic = CreateTopicsRequest.CreatableTopic
+        # As in Kafka, the broker's own settings count before the controller's.
+        config = self._config()
+        partitions = config.num_partitions if config.is_set("num.partitions") else -1
+        replicas = config.default_replication_factor if config.is_set("default.replication.factor") else -1
+        topics = [topic(name=name, num_partitions=partitions, replication_factor=replicas) for name in names]
+        request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
+        context = replace(context, presence=None)  # the client has its response, and need not stay
+        try:
+            response = await self._calls.attempt(context, request, after(TIMEOUT_MS / 1000))
+            for result in response.topics:
+                if result.error_code not in _EXPECTED:
+                    text = (
+                        "topic %s could not be created with default.replication.factor and num.partitions: %s"
+                    )
+                    self._refusals.warn(str(result.error_code), text, result.name, result.error_message)
+        except NoAnswerError as error:
+            self._refusals.warn("", "topic %s could not be created automatically: %s", names[0], error)
+        finally:
+            for name in names:
+                del self._creating[name]

@@ -1,0 +1,92 @@
+"""Raises the data format of an upgraded cluster when it is first needed.
+
+Transactions and compacted logs need format 3, the tables of the metadata format 4, and cheap changes among many ACLs
+format 6. An earlier release can read none of them. So the level of `odradek.data.version` rises first, which the
+controller permits only if all nodes support it. Until then each node can go back to the earlier release.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.controller.features import (
+    ACL_CHANGES_LEVEL,
+    DATA_VERSION,
+    FOUNDING_LEVELS,
+    TRANSACTION_VERSION,
+    UpgradeType,
+)
+from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.tables import AclPattern
+from odradek.node.requests.router import Calls, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
+
+_RETRY_S: Final = 1.0
+_TRANSACTIONS: Final = 3
+TABLES_LEVEL: Final = 4
+_FEW_ACLS: Final = 100
+"""To write so many again with each change is no reason to end the way back to the earlier release."""
+
+log = logging.getLogger(__name__)
+
+
+class DataFormat:
+    def __init__(self, calls: Calls, image: Callable[[], MetadataImage]) -> None:
+        self._calls = calls
+        self._image = image
+        self._raising: asyncio.Task[None] | None = None
+        self._next_attempt_at = 0.0
+        self._refusals = Repeats(log)
+
+    def require(self) -> bool:
+        """Whether transactions and compacted logs may be written. If not, the controller is asked: call again later."""
+        if self._level < _TRANSACTIONS:
+            self._start_raising(TABLES_LEVEL, "transactions and compaction wait")
+        return self._level >= _TRANSACTIONS
+
+    async def require_tables(self) -> None:
+        """Returns when rows of `metadata/tables` may be written. Raises `ControllerError`."""
+        if self._level < TABLES_LEVEL and (refusal := await self._ask(TABLES_LEVEL)) is not None:
+            message = f"this change needs data format {TABLES_LEVEL}, which all nodes must support: {refusal}"
+            raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
+
+    def on_acls_changed(self, patterns: Iterable[AclPattern]) -> None:
+        """Asks for the level at which a change costs less, if one of these patterns has many ACLs."""
+        if self._level < ACL_CHANGES_LEVEL:
+            rows = filter(None, map(self._image().acls.get, set(patterns)))
+            if any(sum(map(len, row.values())) > _FEW_ACLS for row in rows):
+                self._start_raising(ACL_CHANGES_LEVEL, "a change of an ACL writes all ACLs of its resource")
+
+    @property
+    def _level(self) -> int:
+        return self._image().features.get(DATA_VERSION, 0)
+
+    def _start_raising(self, level: int, meanwhile: str) -> None:
+        if self._raising is None and after(0) >= self._next_attempt_at:
+            self._raising = asyncio.create_task(self._raise(level, meanwhile))
+
+    async def _raise(self, level: int, meanwhile: str) -> None:
+        try:
+            if (refusal := await self._ask(level)) is not None:
+                self._refusals.warn(meanwhile, "%s until all nodes run this release: %s", meanwhile, refusal)
+        finally:
+            self._raising, self._next_attempt_at = None, after(_RETRY_S)
+
+    async def _ask(self, level: int) -> str | None:
+        """Why the controller does not raise the level, or None."""
+        levels = {DATA_VERSION: level}
+        if level == TABLES_LEVEL and not self._image().features.get(TRANSACTION_VERSION):
+            levels[TRANSACTION_VERSION] = FOUNDING_LEVELS[TRANSACTION_VERSION]
+        request = UpdateFeaturesRequest(timeout_ms=TIMEOUT_MS)
+        request.feature_updates = [
+            request.FeatureUpdateKey(feature=name, max_version_level=to, upgrade_type=UpgradeType.UPGRADE)
+            for name, to in levels.items()
+        ]
+        response = await self._calls.call(self._calls.own, request, after(TIMEOUT_MS / 1000))
+        return str(response.error_message) if response.error_code else None

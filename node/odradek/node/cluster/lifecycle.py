@@ -1,0 +1,272 @@
+"""A broker's life in the cluster: registration, heartbeats, unfencing, controlled shutdown.
+
+Decides when a request to the controller is repeated, and when the node counts as serving. The controller decides the
+rest. A fenced node sends heartbeats often, so that it serves soon. One that serves sends them at its heartbeat
+interval, and often again while no controller answers, because the next one needs them.
+
+Source: KIP-631 (broker registration and heartbeats), Kafka's BrokerLifecycleManager for the idea.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import NamedTuple
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.cluster.lease import Lease
+from odradek.node.config import NodeConfig
+from odradek.node.controller.settings import heartbeat_interval_ms
+from odradek.node.coordinator.shard_count import other_count
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.controller import (
+    BrokerHeartbeatRequest,
+    BrokerRegistrationRequest,
+    BrokerRegistrationResponse,
+)
+
+log = logging.getLogger(__name__)
+
+_SOON_MS = 20
+_RETRY_MS = 50
+_FAILED_MS = 1_000
+_HEARTBEAT_TIMEOUT_S_MIN = 1
+_REGISTRATION_TIMEOUT_S = 5
+_GONE = (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED)
+
+
+class RegistrationRefusedError(Exception):
+    """The cluster does not take this node; the text is a sentence for the operator."""
+
+
+class Obstacles(NamedTuple):
+    """Why others should lead: the ids of log directories that failed, and of those that take no writes for now.
+    `is_blind`: this node does not follow the metadata, and would not hear that it leads no more."""
+
+    offline: list[bytes]
+    unwritable: list[bytes]
+    is_blind: bool = False
+
+
+class Lifecycle:
+    """Use: `register`, `begin` once the own registration is in the image, await `serving`; at the end `leave`."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        calls: Calls,
+        lease: Lease,
+        registration: BrokerRegistrationRequest,
+        obstacles: Callable[[], Obstacles],
+        metadata_offset: Callable[[], int],
+        elapsed_ms: Callable[[], int],
+        is_in_image: Callable[[], bool],
+    ) -> None:
+        """`is_in_image`: whether this node's own metadata has this broker."""
+        self._config = config
+        self._interval_ms = heartbeat_interval_ms(config)
+        if self._interval_ms < config.broker_heartbeat_interval_ms:
+            log.warning(
+                "broker.heartbeat.interval.ms=%d is too long for broker.session.timeout.ms=%d: this node sends"
+                " heartbeats every %d ms",
+                config.broker_heartbeat_interval_ms,
+                config.broker_session_timeout_ms,
+                self._interval_ms,
+            )
+        self._calls = calls
+        self._lease = lease
+        self._registration = registration
+        self._obstacles = obstacles
+        self._metadata_offset = metadata_offset
+        self._elapsed_ms = elapsed_ms
+        self._is_in_image = is_in_image
+        self._serving = asyncio.Event()
+        self._let_go = asyncio.Event()
+        self._wants_to_leave = self._has_given_up = False
+        self._hurry = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        self._refusals = Repeats(log)
+        self._is_cut_off = False
+        """No heartbeat was confirmed for a whole lease."""
+        self.broker_epoch = -1
+
+    @property
+    def is_serving(self) -> bool:
+        """Registered and not fenced, according to the last heartbeat."""
+        return self._serving.is_set()
+
+    async def register(self) -> int:
+        """The broker epoch. Raises RegistrationRefusedError when the cluster does not want this node."""
+        deadline_ms = self._elapsed_ms() + self._config.initial_broker_registration_timeout_ms
+        while True:
+            try:
+                answer: BrokerRegistrationResponse = await self._calls.attempt(
+                    self._calls.own, self._registration, after(_REGISTRATION_TIMEOUT_S)
+                )
+            except NoAnswerError as error:
+                reason = str(error)
+            else:
+                error_code = ErrorCode(answer.error_code)
+                if error_code is ErrorCode.NONE:
+                    ours, theirs = self._config.coordinator_shards, answer.coordinator_shards
+                    if theirs not in (0, ours):  # 0: a controller of an earlier release
+                        raise RegistrationRefusedError(other_count(ours, theirs))
+                    self.broker_epoch = answer.broker_epoch
+                    self._registration.previous_broker_epoch = answer.broker_epoch
+                    self._registration.shortened_topics = []  # reported once: complete at the next registration
+                    return answer.broker_epoch
+                if error_code is ErrorCode.INCONSISTENT_CLUSTER_ID:
+                    raise RegistrationRefusedError(
+                        f"this node belongs to cluster {self._registration.cluster_id}, the controllers to another one"
+                    )
+                reason = _sentence(error_code)
+            self._refusals.warn(reason, "the active controller has not registered this node yet: %s", reason)
+            if self._elapsed_ms() > deadline_ms:
+                raise RegistrationRefusedError(
+                    f"the active controller did not register this node in time: {reason}"
+                )
+            await asyncio.sleep(_RETRY_MS / 1000)
+
+    def begin(self) -> None:
+        """Send heartbeats from now on."""
+        self._task = self._task or asyncio.get_running_loop().create_task(self._beat())
+
+    def resume(self, broker_epoch: int) -> None:
+        """Instead of `register` and `begin`, for a broker that serves already."""
+        self.broker_epoch = self._registration.previous_broker_epoch = broker_epoch
+        self._serving.set()
+        self.begin()
+
+    async def serving(self) -> None:
+        """Return when the controller has unfenced this node."""
+        await self._serving.wait()
+
+    def hurry(self) -> None:
+        """Something changed (another controller, a failed or full directory): do not wait for the interval."""
+        self._hurry.set()
+
+    async def leave(self, timeout_ms: int) -> bool:
+        """Have others lead what this node leads (controlled shutdown). False when that was not confirmed in time."""
+        self._wants_to_leave = True
+        self.hurry()
+        try:
+            async with asyncio.timeout(timeout_ms / 1000):
+                await self._let_go.wait()
+        except TimeoutError:
+            return False
+        return not self._has_given_up
+
+    def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            self._task = None
+
+    async def _beat(self) -> None:
+        while not self._let_go.is_set():
+            try:
+                pause_ms = await self._beat_once()
+            except Exception:  # the boundary of this task: without heartbeats the node would stay fenced
+                log.exception("a heartbeat failed and will be retried")
+                pause_ms = _FAILED_MS
+            try:
+                async with asyncio.timeout(pause_ms / 1000):
+                    await self._hurry.wait()
+            except TimeoutError:
+                continue
+            self._hurry.clear()
+
+    async def _beat_once(self) -> int:
+        """One heartbeat; how long to wait for the next, in ms."""
+        sent_ms = self._elapsed_ms()
+        obstacles = self._obstacles()
+        if obstacles.is_blind:
+            self._lease.drop()  # others lead as soon as the controller reads this
+        request = BrokerHeartbeatRequest(
+            broker_id=self._registration.broker_id,
+            broker_epoch=self.broker_epoch,
+            current_metadata_offset=self._metadata_offset(),
+            want_fence=obstacles.is_blind,
+            want_shut_down=self._wants_to_leave,
+            offline_log_dirs=obstacles.offline,
+            unwritable_log_dirs=obstacles.unwritable,
+            lease_ms=self._lease.length_ms,
+        )
+        timeout_s = max(_HEARTBEAT_TIMEOUT_S_MIN, self._lease.length_ms / 2 / 1000)
+        try:
+            answer = await self._calls.attempt(self._calls.own, request, after(timeout_s))
+        except NoAnswerError as error:
+            self._on_silence(str(error))
+            return _RETRY_MS
+        error_code = ErrorCode(answer.error_code)
+        if error_code in _GONE:
+            return await self._register_again(error_code)
+        if error_code is not ErrorCode.NONE:
+            self._on_silence(_sentence(error_code))
+            return _RETRY_MS
+        if answer.is_fenced or obstacles.is_blind:
+            if self._serving.is_set():
+                why = (
+                    "its disk cannot store the metadata"
+                    if obstacles.is_blind
+                    else "the active controller fenced it"
+                )
+                log.warning("this node is fenced, and other nodes lead its partitions: %s", why)
+            self._serving.clear()
+            self._lease.drop()
+        else:
+            self._lease.renew(sent_ms)
+            self._serving.set()
+            if self._is_cut_off:
+                self._is_cut_off = False
+                log.info("the active controller confirms heartbeats again: this node accepts writes")
+        if answer.should_shut_down:
+            self._let_go.set()
+        is_near = answer.is_fenced and not obstacles.is_blind
+        if is_near or self._wants_to_leave:
+            return _SOON_MS
+        # The lease counts from `sent_ms`, so a slow answer has used up a part of it.
+        return max(0, sent_ms + self._interval_ms - self._elapsed_ms())
+
+    def _on_silence(self, reason: str) -> None:
+        """A heartbeat was not confirmed, which matters once the lease is over: elections take less."""
+        if not self._lease.is_held():
+            self._is_cut_off = True
+            if self._wants_to_leave:  # it takes no writes anyway, and the other voters may have stopped too
+                self._has_given_up = True
+                self._let_go.set()
+            self._refusals.warn(
+                "",
+                "this node accepts no writes until the active controller confirms its heartbeat: %s",
+                reason,
+            )
+
+    async def _register_again(self, error_code: ErrorCode) -> int:
+        self._serving.clear()
+        self._lease.drop()
+        if error_code is ErrorCode.BROKER_ID_NOT_REGISTERED and self._is_in_image():
+            # The controllers may have lost their disks. A registration would get the next start past `joining`'s guard.
+            self._on_silence(_sentence(error_code))
+            return _RETRY_MS
+        log.warning("this node registers again: %s", _sentence(error_code))
+        try:
+            await self.register()
+        except RegistrationRefusedError as error:
+            log.error("%s", error)
+            return self._interval_ms
+        return _SOON_MS
+
+
+def _sentence(error: ErrorCode) -> str:
+    known = {
+        ErrorCode.DUPLICATE_BROKER_REGISTRATION: "another node with the same node.id is alive",
+        ErrorCode.STALE_BROKER_EPOCH: "its node.id has a newer registration",
+        ErrorCode.BROKER_ID_NOT_REGISTERED: "it was removed from the cluster",
+        ErrorCode.NOT_CONTROLLER: "the controllers are electing a leader",
+        ErrorCode.CLUSTER_AUTHORIZATION_FAILED: (
+            "an earlier release takes requests of other nodes only on the listener of its own"
+            " inter.broker.listener.name: upgrade all nodes before you change that setting"
+        ),
+    }
+    return known.get(error, error.name)

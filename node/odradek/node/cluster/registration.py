@@ -1,0 +1,35 @@
+"""A broker's own description as Kafka's registration request. Decides nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from odradek.node.config.listeners import SECURITY_PROTOCOLS
+from odradek.node.metadata.image import BrokerImage
+from odradek.proto.kafka.messages.controller import BrokerRegistrationRequest
+
+
+def registration_request(
+    cluster_id: str, broker: BrokerImage, shortened_topics: Sequence[bytes] = ()
+) -> BrokerRegistrationRequest:
+    """`broker.epoch` of an earlier life, or -1, is sent as the previous one. `shortened_topics`: ids of those of which
+    this broker may lack records that it has acknowledged."""
+    return BrokerRegistrationRequest(
+        broker_id=broker.broker_id,
+        cluster_id=cluster_id,
+        incarnation_id=broker.incarnation_id,
+        listeners=[
+            BrokerRegistrationRequest.Listener(
+                name=name,
+                host=endpoint.host,
+                port=endpoint.port,
+                security_protocol=SECURITY_PROTOCOLS.index(endpoint.security_protocol),
+            )
+            for name, endpoint in broker.endpoints.items()
+        ],
+        rack=broker.rack,
+        log_dirs=list(broker.directories),
+        previous_broker_epoch=broker.epoch,
+        shortened_topics=list(shortened_topics),
+        coordinator_settings=list(broker.coordinator_settings),
+    )

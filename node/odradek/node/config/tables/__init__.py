@@ -1,0 +1,1 @@
+"""The definitions of broker settings, one row for each, by subject. `config/definitions` explains the columns."""

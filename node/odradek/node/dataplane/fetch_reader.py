@@ -1,0 +1,258 @@
+"""Reads one partition for one Fetch request: who may read what, and up to where.
+
+A consumer reads below the high watermark or the last stable offset: from the leader or, from version 11 on, from a
+follower. A follower reads up to the log end of its leader, and its fetch offset tells the leader what it has.
+
+A consumer gets an empty batch (`storage/segment/gaps`) only if no record follows that it may read: it takes it to the
+end. A follower that asks again for what it was sent may have refused it, so the leader checks those batches.
+
+Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging epochs).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.dataplane.fetch_session import FetchPartition
+from odradek.node.dataplane.internal_topics import InternalTopics
+from odradek.node.partition.replicas import Partition
+from odradek.node.replication.replication import Replication
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.log.fetch_reads import aborted_transactions, check_refused, read_for_consumer
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.purge_point import PurgePoint
+from odradek.storage.log.region import Region
+
+if TYPE_CHECKING:
+    from odradek.node.dataplane.fetch import Fetch
+
+READ_COMMITTED: Final = 1
+FIRST_WITH_RACK: Final = 11
+FIRST_WITH_TOPIC_IDS: Final = 13
+FIRST_WITH_REPLICA_STATE: Final = 15
+NO_RECORDS: Final = -(2**31)
+"""As `max_bytes` of a request, it withholds even the first batch: see `api/kafka/throttle`."""
+_NONE: Final = ErrorCode.NONE
+
+
+@dataclass(slots=True)
+class PartitionRead:
+    """What a read has found. Offsets are -1 where there is an error."""
+
+    asked: FetchPartition
+    error: ErrorCode
+    high_watermark: int = -1
+    last_stable_offset: int = -1
+    log_start_offset: int = -1
+    end_offset: int = -1
+    """Up to where the client may read; -1 if it gets an error, a diverging epoch or another replica instead."""
+    records: Buffer | Region = b""
+    is_at_end: bool = False
+    """There are no records to read. Not so if they did not fit, or if the replication throttle kept them."""
+    diverging: tuple[int, int] | None = None
+    """Epoch and end offset to truncate to, where the client's last epoch ends earlier here."""
+    preferred_read_replica: int = -1
+    aborted: Sequence[tuple[int, int]] = ()
+    """For read_committed: producer id and first offset of the aborted transactions that reach into the records."""
+    purge_point: PurgePoint | None = None
+    """For a follower, if tombstones or markers may be missing from its fetch offset on."""
+    behind_gap: int = -1
+    """The read has found only empty batches, and has to go on at this offset."""
+
+
+class FetchReader:
+    def __init__(
+        self,
+        replication: Replication,
+        topic_name: Callable[[bytes], str | None],
+        internal_topics: InternalTopics,
+    ) -> None:
+        self._internal_topics = internal_topics
+        self._replication = replication
+        self._replicas = replication.replicas
+        self._topic_name = topic_name
+
+    def look_up(self, fetch: Fetch, asked: FetchPartition) -> Steps[None] | None:
+        """Before the first `read`. For a partition that is not open, returns the work that loads its log."""
+        topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
+        if topic is None:
+            return None
+        partition = self._replicas.get(topic, asked.index)
+        if partition is None:
+            return self._replicas.prepare(topic, asked.index)
+        if partition.replica.is_leader and not self._replicas.updates:  # spares `read` the same look-up
+            asked.partition = partition
+        return None
+
+    def read(
+        self, fetch: Fetch, asked: FetchPartition, room: int, is_first: bool, behind_gap: int = -1
+    ) -> PartitionRead | None:
+        """`room`: the bytes left in the response, which the first partition with records may exceed.
+
+        None if the log's read is pending. The log then calls `fetch.on_read_ready`.
+        `behind_gap`: that of the read before, which this one continues.
+        """
+        if fetch.refusal is not None and (refusal := fetch.refusal(asked.topic, asked.topic_id)):
+            return PartitionRead(asked, refusal.error)
+        partition = self._find(fetch, asked)
+        if not isinstance(partition, Partition):
+            if not self._internal_topics.has(asked.topic, asked.index, asked.topic_id):
+                return PartitionRead(asked, partition)
+            if asked.fetch_offset:
+                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=0)
+            return PartitionRead(asked, _NONE, 0, 0, 0, 0, is_at_end=True)
+        request, log, offset = fetch.request, partition.log, asked.fetch_offset
+        is_follower = fetch.replica_id >= 0
+        if (
+            request.rack_id
+            and not is_follower
+            and self._replication.is_rack_aware
+            and partition.replica.is_leader
+        ):
+            preferred = self._replication.preferred_replica(partition, request.rack_id, offset)
+            if preferred >= 0:
+                elsewhere = self._offsets(asked, partition)
+                elsewhere.preferred_read_replica = preferred
+                return elsewhere
+        if asked.last_fetched_epoch >= 0:
+            epoch, end_offset = partition.end_of_epoch(asked.last_fetched_epoch)
+            if end_offset < 0:
+                return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE)
+            if epoch < asked.last_fetched_epoch or end_offset < offset:
+                diverged = self._offsets(asked, partition)
+                diverged.diverging = (epoch, end_offset)
+                return diverged
+        if offset > log.log_end_offset or offset < log.offsets.log_start:
+            if offset > log.log_end_offset and not is_follower and not self._replicas.is_lease_held:
+                # There may be another leader with more records, and the consumer would reset its position.
+                return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+            return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=log.log_start_offset)
+        if is_follower and not asked.is_reported:
+            asked.is_reported = True
+            self._replication.in_sync.on_follower_fetch(
+                partition,
+                fetch.replica_id,
+                request.replica_state.replica_epoch,
+                offset,
+                asked.log_start_offset,
+            )
+        return self._records(fetch, asked, partition, room, is_first, max(offset, behind_gap))
+
+    def _find(self, fetch: Fetch, asked: FetchPartition) -> Partition | ErrorCode:
+        """The partition, if this client may read it here."""
+        may_read_follower = fetch.replica_id < 0 and fetch.version >= FIRST_WITH_RACK
+        partition = asked.partition
+        if partition is None or partition.is_closed:
+            asked.partition = None
+            topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
+            if topic is None:
+                return ErrorCode.UNKNOWN_TOPIC_ID
+            find = self._replicas.find_readable if may_read_follower else self._replicas.find
+            found = find(topic, asked.index)
+            if not isinstance(found, Partition):
+                return found
+            partition = asked.partition = found
+        replica, epoch = partition.replica, asked.current_leader_epoch
+        error = replica.check_epoch(epoch) if may_read_follower else replica.check_leader_epoch(epoch)
+        if not error and fetch.replica_id >= 0:
+            # Only a replica of the partition is served as a follower (CVE-2018-1288).
+            error = replica.check_follower(fetch.replica_id, fetch.request.replica_state.replica_epoch, epoch)
+        if error:
+            return error
+        return ErrorCode.KAFKA_STORAGE_ERROR if partition.log.is_offline else partition
+
+    def _records(
+        self,
+        fetch: Fetch,
+        asked: FetchPartition,
+        partition: Partition,
+        room: int,
+        is_first: bool,
+        offset: int,
+    ) -> PartitionRead | None:
+        read = self._offsets(asked, partition)
+        is_follower = fetch.replica_id >= 0
+        is_committed = not is_follower and fetch.request.isolation_level == READ_COMMITTED
+        if is_follower:
+            read.end_offset = partition.log.offsets.log_end
+            asked.seen_bytes = partition.appended_bytes
+        else:
+            read.end_offset = read.last_stable_offset if is_committed else read.high_watermark
+            asked.seen_bytes = partition.visible_bytes
+            if read.end_offset < read.high_watermark:  # a small marker may make many bytes readable
+                asked.seen_bytes -= fetch.request.min_bytes
+        if offset >= read.end_offset:
+            read.is_at_end = True
+            return read
+        limit = asked.max_bytes if 0 <= asked.max_bytes <= room else max(0, min(asked.max_bytes, room))
+        throttle = self._replication.throttle
+        is_first = is_first and room != NO_RECORDS
+        if not (limit or is_first) or (is_follower and not throttle.may_send(partition, fetch.replica_id)):
+            return read
+        on_ready = fetch.on_read_ready if fetch.disk_waits_left else None
+        read_log = PartitionLog.read if is_follower else read_for_consumer
+        records = read_log(partition.log, offset, limit, read.end_offset, is_first, on_ready, fetch.copy_room)
+        if records is None:
+            return read if fetch.skips_cold else None
+        if isinstance(records, ErrorCode):
+            return PartitionRead(asked, records)
+        if (
+            len(records) == HEADER_SIZE
+            and not is_follower
+            and (end := next_offset(records)) < read.end_offset
+        ):
+            read.behind_gap = end
+            return read
+        # librdkafka reads committed by default. Without aborts it need not pay for `next_offset`.
+        if is_committed and records and partition.log.producers.aborts.runs:
+            end = next_offset(records)
+            aborted = aborted_transactions(partition.log, offset, read.end_offset if end < 0 else end)
+            if isinstance(aborted, ErrorCode):
+                return PartitionRead(asked, aborted)
+            if aborted is None:
+                rebuilding = slices.later(partition.log.producers.rebuild_index())
+                if on_ready is None or fetch.skips_cold:
+                    return read
+                rebuilding.add_done_callback(lambda _: on_ready())
+                return None
+            read.aborted = aborted
+        read.records = records
+        if is_follower:
+            throttle.on_sent(partition, fetch.replica_id, len(records))
+            read.purge_point = partition.purge_point_for(fetch.replica_id, asked.fetch_offset)
+            if records:
+                _note_sent(partition, fetch.replica_id, offset)
+        return read
+
+    def discard(self, fetch: Fetch, read: PartitionRead) -> None:
+        """These records are not sent, so they do not count against the replication throttle."""
+        if fetch.replica_id >= 0 and read.asked.partition is not None:
+            self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
+
+    @staticmethod
+    def _offsets(asked: FetchPartition, partition: Partition) -> PartitionRead:
+        offsets = partition.replica.offsets
+        return PartitionRead(asked, _NONE, offsets.high_watermark, offsets.last_stable, offsets.log_start)
+
+
+def _note_sent(partition: Partition, replica_id: int, offset: int) -> None:
+    before, times = partition.sent.get(replica_id, (-1, 0))
+    times = times + 1 if before == offset else 1
+    partition.sent[replica_id] = offset, times
+    # Ever more rarely, because a follower with a full disk repeats too.
+    if times > 1 and times.bit_count() == 1:
+        check_refused(partition.log, offset)
+
+
+def next_offset(records: Buffer | Region) -> int:
+    """The offset after the last batch; -1 for a region that cannot be read."""
+    if isinstance(records, Region):
+        return records.next_offset()
+    *_, (_, last) = iter_headers(records)
+    return last.last_offset + 1

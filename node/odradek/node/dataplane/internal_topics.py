@@ -1,0 +1,58 @@
+"""`__consumer_offsets` and `__transaction_state` as clients see them: listed, empty, and closed to writes.
+
+Their state is in the coordinator shards, so they are not in the metadata log and have no files. Each shard appears as a
+partition that its coordinator leads. As in Kafka, a list of all topics has them only after their first use. A stored
+topic with one of these names, which an earlier release could create, stays an ordinary topic.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from odradek.node.coordinator.runtime import CoordinatorRuntime
+from odradek.node.groups.shard import GroupShard
+from odradek.node.metadata.image import MetadataImage, PartitionImage, TopicImage
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS, TRANSACTION_STATE
+from odradek.node.requests.coordinator_proxy import front_of
+from odradek.node.transactions.shard import TransactionShard
+
+
+class InternalTopics:
+    def __init__(self, coordinators: CoordinatorRuntime, image: Callable[[], MetadataImage]) -> None:
+        self._coordinators = coordinators
+        self._image = image
+        self._used: set[str] = set()
+
+    def note_use(self, name: str) -> None:
+        self._used.add(name)
+
+    def listed(self) -> list[str]:
+        for shard in self._coordinators.state_machines():
+            if shard.machine(GroupShard).stored.groups:
+                self.note_use(CONSUMER_OFFSETS)
+            if shard.machine(TransactionShard).stored:
+                self.note_use(TRANSACTION_STATE)
+        return [name for name in self.names() if name in self._used]
+
+    def names(self) -> list[str]:
+        return [name for name in INTERNAL_TOPIC_IDS if self._image().topic(name) is None]
+
+    def topic(self, name: str | None, topic_id: bytes = b"") -> TopicImage | None:
+        """The internal topic with this name or this id."""
+        for known in self.names():
+            if known == name or INTERNAL_TOPIC_IDS[known] == topic_id:
+                # Every node can answer for an empty partition, so none is ever without a leader.
+                alive, own = self._image().brokers, self._coordinators.node_id
+                leaders = [
+                    one if one is not None and one in alive and not alive[one].fenced else own
+                    for one in (front_of(self._image(), leader) for leader in self._coordinators.leaders())
+                ]
+                places = tuple(PartitionImage((one,), (one,), one) for one in leaders)
+                return TopicImage(known, INTERNAL_TOPIC_IDS[known], places)
+        return None
+
+    def has(self, name: str | None, index: int, topic_id: bytes = b"") -> bool:
+        if name not in INTERNAL_TOPIC_IDS and topic_id not in INTERNAL_TOPIC_IDS.values():
+            return False
+        topic = self.topic(name, topic_id)
+        return topic is not None and 0 <= index < len(topic.partitions)

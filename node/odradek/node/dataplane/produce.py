@@ -1,0 +1,205 @@
+"""Appends the batches of Produce requests, and keeps the requests that wait until their batches are safe.
+
+`acks=all` waits for the high watermark, which counts only records that are fsynced on every in-sync replica. `acks=1`
+waits for the disk and the lease of this node (`partition/acknowledgements`). `acks=0` gets no answer but waits like
+`acks=1`, so that the next request on its connection finds the records of a topic without followers.
+
+A request with many partitions or a large batch is appended in slices. Later requests of its connection follow it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Hashable
+from functools import partial
+from typing import Final, Protocol
+
+from odradek.common.slices import Steps
+from odradek.node.partition.partition import OffsetWaiter
+from odradek.node.partition.replicas import ACKS_ALL, Partition, Replicas
+from odradek.node.partition.work_queue import WorkQueue
+from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.transactions.verification import RETRY, Verified, admit
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import HEADER_SIZE, TRANSACTIONAL, parse_header
+from odradek.storage.log.large_batches import write_then
+from odradek.storage.log.partition_log import AppendResult
+from odradek.storage.validation.batch_validator import Rejected, Validated, takes_long, validate_steps
+
+Records = bytearray | memoryview
+"""One batch in a writable buffer: the log sets its offsets in place."""
+
+VALID_ACKS: Final = (ACKS_ALL, 0, 1)
+_WITHOUT_ID: Final = AppendResult(
+    ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    error_message="the batch is transactional, and the request has no transactional id",
+)
+_NOT_ADMITTED: Final = {
+    # As in Kafka: all producers retry after this error, and none looks for another leader.
+    RETRY: (
+        ErrorCode.NOT_ENOUGH_REPLICAS,
+        "the transaction coordinator has not confirmed this partition yet",
+    ),
+    ErrorCode.TRANSACTION_ABORTABLE: (
+        ErrorCode.TRANSACTION_ABORTABLE,
+        "the partition is not in the transaction",
+    ),
+}
+SWEEP_MS_MIN: Final = 20
+"""The shortest timeout, and the pause after a sweep for timeouts, which visits every request that waits."""
+ATTRIBUTES_AT: Final = 22  # the low byte of a batch's attributes
+
+
+class WaitingProduce(OffsetWaiter, Protocol):
+    def expire(self) -> None:
+        """The request's `timeout_ms` has passed."""
+
+
+class Produces:
+    """`clock` gives the wall-clock ms that record timestamps are checked against."""
+
+    def __init__(
+        self,
+        replicas: Replicas,
+        clock: Callable[[], int],
+        new_alarm: Callable[[Callable[[int], int | None]], Alarm],
+    ) -> None:
+        self._replicas = replicas
+        self._clock = clock
+        self._alarm = new_alarm(self._sweep)
+        self._deadlines_ms: dict[WaitingProduce, int] = {}
+        self._drained: asyncio.Event | None = None
+        self.appending: dict[str, WorkQueue] = {}
+        """The requests that are not appended completely, by connection id."""
+
+    def in_order(
+        self, connection_id: str, appends: Steps[None], gate: asyncio.Future[None] | None = None
+    ) -> None:
+        """Do the appends of a request after those of the earlier requests of its connection, and after `gate`."""
+        if connection_id not in self.appending:
+            self.appending[connection_id] = WorkQueue(0, partial(self._on_appended, connection_id))
+        self.appending[connection_id].add(appends, gate)
+
+    def _on_appended(self, connection_id: str) -> None:
+        del self.appending[connection_id]
+        if self._drained is not None:
+            self._drained.set()
+
+    def find(self, topic: str, index: int) -> Steps[Partition | ErrorCode]:
+        """`Replicas.find`, in a step in which the partition has no long append."""
+        yield from self._replicas.prepare(topic, index)
+        while isinstance(found := self._replicas.find(topic, index), Partition) and found.long_append:
+            next(found.long_append, None)  # to wait would only take slices from it
+            yield
+        return found
+
+    def takes_long(self, partition: Partition, records: Records) -> bool:
+        """Whether the batch needs `append_long`."""
+        return takes_long(records, partition.log.config, self._clock())
+
+    def append_long(
+        self,
+        partition: Partition,
+        records: Records,
+        version: int,
+        append: Callable[[Validated | Rejected], None],
+    ) -> Steps[None]:
+        """Validate and write a batch in steps, then call `append` with the value for `checked`."""
+
+        def end(checked: Validated | Rejected) -> None:
+            partition.long_append = None
+            found = self._replicas.find(partition.topic, partition.index)
+            if found is not partition:
+                error = found if isinstance(found, ErrorCode) else ErrorCode.NOT_LEADER_OR_FOLLOWER
+                checked = Rejected(error, "this node stopped leading the partition during the append")
+            append(checked)
+
+        def steps() -> Steps[None]:
+            now_ms = self._clock()
+            checked = yield from validate_steps(records, partition.log.config, 0, 0, now_ms, version)
+            if isinstance(checked, Validated) and partition.replica.is_leader:
+                yield from write_then(partition.log, checked.records, now_ms, partial(end, checked))
+            else:
+                end(checked)
+
+        own = partition.long_append = steps()
+        try:
+            yield from own
+        finally:
+            if partition.long_append is own:
+                partition.long_append = None
+
+    def append(
+        self,
+        waiter: WaitingProduce,
+        partition: Partition,
+        records: Records | None,
+        acks: int,
+        timeout_ms: int,
+        version: int,
+        bulk: Hashable = None,
+        checked: Validated | Rejected | None = None,
+        verified: Verified | None = None,
+    ) -> tuple[AppendResult, bool]:
+        """The result, and whether the batch is not safe yet. Then `waiter` hears of it later and calls `finish`.
+
+        `verified` is None for a request without a transactional id.
+        """
+        if (
+            records is not None
+            and len(records) >= HEADER_SIZE
+            and records[ATTRIBUTES_AT] & TRANSACTIONAL
+            and (refusal := _refusal(partition, records, verified)) is not None
+        ):
+            return refusal, False
+        result = self._replicas.append(partition, records, self._clock(), version, acks, bulk, checked)
+        if acks == ACKS_ALL:
+            safe_end, waiters = partition.replica.offsets.high_watermark, partition.produce_waiters
+        else:
+            safe_end, waiters = partition.replica.offsets.acknowledgeable_end, partition.durable_waiters
+        end = result.last_offset + 1
+        if result.error or end <= safe_end:
+            return result, False
+        waiters.add(end, waiter)
+        deadline_ms = self._alarm.monotonic_ms() + (timeout_ms if timeout_ms > SWEEP_MS_MIN else SWEEP_MS_MIN)
+        self._deadlines_ms[waiter] = deadline_ms
+        self._alarm.announce(deadline_ms)
+        return result, True
+
+    def finish(self, waiter: WaitingProduce) -> bool:
+        """The request waits no longer. False if it had timed out before."""
+        was_waiting = self._deadlines_ms.pop(waiter, None) is not None
+        if self._drained is not None and not self._deadlines_ms:
+            self._drained.set()
+        return was_waiting
+
+    async def drain(self) -> None:
+        """Return when no request waits."""
+        while self._deadlines_ms or self.appending:
+            self._drained = asyncio.Event()
+            await self._drained.wait()
+
+    def stop(self) -> None:
+        """Append nothing more of the requests that have paused."""
+        while self.appending:
+            self.appending.popitem()[1].stop()
+
+    def _sweep(self, now_ms: int) -> int | None:
+        for waiter in [waiter for waiter, due_ms in self._deadlines_ms.items() if due_ms <= now_ms]:
+            waiter.expire()
+        return max(min(self._deadlines_ms.values()), now_ms + SWEEP_MS_MIN) if self._deadlines_ms else None
+
+
+def _refusal(partition: Partition, records: Records, verified: Verified | None) -> AppendResult | None:
+    if verified is None:
+        return _WITHOUT_ID
+    header = parse_header(records)
+    error = admit(
+        partition.log.producer(header.producer_id), header, partition.topic, partition.index, verified
+    )
+    if not error:
+        return None
+    if error is RETRY:
+        partition.gaps.on_refused(records)
+    error, message = _NOT_ADMITTED.get(error, (error, None))
+    return AppendResult(error, error_message=message)

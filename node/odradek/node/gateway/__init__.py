@@ -1,0 +1,4 @@
+"""The producer and the consumer that a node runs on behalf of gRPC clients.
+
+They send Kafka requests through the router, as any client would. Start with `publish` and `consume/consumer`.
+"""

@@ -1,0 +1,4 @@
+"""The consumer behind one Consume stream: group membership, positions, fetching, delivery and commits.
+
+Start with `consumer`.
+"""

@@ -1,0 +1,198 @@
+"""The OffsetCommit requests of one consumer, one after another: explicit commits, and acknowledged offsets."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from odradek.common.slices import Steps, run
+from odradek.node.controller.controller import Controller
+from odradek.node.gateway.consume.membership import Membership
+from odradek.node.gateway.consume.progress import PartitionProgress, Progress, tick
+from odradek.node.gateway.consume.subscription import (
+    REQUEST_TIMEOUT_S,
+    RETRY_PAUSE_S,
+    Subscription,
+    partition_count,
+)
+from odradek.node.gateway.own_requests import drained
+from odradek.node.net.presence import Presence
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetCommitResponse
+from odradek.v1 import record_service_pb2 as pb
+
+RETRY_FOR_S: Final = 5.0
+_BEFORE_END_S: Final = 1.0
+_FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+_Offset = tuple[str, int, int, str]
+"""Topic, partition, offset and metadata."""
+_Held = tuple[PartitionProgress | None, int]
+"""A partition and the offset that is committed for it."""
+
+
+class Commits:
+    def __init__(
+        self,
+        calls: Calls,
+        controller: Controller,
+        context: RequestContext,
+        subscription: Subscription,
+        membership: Membership | None,
+        progress: Progress,
+    ) -> None:
+        self._calls = calls
+        self._controller = controller
+        self._presence = Presence()
+        self._context = replace(context, presence=self._presence)
+        self._subscription = subscription
+        self._membership = membership
+        self._progress = progress
+        self._timer: asyncio.TimerHandle | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._turn = asyncio.Lock()
+        self._is_over = False
+        self._generation = -1
+
+    async def commit(self, asked: pb.Commit) -> pb.ConsumeResponse:
+        """One attempt of an explicit commit."""
+        message = pb.ConsumeResponse(committed=pb.Committed(request_id=asked.request_id))
+        results, asked_at = message.committed.partitions, tick()
+
+        def own() -> Iterator[_Offset | None]:
+            for one in asked.offsets:
+                result = results.add(topic=one.topic, partition=one.partition)
+                # A member commits for the partitions that it has; those of others it would set back.
+                if (
+                    self._membership is not None
+                    and (one.topic, one.partition) not in self._progress
+                    and one.partition < partition_count(self._controller.image, one.topic)
+                    and self._subscription.is_visible(one.topic)
+                ):
+                    result.reason = ErrorCode.ILLEGAL_GENERATION.name
+                yield None if result.reason else (one.topic, one.partition, one.offset, one.metadata)
+
+        def add_errors(errors: Iterator[ErrorCode]) -> Steps[None]:
+            for result in results:
+                if not result.reason and (error := next(errors)):
+                    result.reason = error.name
+                yield
+
+        async with self._turn:
+            await run(add_errors(iter(await self._send(own(), asked_at))))
+        return message
+
+    async def _send(self, offsets: Iterable[_Offset | None], asked_at: int) -> list[ErrorCode]:
+        """Returns an outcome for each offset, in the order given. None is a step without an offset."""
+        request = OffsetCommitRequest(group_id=self._subscription.group_id)
+        if self._membership is not None:
+            request.generation_id_or_member_epoch = min(self._generation, self._membership.generation)
+            request.member_id = self._membership.member_id
+            request.group_instance_id = self._subscription.instance_id
+        held = await run(self._add(request, offsets))
+        if not held:
+            return []
+        try:
+            response = await self._calls.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+        except NoAnswerError:
+            return [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(held)
+        return await run(_note_committed(held, asked_at, response))
+
+    def _add(self, request: OffsetCommitRequest, offsets: Iterable[_Offset | None]) -> Steps[list[_Held]]:
+        topics, held = request.topics, []
+        for one in offsets:
+            if one is not None:
+                topic, index, offset, metadata = one
+                if not topics or topics[-1].name != topic:
+                    topics.append(request.OffsetCommitRequestTopic(name=topic, partitions=[]))
+                topics[-1].partitions.append(
+                    request.OffsetCommitRequestPartition(
+                        partition_index=index, committed_offset=offset, committed_metadata=metadata
+                    )
+                )
+                held.append((self._progress.get((topic, index)), offset))
+            yield
+        return held
+
+    def on_assigned(self) -> None:
+        """Commits carry the generation in which the partitions were assigned. The member knows a newer one earlier."""
+        if self._membership is not None:
+            self._generation = self._membership.generation
+
+    def acknowledge(self, progress: PartitionProgress, offset: int) -> None:
+        """The reader is done with all before `offset`."""
+        if (offset := progress.past_gap(offset)) > progress.acknowledged:
+            progress.acknowledged = offset
+            self._commit_later()
+
+    async def commit_while_reader_waits(self) -> None:
+        """Commits before the node ends the stream. After `on_reader_gone`, other commits would have precedence."""
+        if self._membership is None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_BEFORE_END_S):
+                    await self.commit_all()
+
+    def on_reader_gone(self) -> None:
+        """Keeps the remaining commits from undoing those of the reader's next stream. A member has its generation."""
+        if self._membership is None:
+            self._presence.end()
+
+    async def on_unstable(self) -> None:
+        """An open transaction has offsets for a partition that the stream is about to read."""
+
+    def _commit_later(self) -> None:
+        if self._timer is None and self._subscription.group_id and not self._is_over:
+            interval_s = self._subscription.commit_interval_ms / 1000
+            self._timer = asyncio.get_running_loop().call_later(interval_s, self._on_due)
+
+    async def commit_all(self, *, is_last: bool = False) -> bool:
+        """Commit what is acknowledged, with retries while the coordinator moves. Returns whether that succeeded."""
+        self._is_over |= is_last
+        deadline = after(RETRY_FOR_S)
+        while errors := await self._commit_acknowledged():
+            if not any(error.retriable for error in errors) or after(0) > deadline:
+                return False
+            await asyncio.sleep(RETRY_PAUSE_S)
+        return True
+
+    async def _commit_acknowledged(self) -> set[ErrorCode]:
+        """Returns the errors. An offset that failed stays acknowledged, and is in the next commit."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if not self._subscription.group_id:
+            return set()
+        async with self._turn:
+            offsets = (
+                (one.topic, one.index, one.acknowledged, "") if one.acknowledged > one.committed else None
+                for one in list(self._progress.values())
+            )
+            return set(await self._send(offsets, tick())) - _FINAL
+
+    def _on_due(self) -> None:
+        task = asyncio.create_task(self._commit_in_background())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _commit_in_background(self) -> None:
+        # The coordinator may be moving, or the group between two generations.
+        if await self._commit_acknowledged():
+            self._commit_later()
+
+
+def _note_committed(
+    held: list[_Held], asked_at: int, response: OffsetCommitResponse
+) -> Steps[list[ErrorCode]]:
+    results = (one for topic in drained(response.topics) for one in drained(topic.partitions))
+    errors = []
+    for (progress, offset), result in zip(drained(held), results, strict=True):
+        # A commit from before a seek says nothing about the records that were delivered after it.
+        if not result.error_code and progress is not None and progress.moved_at < asked_at:
+            progress.committed = max(progress.committed, offset)
+        errors.append(ErrorCode(result.error_code))
+        yield
+    return errors

@@ -1,0 +1,444 @@
+"""One reader at work: from a subscription and a way back to records, until it ends.
+
+Decides: when to fetch and to deliver, what a rebalance waits for, where to read in a
+partition that has no position. Invariants: nothing is read from disk or from other nodes without credit, and what is
+read and not covered by credit is dropped; each partition is delivered in order and without gaps from its position on;
+a partition is delivered only while it is assigned.
+
+`run` is the one place that writes to the reader; everything else notes what it wants and wakes it. Only `run`
+adds, removes and reorders partitions, so its steps iterate over them without a copy.
+
+Source: Kafka's ConsumerCoordinator and Fetcher for the order of things in a rebalance.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Set
+from functools import partial
+from typing import Any, TypeVar
+
+from odradek.common.slices import Steps, in_order, run
+from odradek.node.controller.controller import Controller
+from odradek.node.gateway.consume.commits import Commits
+from odradek.node.gateway.consume.delivery import Delivery
+from odradek.node.gateway.consume.exactly_once import Transact, TransactionalCommits
+from odradek.node.gateway.consume.fetcher import Fetcher
+from odradek.node.gateway.consume.membership import Membership
+from odradek.node.gateway.consume.positions import Positions
+from odradek.node.gateway.consume.progress import PartitionProgress, Progress
+from odradek.node.gateway.consume.subscription import (
+    UNKNOWN_POSITION,
+    ConsumeError,
+    Position,
+    Subscription,
+    TopicPartition,
+    partition_count,
+)
+from odradek.node.gateway.own_requests import work_on
+from odradek.node.gateway.publish import PublishService
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls
+from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.security.authorization.access import Access
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.v1 import record_service_pb2 as pb
+
+T = TypeVar("T")
+
+
+class Consumer:
+    """`write` returns when the client can take more. `counts_bytes`: credit in bytes is needed too.
+
+    `publish` is given for a stream with `exactly_once`.
+    """
+
+    def __init__(
+        self,
+        calls: Calls,
+        access: Access,
+        controller: Controller,
+        memory: MemoryLimit,
+        context: RequestContext,
+        subscription: Subscription,
+        write: Callable[[pb.ConsumeResponse], Awaitable[None]],
+        counts_bytes: bool,
+        publish: PublishService | None = None,
+    ) -> None:
+        is_visible = partial(access.allows, context, Operation.DESCRIBE, Resource.TOPIC)
+        self.subscription = subscription = subscription._replace(is_visible=is_visible)
+        self._refusal = partial(access.refusal, context, "Consume", Operation.READ)
+        self._has_authorizer = access.is_enabled
+        self._controller = controller
+        self._loop = asyncio.get_running_loop()
+        self._progress: Progress = {}
+        self._counts: Mapping[str, int] = {}
+        """Without a group: how many partitions of each topic it reads, or needs for those that are assigned."""
+        self._is_released = False
+        self._outbox: deque[pb.ConsumeResponse] = deque()
+        self._seeks: deque[tuple[TopicPartition, Position, int]] = deque()
+        self._awake = asyncio.Event()
+        self.wake = self._awake.set
+        """There is something that `run` should look at."""
+        self._is_ending = False
+        self._is_stale = not subscription.assigned and not subscription.group_id
+        self._failure: ConsumeError | None = None
+        self._retry: asyncio.TimerHandle | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._fetcher = Fetcher(calls, controller, memory, context, subscription.isolation_level, self.wake)
+        self.membership: Membership | None = None
+        if subscription.group_id and not subscription.assigned:
+            self.membership = Membership(calls, controller, context, subscription, self.wake)
+        self.is_exactly_once = publish is not None
+        shared = calls, controller, context, subscription, self.membership, self._progress
+        self._commits = Commits(*shared) if publish is None else TransactionalCommits(publish, *shared)
+        self._positions = Positions(calls, controller, context, subscription, self._commits)
+        self._delivery = Delivery(
+            memory, self._fetcher, self._positions, self._progress, self._commits, write, counts_bytes
+        )
+        self._write = self._delivery.write
+
+    @property
+    def may_come_back(self) -> bool:
+        """It has a name of its own in its group, under which it may open another stream."""
+        return self.subscription.instance_id is not None
+
+    @property
+    def backlog(self) -> int:
+        """Requests that are not dealt with, and answers that the reader has not taken."""
+        return len(self._seeks) + len(self._outbox) + len(self._tasks)
+
+    # -- what the reader asks for
+
+    def grant(self, credit: int, credit_bytes: int = 0) -> None:
+        self._delivery.grant(credit, credit_bytes)
+        self.wake()
+
+    def throttle(self, is_throttled: bool) -> None:
+        """A throttled client gets no records. Commits and rebalances go on."""
+        self._delivery.is_throttled = is_throttled
+        self.wake()
+
+    def release(self, generation: int) -> None:
+        """The answer to `Revoking`: the rebalance need not wait any longer."""
+        if self.membership is not None and self.membership.generation == generation:
+            self._is_released = True
+            self.wake()
+
+    def acknowledge(self, topic: str, partition: int, offset: int) -> None:
+        """The client is done with the record at `offset` and all before it."""
+        progress = self._progress.get((topic, partition))
+        if progress is not None and offset >= progress.acknowledged:
+            self._commits.acknowledge(progress, offset + 1)
+            if self.membership is not None and self.membership.must_rejoin:
+                self.wake()
+
+    def commit(self, request: pb.Commit) -> None:
+        self._answer_later(self._commits.commit(request))
+
+    async def transact(self, request: Transact) -> None:
+        """Returns when the transaction has ended, which a broken stream does not interrupt. Raises ConsumeError."""
+        assert isinstance(self._commits, TransactionalCommits)
+        await asyncio.wait([self._answer_later(self._commits.transact(request))])
+        self._raise_failure()
+
+    def seek(self, topic: str, partition: int, position: Position, request_id: int) -> None:
+        self._seeks.append(((topic, partition), position, request_id))
+        self.wake()
+
+    def pause(self, partitions: Iterable[TopicPartition], *, is_paused: bool) -> Steps[None]:
+        for key in partitions:
+            progress = self._progress.get(key)
+            if progress is not None:
+                progress.is_paused = is_paused
+            yield
+        self._fetcher.cancel()
+        self.wake()
+
+    def end(self) -> None:
+        """The reader has nothing more to say: commit, leave, return."""
+        self._is_ending = True
+        self.wake()
+
+    def fail(self, failure: ConsumeError) -> None:
+        """End with an error."""
+        self._failure = self._failure or failure
+        self.wake()
+
+    def on_image(self, changed: Set[str]) -> Steps[None]:
+        """Topics of these names came, went or changed. Few of them matter: a failover changes thousands."""
+        counts = self._counts if self.membership is None else self.membership.counted
+        if not counts.keys().isdisjoint(changed) or (yield from self.subscription.wants_any(changed)):
+            yield from self._check_topics()
+
+    def on_acls(self) -> Steps[None]:
+        """A stream ends when it loses a permission, also if no request of it would be refused for long."""
+        yield from self._check_access()
+        if self.subscription.pattern is not None:
+            yield from self._check_topics()
+
+    def _check_access(self) -> Steps[None]:
+        if not self._has_authorizer:
+            return
+        group_id, topics = self.subscription.group_id, set(self.subscription.topics)
+        if group_id and (refusal := self._refusal(Resource.GROUP, group_id)):
+            self.fail(ConsumeError(refusal.error, f"group {group_id}: {refusal.message}"))
+        for topic, _ in [*self.subscription.assigned, *self._progress]:
+            topics.add(topic)
+            yield
+        for topic in topics:
+            if self._failure is None and (refusal := self._refusal(Resource.TOPIC, topic)):
+                self.fail(ConsumeError(refusal.error, f"topic {topic}: {refusal.message}"))
+            yield
+
+    # -- the work
+
+    async def run(self, waking: asyncio.Semaphore) -> None:
+        """Until `end`. Raises ConsumeError. May be cancelled: the reader is gone; `farewell` comes next.
+
+        All consumers share `waking`. Each holds it for the turn in which it wakes.
+        """
+        self._waking = waking
+        await run(self._check_access())
+        if self.subscription.assigned:
+            await run(self._count_assigned())
+            self._raise_failure()
+            await self._assign(list(self.subscription.assigned), keeps=False)
+        while not self._is_ending:
+            self._raise_failure()
+            if self._outbox:
+                await self._write(self._outbox.popleft())
+            elif self.membership is not None and self.membership.must_rejoin:
+                await self._rebalance(self.membership)
+            elif self._is_stale:
+                await self._assign(await run(self._alone()), keeps=True)
+            elif self._seeks:
+                await self._seek(*self._seeks.popleft())
+            elif not await self._delivery.deliver():
+                for one in await self._positions.find_missing(self._progress.values()):
+                    reset = pb.Reset(topic=one.topic, partition=one.index, offset=one.position)
+                    await self._write(pb.ConsumeResponse(reset=reset))
+                if not self._outbox:
+                    await self._fetch()
+                    await self._wait()
+        self._delivery.drop()
+        if self._tasks:
+            await asyncio.wait(self._tasks)
+        while self._outbox:
+            await self._write(self._outbox.popleft())
+
+    async def commit_while_reader_waits(self) -> None:
+        await self._commits.commit_while_reader_waits()
+
+    def on_reader_gone(self) -> None:
+        self._commits.on_reader_gone()
+
+    async def farewell(self, reason: str, *, leaves: bool) -> bool:
+        """After `run`, however it ended: commit what is acknowledged, and give up the place in the group. Whether
+        all of it is committed."""
+        self._delivery.drop()
+        if self._retry is not None:
+            self._retry.cancel()
+        is_committed = await self._commits.commit_all(is_last=True)
+        if self.membership is not None:
+            if leaves:
+                await self.membership.leave(reason)
+            else:
+                self.membership.stop()
+        return is_committed
+
+    def forget(self) -> Steps[None]:
+        """After the last `farewell`. To free 50,000 partitions at once would be a long turn."""
+        for partitions in (self._progress, self.subscription.assigned):
+            while partitions:
+                partitions.popitem()
+                yield
+
+    async def _wait(self) -> None:
+        """Until there is something to look at. Writes a waiting response instead, if there is one."""
+        if self._outbox:
+            await self._write(self._outbox.popleft())
+        else:
+            await self._awake.wait()
+            await self._waking.acquire()
+            self._loop.call_soon(self._waking.release)
+            self._awake.clear()
+
+    def _raise_failure(self) -> None:
+        failure = self._failure or (None if self.membership is None else self.membership.failure)
+        if failure is not None:
+            raise failure
+
+    # -- assignment
+
+    def _check_topics(self) -> Steps[None]:
+        counts, image = self._counts, self._controller.image
+        if self.membership is not None:
+            yield from self.membership.check_topics()
+        elif self.subscription.assigned:
+            for topic, count in counts.items():
+                if partition_count(image, topic) < count:
+                    self.fail(_no_partition(topic, count - 1))
+                yield
+        else:
+            current = yield from self.subscription.existing(image)
+            if current != counts and counts is self._counts:  # else `_alone` has run meanwhile
+                self._is_stale = True
+                self.wake()
+
+    def _count_assigned(self) -> Steps[None]:
+        counts: dict[str, int] = {}
+        for topic, index in self.subscription.assigned:
+            if index < 0:
+                raise _no_partition(topic, index)
+            counts[topic] = max(counts.get(topic, 0), index + 1)
+            yield
+        self._counts = counts
+        yield from self._check_topics()
+
+    def _alone(self) -> Steps[Iterable[TopicPartition]]:
+        """All partitions of what is subscribed to."""
+        image = self._controller.image
+        counts = self._counts = yield from self.subscription.existing(image)
+        self._is_stale = False
+        if image is not self._controller.image:
+            yield from self._check_topics()
+        topics = yield from in_order(counts)
+        return ((topic, index) for topic in topics for index in range(counts[topic]))
+
+    async def _rebalance(self, membership: Membership) -> None:
+        self._delivery.drop()
+        self._is_released = False
+        is_busy = await run(self._is_reader_busy()) and not membership.was_lost
+        if is_busy and (self.is_exactly_once or not await membership.is_alone()):
+            await self._let_finish()
+        if self._tasks:  # commits of the reader, which the next generation would reject
+            await asyncio.wait(self._tasks)
+        await self._commits.commit_all()
+        partitions = await self._unless_ending(membership.join())
+        if partitions is not None:
+            keeps, membership.was_lost = not (membership.was_lost or self.is_exactly_once), False
+            await self._assign(partitions, keeps=keeps)
+
+    async def _unless_ending(self, work: Coroutine[Any, Any, T]) -> T | None:
+        """What the work comes to; None if the reader ends meanwhile, which it may: others can take long."""
+        task = self._loop.create_task(work)
+        task.add_done_callback(lambda _: self.wake())
+        try:
+            while not task.done():
+                await self._wait()
+                self._raise_failure()
+                if self._is_ending:
+                    return None
+            return task.result()
+        finally:
+            task.cancel()
+            del task  # the traceback of its error refers to this frame
+
+    def _is_reader_busy(self) -> Steps[bool]:
+        if self._is_released or not self._progress:
+            return False
+        for one in self._progress.values():
+            if self.subscription.explicit_release or not one.is_settled:
+                return True
+            yield
+        return False
+
+    async def _let_finish(self) -> None:
+        """Announce the revocation to the client, which has a while to acknowledge what it holds."""
+        wait_ms = self.subscription.rebalance_timeout_ms
+        await self._write(pb.ConsumeResponse(revoking=pb.Revoking(wait_ms=wait_ms)))
+        timer = self._loop.create_task(asyncio.sleep(wait_ms / 1000))
+        timer.add_done_callback(lambda _: self.wake())
+        try:
+            while await run(self._is_reader_busy()) and not self._is_ending and not timer.done():
+                self._raise_failure()
+                if self._seeks and not self._outbox:  # the reader may wait for the answer before it finishes
+                    await self._seek(*self._seeks.popleft())
+                else:
+                    await self._wait()
+        finally:
+            timer.cancel()
+
+    async def _assign(self, partitions: Iterable[TopicPartition], *, keeps: bool) -> None:
+        """`keeps`: partitions that stay assigned continue at their positions."""
+        self._delivery.drop()
+        fresh = await run(self._replace(partitions, self._progress if keeps else {}))
+        await run(self._check_access())
+        self._raise_failure()
+        await self._unless_ending(self._positions.find(fresh))
+        await self._write(await run(self._assigned()))
+
+    def _replace(
+        self, partitions: Iterable[TopicPartition], kept: Progress
+    ) -> Steps[list[PartitionProgress]]:
+        """Returns the partitions that are new."""
+        progress, fresh = {}, []
+        for key in partitions:
+            progress[key] = kept.get(key) or PartitionProgress(*key)
+            if key not in kept:
+                fresh.append(progress[key])
+            yield
+        self._progress.clear()
+        self._progress.update(progress)
+        self._commits.on_assigned()
+        return fresh
+
+    def _assigned(self) -> Steps[pb.ConsumeResponse]:
+        message = pb.ConsumeResponse(assigned=pb.Assigned(generation=-1))
+        assigned = message.assigned
+        if self.membership is not None:
+            assigned.member_id, assigned.generation = self.membership.member_id, self.membership.generation
+        for one in self._progress.values():
+            assigned.partitions.add(topic=one.topic, partition=one.index, offset=one.position)
+            yield
+        return message
+
+    async def _seek(self, key: TopicPartition, position: Position, request_id: int) -> None:
+        progress = self._progress.get(key)
+        offset = UNKNOWN_POSITION
+        if progress is not None:
+            self._delivery.drop()
+            found = await self._unless_ending(self._positions.look_up({key: position}))
+            if found is None:
+                return
+            offset = found[key]
+            progress.seek(offset)
+        seeked = pb.Seeked(request_id=request_id, topic=key[0], partition=key[1], offset=offset)
+        self._outbox.append(pb.ConsumeResponse(seeked=seeked))
+
+    # -- records
+
+    async def _fetch(self) -> None:
+        if not self._delivery.has_credit:
+            return
+        retry_at_s = await work_on(
+            len(self._progress), self._fetcher.follow(self._progress, self._loop.time())
+        )
+        if retry_at_s:
+            if self._retry is not None:
+                self._retry.cancel()
+            self._retry = self._loop.call_at(retry_at_s, self.wake)
+
+    # -- commits
+
+    def _answer_later(self, work: Awaitable[pb.ConsumeResponse]) -> asyncio.Task[None]:
+        async def answer() -> None:
+            try:
+                self._outbox.append(await work)
+            except ConsumeError as failure:
+                self.fail(failure)
+            self.wake()
+
+        task = self._loop.create_task(answer())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+
+def _no_partition(topic: str, index: int) -> ConsumeError:
+    return ConsumeError(
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no partition {index} of topic {topic}"
+    )

@@ -1,0 +1,223 @@
+"""Turns the Fetch responses of one consumer into messages, as far as its credit goes, and writes them.
+
+A client that grants no credit or does not read holds no fetched records for long. They are dropped, and fetched again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Final
+
+from odradek.common.slices import Steps, run
+from odradek.node.gateway.consume.commits import Commits
+from odradek.node.gateway.consume.fetcher import Fetcher
+from odradek.node.gateway.consume.positions import Positions
+from odradek.node.gateway.consume.progress import PartitionProgress, Progress
+from odradek.node.gateway.consume.reading import Reader, add_consumed, fitting, size_of
+from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeError, TopicPartition
+from odradek.node.gateway.own_requests import drained, work_on
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.fetch import FetchResponse
+from odradek.proto.kafka.record_batch import InvalidBatchError
+from odradek.v1 import record_service_pb2 as pb
+
+MESSAGE_BYTES_MAX: Final = 1024 * 1024
+"""Of records in one message, unless one record is larger; well below what clients of gRPC take."""
+KEPT_S: Final = 1.0
+"""How long records wait for the client."""
+TIGHT_DIVISOR: Final = 8
+"""Divides both while memory is short."""
+CREDIT_MAX: Final = 1 << 31
+SKIPPED_BYTES: Final = 32
+
+log = logging.getLogger(__name__)
+
+
+class Delivery:
+    def __init__(
+        self,
+        memory: MemoryLimit,
+        fetcher: Fetcher,
+        positions: Positions,
+        progress: Progress,
+        commits: Commits,
+        write: Callable[[pb.ConsumeResponse], Awaitable[None]],
+        counts_bytes: bool,
+    ) -> None:
+        self._memory = memory
+        self._fetcher = fetcher
+        self._positions = positions
+        self._progress = progress
+        self._commits = commits
+        self._write = write
+        self._loop = asyncio.get_running_loop()
+        self._credit = 0
+        self._credit_bytes = 0 if counts_bytes else math.inf
+        self._fetched: deque[tuple[PartitionProgress, FetchResponse.PartitionData]] = deque()
+        self._claim = Claim(memory)
+        self._reader = Reader()
+        self._dropping: asyncio.TimerHandle | None = None
+        self._message_bytes = 0
+        self.is_throttled = False
+        """The client is over a quota, which counts as having no credit."""
+
+    @property
+    def has_credit(self) -> bool:
+        return self._credit > 0 and self._credit_bytes > 0 and not self.is_throttled
+
+    @property
+    def _divisor(self) -> int:
+        return TIGHT_DIVISOR if self._memory.is_tight else 1
+
+    def grant(self, credit: int, credit_bytes: int) -> None:
+        self._credit = min(self._credit + credit, CREDIT_MAX)
+        self._credit_bytes += credit_bytes
+
+    def drop(self) -> None:
+        """Forget all that was fetched or asked for, and not delivered."""
+        self._fetcher.cancel()
+        self._drop_records()
+
+    def _drop_records(self) -> None:
+        self._keep_records()
+        self._fetched.clear()
+        self._reader.drop()
+        self._claim.release()
+
+    def _keep_records(self) -> None:
+        if self._dropping is not None:
+            self._dropping.cancel()
+            self._dropping = None
+
+    async def write(self, message: pb.ConsumeResponse) -> None:
+        """Returns when the client can take more."""
+        writing, timer = self._write(message), self._loop.call_later(KEPT_S / self._divisor, self.drop)
+        del message  # the stream keeps only its bytes
+        try:
+            await writing
+        finally:
+            timer.cancel()
+
+    async def deliver(self) -> bool:
+        """Write at most one message. False: no response was there. Raises ConsumeError."""
+        if not self._fetched:
+            if (fetch := self._fetcher.take_answered()) is None:
+                return False
+            self._keep_records()
+            self._claim.release()
+            self._claim = fetch.claim
+            await work_on(len(fetch.offsets), self._sift(fetch.offsets, fetch.response.result()))
+        message = pb.ConsumeResponse()
+        await run(self._fill(message))
+        if self._message_bytes:
+            writing, held = self.write(message), self._claim.size
+            del message
+            self._claim.hold(max(0, held - 2 * self._message_bytes))  # the stream counts these meanwhile
+            await writing
+            if self._fetched:
+                self._claim.hold(held)
+        if not (self._fetched and self.has_credit):
+            self._fetched.clear()
+            self._claim.release()
+            if self._reader.kept_bytes:
+                self._claim.hold(2 * self._reader.kept_bytes)
+                self._dropping = self._loop.call_later(KEPT_S / self._divisor, self._drop_records)
+        return True
+
+    def _sift(self, offsets: Mapping[TopicPartition, int], response: FetchResponse) -> Steps[None]:
+        """Keep the partitions that have records or an error that must be acted on."""
+        for key in offsets if response.error_code else ():
+            self._on_error(self._progress[key], ErrorCode(response.error_code))
+            yield
+        for topic in drained(response.responses):
+            for one in drained(topic.partitions):
+                yield
+                if one.records or one.error_code:
+                    progress = self._progress[topic.topic, one.partition_index]
+                    if progress.position == offsets[progress.key]:  # else another leader has served it
+                        self._fetched.append((progress, one))
+
+    def _fill(self, message: pb.ConsumeResponse) -> Steps[None]:
+        """An error is raised only if the message is empty, so that the records before it are delivered."""
+        self._message_bytes = 0
+        while self._fetched and self.has_credit:
+            progress, fetched = self._fetched[0]
+            try:
+                if progress.is_paused:
+                    pass
+                elif fetched.error_code:
+                    self._on_error(progress, ErrorCode(fetched.error_code))
+                elif not (yield from self._add(message, progress, fetched)):
+                    return
+            except ConsumeError:
+                if self._message_bytes:
+                    return
+                raise
+            self._fetched.popleft()
+            yield
+
+    def _add(
+        self, message: pb.ConsumeResponse, progress: PartitionProgress, fetched: FetchResponse.PartitionData
+    ) -> Steps[bool]:
+        """True if all records are added. Credit in bytes may be overdrawn by the records of one message."""
+        key, limit, partition = progress.key, MESSAGE_BYTES_MAX // self._divisor, None
+        self._progress[key] = self._progress.pop(key)  # the others come first next time
+        aborted = [(one.first_offset, one.producer_id) for one in fetched.aborted_transactions or ()]
+        end = fetched.last_stable_offset if self._fetcher.isolation_level else fetched.high_watermark
+        before = progress.position
+        try:
+            for records, behind in self._reader.read(
+                key, fetched.records or b"", progress.position, self._credit, aborted
+            ):
+                count, size = (
+                    fitting(records[: self._credit], limit - self._message_bytes) if records else (0, 0)
+                )
+                if records and not count and not self._message_bytes:
+                    count, size = 1, size_of(records[0])
+                if count:
+                    if partition is None:
+                        partition = message.records.partitions.add(
+                            topic=key[0], partition=key[1], high_watermark=end
+                        )
+                    add_consumed(partition, records[:count])
+                    partition.size_bytes += size
+                    self._message_bytes += size
+                    self._credit -= count
+                    self._credit_bytes -= size
+                    progress.position = progress.delivered = records[count - 1].offset + 1
+                if count < len(records):
+                    return False
+                progress.position = behind
+                yield
+        except InvalidBatchError as error:
+            raise _damaged(progress, str(error)) from None
+        if progress.position > max(before, progress.delivered):
+            message.records.skipped.add(
+                topic=key[0], partition=key[1], offset=progress.position, high_watermark=end
+            )
+            self._message_bytes += SKIPPED_BYTES + len(key[0])
+            self._commits.acknowledge(progress, progress.acknowledged)
+        return True
+
+    def _on_error(self, progress: PartitionProgress, error: ErrorCode) -> None:
+        name = f"partition {progress.index} of topic {progress.topic}"
+        if error is ErrorCode.OFFSET_OUT_OF_RANGE:
+            self._positions.reset(progress, f"{name} has no offset {progress.position}")
+        elif error is ErrorCode.CORRUPT_MESSAGE:
+            raise _damaged(progress, f"offset {progress.position} cannot be read")
+        elif error.retriable:
+            progress.retry_at_s = self._loop.time() + RETRY_PAUSE_S
+        else:
+            raise ConsumeError(error, f"{name}: {error.name}")
+
+
+def _damaged(progress: PartitionProgress, what: str) -> ConsumeError:
+    """As Kafka's consumers, which end here too: the reader decides whether to seek behind the damage."""
+    message = f"partition {progress.index} of topic {progress.topic} is damaged: {what}"
+    log.error("%s", message)
+    return ConsumeError(ErrorCode.CORRUPT_MESSAGE, message)

@@ -1,0 +1,157 @@
+"""The commits of a stream with `exactly_once`. Each is a transaction that this node runs, with the reader's output.
+
+Why no output is written twice:
+* A stream begins at stable committed offsets, and takes only inputs behind them that it has delivered itself.
+* The offsets carry the member and the generation in which that was checked, so the group refuses a former owner.
+* A failure ends the stream, because only the committed offsets tell what became of the transaction.
+* The stream sends no OffsetCommit. A late one could set the group back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+from odradek.common.slices import Steps, collect, run
+from odradek.node.gateway.consume.commits import Commits
+from odradek.node.gateway.consume.progress import tick
+from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S, ConsumeError
+from odradek.node.gateway.publish import PublishCommand, PublishError, PublishService
+from odradek.node.gateway.transactions import FENCED, Member, Transaction, TransactionCalls, TransactionError
+from odradek.node.requests.router import after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.v1 import record_service_pb2 as pb
+
+TRANSACTION_TIMEOUT_MS: Final = 15_000
+"""Longer than the election of a leader. Readers wait so long for the transaction of a node that has died."""
+_NOT_OURS: Final = "the stream has lost its partitions: open another one"
+
+
+class Transact(NamedTuple):
+    request_id: int
+    inputs: Sequence[pb.Input]
+    outputs: Sequence[PublishCommand]
+
+
+class TransactionalCommits(Commits):
+    def __init__(self, publish: PublishService, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._publish = publish
+        self._member = Member(self._subscription.group_id, instance_id=self._subscription.instance_id)
+        self._next: Transaction | None = None
+        """None before the first transaction, and after a failure."""
+
+    def on_assigned(self) -> None:
+        assert self._membership is not None
+        self._member = self._member._replace(
+            member_id=self._membership.member_id, generation=self._membership.generation
+        )
+
+    async def on_unstable(self) -> None:
+        """The transaction may be that of the reader's previous stream. Taking its id ends it before its timeout."""
+        async with self._turn:
+            if self._subscription.instance_id is not None:
+                with suppress(TransactionError):
+                    self._next = self._next or await self._init(self._calls_for(REQUEST_TIMEOUT_S))
+
+    async def transact(self, asked: Transact) -> pb.ConsumeResponse:
+        """Raises ConsumeError."""
+        async with self._turn:
+            member, asked_at = self._member, tick()
+            offsets = await run(self._offsets_of(asked.inputs))
+            if offsets:
+                await self._commit(member, offsets, asked.outputs, asked_at)
+        return pb.ConsumeResponse(
+            transacted=pb.Transacted(request_id=asked.request_id, duplicate=not offsets)
+        )
+
+    def _offsets_of(self, inputs: Sequence[pb.Input]) -> Steps[list[tuple[str, int, int]]]:
+        """Empty if all inputs are committed."""
+        offsets = []
+        for one in inputs:
+            progress = self._progress.get((one.topic, one.partition))
+            if progress is None:
+                raise _refused(one, "belong to a partition that the stream does not have")
+            if one.last_offset >= progress.committed:
+                if one.first_offset < progress.committed:
+                    raise _refused(one, f"are acknowledged up to offset {progress.committed - 1}")
+                if one.first_offset < progress.start or one.last_offset >= progress.delivered:
+                    raise _refused(one, "were not delivered since the last Assigned or Seeked")
+                offsets.append((one.topic, one.partition, progress.past_gap(one.last_offset + 1)))
+            yield
+        if 0 < len(offsets) < len(inputs):
+            raise ConsumeError(ErrorCode.ILLEGAL_GENERATION, "transact: some inputs are acknowledged already")
+        return offsets
+
+    async def _send(
+        self, offsets: Iterable[tuple[str, int, int, str] | None], asked_at: int
+    ) -> list[ErrorCode]:
+        """Only offsets behind markers and aborted records come here. If that fails, the next stream passes them too."""
+        member = self._member
+        passed = [one[:3] for one in await run(collect(offsets)) if one]
+        if passed and self._next is not None:
+            with suppress(ConsumeError):
+                await self._commit(member, passed, (), asked_at)
+        return []
+
+    async def _commit(
+        self,
+        member: Member,
+        offsets: list[tuple[str, int, int]],
+        outputs: Sequence[PublishCommand],
+        asked_at: int,
+    ) -> None:
+        calls = self._calls_for(self._subscription.transaction_timeout_ms / 1000)
+        transaction, self._next = self._next, None
+        try:
+            transaction = transaction or await self._init(calls)
+            try:
+                await calls.send_offsets(transaction, member, offsets)
+                for output in outputs:
+                    command = output._replace(transaction=transaction)
+                    await self._publish.publish(self._context, command, calls.deadline)
+            except (TransactionError, PublishError):
+                with suppress(TransactionError):  # then it times out
+                    await self._calls_for(REQUEST_TIMEOUT_S).end(transaction, commits=False)
+                raise
+            self._next = await calls.end(transaction, commits=True)
+        except (TransactionError, PublishError) as failure:
+            if failure.error in FENCED or failure.error is ErrorCode.INVALID_TXN_STATE:
+                message = "the transaction has timed out or was fenced: open another stream"
+                raise ConsumeError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message) from None
+            if isinstance(failure, PublishError):
+                raise ConsumeError(failure.error, f"topic {command.topic}: {failure}") from None
+            if await self._has_lost_partitions(failure.error):
+                raise ConsumeError(ErrorCode.ILLEGAL_GENERATION, _NOT_OURS) from None
+            raise ConsumeError(failure.error) from None
+        await run(self._note_committed(offsets, asked_at))
+
+    async def _has_lost_partitions(self, error: ErrorCode) -> bool:
+        """A static member that joins again after its session has expired fences its own earlier member id."""
+        assert self._membership is not None
+        if error is ErrorCode.FENCED_INSTANCE_ID:
+            return await self._membership.holds_instance_id()
+        return error is ErrorCode.ILLEGAL_GENERATION
+
+    def _note_committed(self, offsets: list[tuple[str, int, int]], asked_at: int) -> Steps[None]:
+        for topic, index, offset in offsets:
+            progress = self._progress.get((topic, index))
+            if progress is not None and progress.moved_at < asked_at:
+                progress.acknowledged = progress.committed = offset
+                self.acknowledge(progress, offset)  # a marker may have come meanwhile
+            yield
+
+    def _calls_for(self, timeout_s: float) -> TransactionCalls:
+        return TransactionCalls(self._calls, self._context, after(timeout_s))
+
+    async def _init(self, calls: TransactionCalls) -> Transaction:
+        name = f"{self._member.group_id}/{self._member.instance_id or self._member.member_id}"
+        return await calls.init(name, self._subscription.transaction_timeout_ms)
+
+
+def _refused(one: pb.Input, why: str) -> ConsumeError:
+    what = (
+        f"offsets {one.first_offset} to {one.last_offset} of partition {one.partition} of topic {one.topic}"
+    )
+    return ConsumeError(ErrorCode.ILLEGAL_GENERATION, f"transact: {what} {why}")

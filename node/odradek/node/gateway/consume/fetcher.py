@@ -1,0 +1,138 @@
+"""The Fetch requests of one consumer: at most one for each node that leads partitions of it.
+
+Decides which node is asked for which partitions. The consumer says when, and takes or drops the responses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.controller.controller import Controller
+from odradek.node.dataplane.fetch_session import SESSIONLESS_EPOCH
+from odradek.node.gateway.consume.progress import Progress
+from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, TopicPartition
+from odradek.node.gateway.own_requests import fetch_within_limit
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.requests.api import settled
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
+
+FETCH_BYTES_MAX: Final = 256 * 1024
+"""Of records in one response, unless its first batch is larger."""
+RECORD_COPIES: Final = 4
+"""The batches, their records, and a message with gRPC's copy of it."""
+WAIT_MS: Final = 30_000
+TIMEOUT_S: Final = WAIT_MS / 1000 + 2
+
+
+class Fetch(NamedTuple):
+    offsets: dict[TopicPartition, int]
+    response: asyncio.Task[FetchResponse]
+    claim: Claim
+
+    def cancel(self) -> None:
+        self.response.cancel()
+        self.claim.release()
+
+
+class Fetcher:
+    def __init__(
+        self,
+        calls: Calls,
+        controller: Controller,
+        memory: MemoryLimit,
+        context: RequestContext,
+        isolation_level: int,
+        wake: Callable[[], None],
+    ) -> None:
+        self._calls = calls
+        self._controller = controller
+        self._memory = memory
+        self._context = context
+        self.isolation_level = isolation_level
+        self._wake = wake
+        self._fetches: dict[int, Fetch] = {}
+
+    def take_answered(self) -> Fetch | None:
+        """The oldest that has its response. The caller releases its claim."""
+        for node_id, fetch in self._fetches.items():
+            if fetch.response.done():
+                return self._fetches.pop(node_id)
+        return None
+
+    def follow(self, progress: Progress, now_s: float) -> Steps[float]:
+        """Fetch each readable partition from its position. Returns when to retry the others, or 0."""
+        image = self._controller.image
+        readable: dict[int, dict[TopicPartition, int]] = {}
+        lacking: set[int] = set()
+        retry_at_s = 0.0
+        for key, one in progress.items():
+            yield
+            if one.is_paused:
+                continue
+            if one.position >= 0 and one.retry_at_s <= now_s:
+                place = image.partition(*key)
+                if place is None or place.leader < 0:
+                    one.retry_at_s = now_s + RETRY_PAUSE_S
+                else:
+                    readable.setdefault(place.leader, {})[key] = one.position
+                    if place.leader not in self._fetches or key not in self._fetches[place.leader].offsets:
+                        lacking.add(place.leader)
+            if one.retry_at_s > now_s:
+                retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
+        for leader in sorted(lacking):
+            request, claim = (yield from self._request(image, readable[leader])), Claim(self._memory)
+            if leader in self._fetches:
+                self._fetches[leader].cancel()  # it lacks a partition, and may stay parked for long
+            self._fetches[leader] = Fetch(
+                readable[leader], asyncio.create_task(self._fetch(leader, request, claim)), claim
+            )
+        return retry_at_s
+
+    def cancel(self) -> None:
+        """Forget the requests in flight and the responses that were not taken."""
+        fetches, self._fetches = self._fetches, {}
+        for fetch in fetches.values():
+            fetch.cancel()
+
+    def _request(self, image: MetadataImage, offsets: dict[TopicPartition, int]) -> Steps[FetchRequest]:
+        """Keeps the order of the partitions, because the first ones may use up `max_bytes`."""
+        topics: list[FetchRequest.FetchTopic] = []
+        for (topic, index), offset in offsets.items():
+            if not topics or topics[-1].topic != topic:
+                topics.append(FetchRequest.FetchTopic(topic=topic, partitions=[]))
+            asked = FetchRequest.FetchPartition(
+                partition=index,
+                fetch_offset=offset,
+                partition_max_bytes=FETCH_BYTES_MAX,
+                # Without the epoch, a former leader that is behind would answer OFFSET_OUT_OF_RANGE.
+                current_leader_epoch=image.topics_by_name[topic].partitions[index].leader_epoch,
+            )
+            topics[-1].partitions.append(asked)
+            yield
+        return FetchRequest(
+            max_wait_ms=WAIT_MS,
+            min_bytes=1,
+            max_bytes=FETCH_BYTES_MAX,
+            isolation_level=self.isolation_level,
+            session_epoch=SESSIONLESS_EPOCH,
+            topics=topics,
+        )
+
+    async def _fetch(self, leader: int, request: FetchRequest, claim: Claim) -> FetchResponse:
+        def ask(request: FetchRequest) -> Awaitable[FetchResponse]:
+            if leader == self._controller.node_id:  # it needs no timer
+                return settled(self._calls.here(self._context, request))
+            return self._calls.attempt(self._context, request, after(TIMEOUT_S), to=leader)
+
+        try:
+            return await fetch_within_limit(ask, request, claim, RECORD_COPIES)
+        except NoAnswerError as failure:
+            return FetchResponse(error_code=failure.error)
+        finally:
+            self._wake()

@@ -1,0 +1,320 @@
+"""A member of a consumer group, on behalf of a gRPC stream: join, sync, heartbeat, leave.
+
+Decides: when to join again, and how partitions are divided where this member was chosen to do so. The group itself is
+the coordinator's; to it, and to the Kafka clients in the group, this is one more consumer of the classic protocol.
+
+Errors: ConsumeError where the coordinator rejects this member, or does not answer within `COORDINATOR_WAIT_S`.
+
+Source: KIP-62, KIP-345 and KIP-814 (static members), KIP-394; AbstractCoordinator and ConsumerCoordinator of
+kafka-clients.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from collections.abc import Callable, Iterable, Mapping, Set
+from dataclasses import replace
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect, in_order, run
+from odradek.node.controller.controller import Controller
+from odradek.node.gateway.consume.subscription import (
+    REQUEST_TIMEOUT_S,
+    RETRY_PAUSE_S,
+    ConsumeError,
+    Subscription,
+    TopicPartition,
+    partition_counts,
+)
+from odradek.node.groups.classic.assignors import ASSIGNORS, place_of
+from odradek.node.groups.classic.consumer_protocol import (
+    MalformedAssignmentError,
+    decode_assignment,
+    encode_assignment,
+    encode_subscription,
+)
+from odradek.node.groups.classic.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.classic_group import (
+    HeartbeatRequest,
+    JoinGroupRequest,
+    JoinGroupResponse,
+    LeaveGroupRequest,
+    SyncGroupRequest,
+)
+from odradek.proto.kafka.schema import Message
+
+SYNC_TIMEOUT_S: Final = 60.0
+COORDINATOR_WAIT_S: Final = 30.0
+PARKED_S: Final = 10.0
+"""A join that took longer has waited for slow members. That time does not count against `COORDINATOR_WAIT_S`."""
+_INT32_MAX: Final = (1 << 31) - 1
+_REJECTED: Final = (ErrorCode.FENCED_INSTANCE_ID, ErrorCode.GROUP_AUTHORIZATION_FAILED)
+_LOST: Final = frozenset((ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION))
+
+
+class Membership:
+    """`wake`: something happened that the consumer should look at (`must_rejoin`, `failure`)."""
+
+    def __init__(
+        self,
+        calls: Calls,
+        controller: Controller,
+        context: RequestContext,
+        subscription: Subscription,
+        wake: Callable[[], None],
+    ) -> None:
+        self._calls = calls
+        self._controller = controller
+        self._context = replace(context, client_id=context.client_id or "odradek-grpc")
+        self._subscription = subscription
+        self._wake = wake
+        self.member_id = ""
+        self.generation = -1
+        self.must_rejoin = True
+        self.was_lost = False
+        """Others may have had its partitions since the last join. The caller resets it after it has handled that."""
+        self.failure: ConsumeError | None = None
+        self._joined_topics: Set[str] = frozenset()
+        self.counted: dict[str, int] = {}  # partitions of the group's topics, if this member leads
+        self._joined_alone = False
+        self._is_outdated = False  # the assignment was made for other partitions than `counted`
+        self._beating: asyncio.Task[None] | None = None
+        self._joining: asyncio.Task[tuple[ErrorCode, Any]] | None = None
+        self._held_generation = -1  # the last one in which this member had partitions
+
+    async def _ask(self, request: Message, timeout_s: float = REQUEST_TIMEOUT_S) -> tuple[ErrorCode, Any]:
+        """One attempt at the coordinator: the error, and the response if there is one."""
+        try:
+            response = await self._calls.attempt(self._context, request, after(timeout_s))
+        except NoAnswerError:
+            return ErrorCode.COORDINATOR_NOT_AVAILABLE, None
+        return ErrorCode(response.error_code), response
+
+    # -- joining
+
+    async def join(self) -> Iterable[TopicPartition]:
+        """Take part in a rebalance, to its end. Returns the partitions of this member. Raises ConsumeError."""
+        loop = asyncio.get_running_loop()
+        give_up_s = loop.time() + COORDINATOR_WAIT_S
+        while True:
+            asked_s = loop.time()
+            error, joined = await self._ask_to_join()
+            if error is ErrorCode.NONE or loop.time() - asked_s > PARKED_S:
+                give_up_s = loop.time() + COORDINATOR_WAIT_S
+            if error is ErrorCode.NONE:
+                if 0 <= self._held_generation < joined.generation_id - 1:
+                    self.was_lost = True  # partitions were divided without this member meanwhile
+                self.member_id, self.generation = joined.member_id, joined.generation_id
+                found = await self._sync(joined)
+                if not isinstance(found, ErrorCode):
+                    self._held_generation = self.generation
+                    self.must_rejoin = False
+                    self.stop()  # the answer to a heartbeat in flight is about the previous generation
+                    self._beating = asyncio.create_task(self._send_heartbeats())
+                    await run(self.check_topics())  # which may have changed meanwhile
+                    return found
+                error = found
+            elif error is ErrorCode.MEMBER_ID_REQUIRED:
+                self.member_id = joined.member_id
+                continue
+            if error in _LOST:
+                self._forget()
+            elif not (error.retriable or error is ErrorCode.REBALANCE_IN_PROGRESS):
+                raise ConsumeError(error)
+            elif loop.time() > give_up_s:
+                raise ConsumeError(error, f"group {self._subscription.group_id} has no coordinator")
+            if error is not ErrorCode.REBALANCE_IN_PROGRESS:
+                await asyncio.sleep(RETRY_PAUSE_S)
+
+    async def _ask_to_join(self) -> tuple[ErrorCode, JoinGroupResponse]:
+        """The join may succeed although its caller was cancelled: `leave` looks at its result."""
+        subscription = self._subscription
+        session_ms = subscription.session_timeout_ms
+        self._joined_topics = await run(subscription.matching(self._controller.image))
+        metadata = await run(encode_subscription(self._joined_topics))
+        request = JoinGroupRequest(
+            group_id=subscription.group_id,
+            member_id=self.member_id,
+            group_instance_id=subscription.instance_id,
+            session_timeout_ms=session_ms,
+            # The reader has all of its timeout. The rest is the time to notice the rebalance, and to commit.
+            rebalance_timeout_ms=min(subscription.rebalance_timeout_ms + session_ms, _INT32_MAX),
+            protocol_type=CONSUMER_PROTOCOL_TYPE,
+            protocols=[
+                JoinGroupRequest.JoinGroupRequestProtocol(name=name, metadata=metadata) for name in ASSIGNORS
+            ],
+        )
+        timeout_s = (request.rebalance_timeout_ms + session_ms) / 1000 + PARKED_S
+        self._joining = asyncio.create_task(self._ask(request, timeout_s))
+        answer = await asyncio.shield(self._joining)
+        self._joining = None
+        return answer
+
+    async def _sync(self, joined: JoinGroupResponse) -> Iterable[TopicPartition] | ErrorCode:
+        assignments: dict[str, bytes] = {}
+        self.counted = {}
+        self._joined_alone = len(joined.members) == 1
+        if joined.leader == joined.member_id:
+            assignments = await run(self._divide(joined))
+        request = SyncGroupRequest(
+            group_id=self._subscription.group_id,
+            generation_id=joined.generation_id,
+            member_id=joined.member_id,
+            group_instance_id=self._subscription.instance_id,
+            protocol_type=joined.protocol_type,
+            protocol_name=joined.protocol_name,
+            assignments=[
+                SyncGroupRequest.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)
+                for member_id, assignment in assignments.items()
+            ],
+        )
+        outcome, synced = await self._ask(request, SYNC_TIMEOUT_S)
+        if outcome is not ErrorCode.NONE:
+            return outcome
+        self._is_outdated = joined.skip_assignment and not synced.assignment.endswith(
+            await run(_checksum(self.counted))
+        )
+        try:
+            assignment = await run(decode_assignment(synced.assignment))
+        except MalformedAssignmentError as error:
+            raise ConsumeError(
+                ErrorCode.INCONSISTENT_GROUP_PROTOCOL,
+                f"the leader of group {self._subscription.group_id} sent an invalid assignment: {error}",
+            ) from None
+        return ((topic, partition) for topic, indexes in assignment.items() for partition in indexes)
+
+    def _divide(self, joined: JoinGroupResponse) -> Steps[dict[str, bytes]]:
+        """The assignment of each member. That of the leader ends with the checksum of `counted`.
+
+        A static leader that comes back gets only its own old assignment. The checksum tells it whether topics have
+        changed while it was away.
+        """
+        subscriptions, order, wanted = {}, {}, set[str]()
+        decoded: dict[bytes, Set[str]] = {}  # most members have the same
+        for one in joined.members:
+            if (metadata := bytes(one.metadata)) not in decoded:
+                decoded[metadata] = (yield from subscribed_topics_steps(metadata)) or frozenset()
+                wanted |= decoded[metadata]
+            subscriptions[one.member_id] = decoded[metadata]
+            order[one.member_id] = place_of(one.member_id, one.group_instance_id)
+            yield
+        self.counted = yield from partition_counts(self._controller.image, wanted)
+        assignments = {}
+        if not joined.skip_assignment:
+            counts = {topic: count for topic, count in self.counted.items() if count}
+            divided = yield from ASSIGNORS[joined.protocol_name or ""](order, subscriptions, counts)
+            for member in subscriptions:
+                checksum = (yield from _checksum(self.counted)) if member == joined.member_id else None
+                assignments[member] = yield from encode_assignment(divided.pop(member), checksum)
+        return assignments
+
+    def _forget(self) -> None:
+        """The coordinator does not know this member."""
+        self.member_id, self.generation, self.was_lost = "", -1, True
+
+    # -- staying
+
+    async def is_alone(self) -> bool:
+        """Whether the group has no other member, so that a rebalance cannot move a partition away."""
+        return self._joined_alone and await self._heartbeat() is ErrorCode.NONE
+
+    async def holds_instance_id(self) -> bool:
+        """Whether the coordinator confirms that this member has its instance id. Waits for a join that is under way."""
+        if self._joining is not None:
+            await asyncio.wait([self._joining])
+        confirming = ErrorCode.NONE, ErrorCode.REBALANCE_IN_PROGRESS, ErrorCode.ILLEGAL_GENERATION
+        return bool(self.member_id) and await self._heartbeat() in confirming
+
+    def check_topics(self) -> Steps[None]:
+        """Topics came, went or grew: perhaps partitions have to be divided anew."""
+        if self.must_rejoin or self.generation < 0:
+            return
+        image, counted = self._controller.image, self.counted
+        has_changed = (
+            self._is_outdated
+            or (yield from self._subscription.matching(image)) != self._joined_topics
+            or (yield from partition_counts(image, counted)) != counted
+        )
+        if has_changed and counted is self.counted:  # a join in between ends with its own check
+            self.must_rejoin = True
+            self._wake()
+
+    async def _heartbeat(self) -> ErrorCode:
+        request = HeartbeatRequest(
+            group_id=self._subscription.group_id,
+            generation_id=self.generation,
+            member_id=self.member_id,
+            group_instance_id=self._subscription.instance_id,
+        )
+        error, _ = await self._ask(request)
+        return error
+
+    async def _send_heartbeats(self) -> None:
+        missed = 0
+        while True:
+            await asyncio.sleep(beat_pause_s(self._subscription.session_timeout_ms, missed))
+            answer = await self._heartbeat()
+            missed = missed + 1 if answer.retriable else 0  # no coordinator has counted it
+            self._on_beat(answer)
+
+    def _on_beat(self, answer: ErrorCode) -> None:
+        if self.must_rejoin:
+            return
+        if answer is ErrorCode.REBALANCE_IN_PROGRESS:
+            self.must_rejoin, self._joined_alone = True, False
+        elif answer in _LOST:
+            self._forget()
+            self.must_rejoin = True
+        elif answer in _REJECTED:
+            self.failure = ConsumeError(answer)
+        else:
+            return  # fine, or a coordinator that is on its way
+        self._wake()
+
+    # -- leaving
+
+    def stop(self) -> None:
+        """No more heartbeats. The place is kept until the session times out."""
+        if self._beating is not None:
+            self._beating.cancel()
+            self._beating = None  # its traceback will refer to this member
+
+    async def leave(self, reason: str) -> None:
+        """Leave the group, if the coordinator can be reached."""
+        self.stop()
+        instance_id = self._subscription.instance_id
+        joining, self._joining = self._joining, None
+        if joining is not None and joining.done() and not joining.cancelled() and not joining.exception():
+            error, joined = joining.result()
+            if error is ErrorCode.FENCED_INSTANCE_ID:
+                return  # another member has the place
+            if joined is not None:
+                self.member_id = joined.member_id
+        # A new instance that still waits to join is known by its name only.
+        is_unnamed = joining is not None and not joining.done() and instance_id is not None
+        if self.member_id or is_unnamed:
+            member = LeaveGroupRequest.MemberIdentity(
+                member_id=self.member_id, group_instance_id=instance_id, reason=reason
+            )
+            await self._ask(LeaveGroupRequest(group_id=self._subscription.group_id, members=[member]))
+            self.member_id = ""
+        if joining is not None:
+            joining.cancel()
+
+
+def _checksum(counted: Mapping[str, int]) -> Steps[bytes]:
+    parts = yield from collect(f"{topic}:{counted[topic]}" for topic in (yield from in_order(counted)))
+    return zlib.crc32(" ".join(parts).encode()).to_bytes(4)
+
+
+def beat_pause_s(session_timeout_ms: int, missed: int) -> float:
+    """Until the next heartbeat: a third of the session, and less after heartbeats without an answer.
+
+    The session may be nearly over by then, or over: then others read these partitions, and this member would go on.
+    """
+    interval_s = session_timeout_ms / 3000
+    return min(interval_s, RETRY_PAUSE_S * 2 ** min(missed - 1, 16)) if missed else interval_s

@@ -1,0 +1,183 @@
+"""Where to begin in a partition: where the reader said, where its group has committed, or at an end.
+
+Errors: ConsumeError (OFFSET_OUT_OF_RANGE) where nothing says where and `offset_reset` is NONE.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect, run
+from odradek.node.controller.controller import Controller
+from odradek.node.gateway.consume.commits import Commits
+from odradek.node.gateway.consume.progress import PartitionProgress
+from odradek.node.gateway.consume.subscription import (
+    LATEST,
+    REQUEST_TIMEOUT_S,
+    RETRY_PAUSE_S,
+    UNKNOWN_POSITION,
+    ConsumeError,
+    Position,
+    Subscription,
+    TopicPartition,
+)
+from odradek.node.gateway.own_requests import PARTITIONS_MAX, Listed, list_offsets
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls, after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
+from odradek.proto.kafka.messages.offsets import OffsetFetchRequest, OffsetFetchResponse
+
+ELECTION_WAIT_S: Final = 15.0
+"""For a leader or a coordinator that is being elected; then the stream ends, and its reader asks another node."""
+
+
+class Positions:
+    def __init__(
+        self,
+        calls: Calls,
+        controller: Controller,
+        context: RequestContext,
+        subscription: Subscription,
+        commits: Commits,
+    ) -> None:
+        self._commits = commits
+        self._calls = calls
+        self._controller = controller
+        self._context = context
+        self._subscription = subscription
+        self._is_any_missing = False
+
+    async def find(self, fresh: Sequence[PartitionProgress]) -> None:
+        """Give newly assigned partitions their positions; some may be left for `find_missing`."""
+        for first in range(0, len(fresh), PARTITIONS_MAX):
+            await self._find_few(fresh[first : first + PARTITIONS_MAX])
+        await self.find_missing(fresh)
+        self._is_any_missing = True  # perhaps among the partitions that are not new
+
+    async def _find_few(self, fresh: Sequence[PartitionProgress]) -> None:
+        given = self._subscription.assigned
+        committed = await self._committed([one for one in fresh if given.get(one.key) is None])
+        offsets = await self.look_up({one.key: at for one in fresh if (at := given.get(one.key)) is not None})
+
+        def place() -> Steps[None]:
+            for one in fresh:
+                if one.key in offsets:
+                    one.position = one.start = offsets[one.key]
+                elif one.key in committed:
+                    one.position = one.start = one.committed = committed[one.key]
+                else:
+                    self.reset(one, f"partition {one.index} of topic {one.topic} has no committed offset")
+                yield
+
+        await run(place())
+
+    async def find_missing(self, partitions: Iterable[PartitionProgress]) -> list[PartitionProgress]:
+        """Apply `offset_reset` to those without a position, and return those that got one.
+
+        Each leader is asked once, so that a partition without a leader does not hold up the others.
+        """
+        timestamp = self._subscription.offset_reset
+        if timestamp is None or not self._is_any_missing:
+            return []
+        now_s = after(0)
+        missing = [
+            one for one in await run(collect(one if one.position < 0 else None for one in partitions)) if one
+        ]
+        found = await self._list_offsets((one.key, timestamp) for one in missing if one.retry_at_s <= now_s)
+        placed: list[PartitionProgress] = []
+
+        def place() -> Steps[None]:
+            for one in missing:
+                if (listed := found.pop(one.key, None)) is not None:
+                    if _must_retry(listed):
+                        one.retry_at_s = after(RETRY_PAUSE_S)
+                    else:
+                        one.position = one.start = listed.offset
+                        placed.append(one)
+                yield
+
+        await run(place())
+        self._is_any_missing = len(placed) < len(missing)
+        return placed
+
+    def reset(self, one: PartitionProgress, message: str) -> None:
+        """Nothing says where to read: `find_missing` looks for the end that `offset_reset` names."""
+        if self._subscription.offset_reset is None:
+            raise ConsumeError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{message}, and the offset reset is NONE")
+        one.seek(UNKNOWN_POSITION)
+        self._is_any_missing = True
+
+    async def look_up(self, positions: Mapping[TopicPartition, Position]) -> dict[TopicPartition, int]:
+        """The offsets of up to PARTITIONS_MAX positions. Raises ConsumeError."""
+        offsets = {key: at.offset for key, at in positions.items()}
+        wanted = {key: at.timestamp for key, at in positions.items() if at.offset < 0}
+        deadline = after(ELECTION_WAIT_S)
+        while wanted:
+            found = await self._list_offsets(wanted.items())
+            for key, listed in found.items():
+                if _must_retry(listed):
+                    if after(0) > deadline:
+                        message = f"the leader of partition {key[1]} of topic {key[0]} does not answer"
+                        raise ConsumeError(ErrorCode(listed.error_code), message)
+                elif listed.offset < 0:  # no record is that new
+                    wanted[key] = LATEST
+                else:
+                    offsets[key] = listed.offset
+                    del wanted[key]
+            if any(listed.error_code for listed in found.values()):
+                await asyncio.sleep(RETRY_PAUSE_S)
+        return offsets
+
+    async def _list_offsets(
+        self, timestamps: Iterable[tuple[TopicPartition, int]]
+    ) -> dict[TopicPartition, Listed]:
+        def ask(_leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
+            # Without the leader's id, so that the attempt ends when a frozen leader is replaced.
+            return self._calls.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+
+        return await list_offsets(ask, self._controller.image, timestamps, self._subscription.isolation_level)
+
+    async def _committed(self, asked: Iterable[PartitionProgress]) -> dict[TopicPartition, int]:
+        group_id = self._subscription.group_id
+        indexes: dict[str, list[int]] = {}
+        for one in asked:
+            indexes.setdefault(one.topic, []).append(one.index)
+        if not indexes or not group_id:
+            return {}
+        topics = [
+            OffsetFetchRequest.OffsetFetchRequestTopics(name=name, partition_indexes=partitions)
+            for name, partitions in indexes.items()
+        ]
+        group = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=topics)
+        request = OffsetFetchRequest(groups=[group], require_stable=True)
+        while True:  # the coordinator of a transaction ends it within its timeout
+            response: OffsetFetchResponse = await self._calls.call(
+                self._context, request, after(ELECTION_WAIT_S)
+            )
+            errors = (one.error_code for topic in response.groups[0].topics for one in topic.partitions)
+            if ErrorCode.UNSTABLE_OFFSET_COMMIT not in errors:
+                break
+            await self._commits.on_unstable()
+            await asyncio.sleep(RETRY_PAUSE_S)
+        error = ErrorCode(response.groups[0].error_code)
+        if error.retriable:
+            message = f"the coordinator of group {group_id} does not answer"
+            raise ConsumeError(ErrorCode.COORDINATOR_NOT_AVAILABLE, message)
+        if error is not ErrorCode.NONE:
+            raise ConsumeError(error)
+        return {
+            (topic.name, one.partition_index): one.committed_offset
+            for topic in response.groups[0].topics
+            for one in topic.partitions
+            if one.committed_offset >= 0
+        }
+
+
+def _must_retry(listed: Listed) -> bool:
+    """Raises ConsumeError for an error that is not retriable."""
+    if listed.error_code and not ErrorCode(listed.error_code).retriable:
+        raise ConsumeError(ErrorCode(listed.error_code))
+    return bool(listed.error_code)

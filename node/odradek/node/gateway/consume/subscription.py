@@ -1,0 +1,95 @@
+"""What a Consume stream reads, as its first request says, and the error that ends a stream."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Set
+from re import Pattern
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.metadata.image import MetadataImage
+from odradek.proto.kafka.errors import ErrorCode
+
+TopicPartition = tuple[str, int]
+UNKNOWN_POSITION: Final = -1
+LATEST: Final = -1
+EARLIEST: Final = -2
+RETRY_PAUSE_S: Final = 0.1
+REQUEST_TIMEOUT_S: Final = 7.0
+"""For a request that a leader or a coordinator does not park."""
+
+
+class Position(NamedTuple):
+    """An offset, or where `offset` is -1 a timestamp in ms (or EARLIEST or LATEST)."""
+
+    offset: int = UNKNOWN_POSITION
+    timestamp: int = EARLIEST
+
+
+class Subscription(NamedTuple):
+    """Has `topics`, a `pattern` or `assigned` partitions. Without a `group_id`, the stream reads alone."""
+
+    group_id: str
+    offset_reset: int | None
+    """EARLIEST or LATEST. None: a partition without a position ends the stream."""
+    commit_interval_ms: int
+    isolation_level: int
+    topics: frozenset[str] = frozenset()
+    pattern: Pattern[str] | None = None
+    assigned: dict[TopicPartition, Position | None] = {}
+    """A partition without a position starts at the committed offset."""
+    instance_id: str | None = None
+    session_timeout_ms: int = 0
+    rebalance_timeout_ms: int = 0
+    explicit_release: bool = False
+    transaction_timeout_ms: int = 0
+    """Above 0 for a stream with `exactly_once`."""
+    is_visible: Callable[[str], bool] = bool
+    """Whether the client may describe a topic. A pattern matches no other."""
+
+    def matching(self, image: MetadataImage) -> Steps[Set[str]]:
+        """The subscribed topics. One that is subscribed to by name need not exist."""
+        if self.pattern is None:
+            return self.topics
+        matched = set()
+        for name in image.topics_by_name:
+            if self.pattern.fullmatch(name) and self.is_visible(name):
+                matched.add(name)
+            yield
+        return matched
+
+    def existing(self, image: MetadataImage) -> Steps[dict[str, int]]:
+        """The number of partitions of each subscribed topic that exists."""
+        counts = yield from partition_counts(image, (yield from self.matching(image)))
+        return {topic: count for topic, count in counts.items() if count}
+
+    def wants_any(self, names: Set[str]) -> Steps[bool]:
+        if self.pattern is not None:
+            for name in names:
+                if self.pattern.fullmatch(name):
+                    return True
+                yield
+        return not self.topics.isdisjoint(names)
+
+
+class ConsumeError(Exception):
+    """The end of a stream, with the reason."""
+
+    def __init__(self, error: ErrorCode, message: str | None = None) -> None:
+        super().__init__(message or error.name)
+        self.error = error
+        self.message = message
+
+
+def partition_count(image: MetadataImage, name: str) -> int:
+    """0 for a topic that does not exist."""
+    topic = image.topic(name)
+    return 0 if topic is None else len(topic.partitions)
+
+
+def partition_counts(image: MetadataImage, names: Iterable[str]) -> Steps[dict[str, int]]:
+    counts = {}
+    for name in names:
+        counts[name] = partition_count(image, name)
+        yield
+    return counts

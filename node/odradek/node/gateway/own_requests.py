@@ -1,0 +1,157 @@
+"""What the gRPC services, Publish and Consume share to ask about any number of partitions."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import Any, Final, TypeVar, cast
+
+from odradek.common.slices import Steps, finish, release, run
+from odradek.node.dataplane.fetch import DISK_GRACE_MS
+from odradek.node.metadata.image import NO_LEADER, MetadataImage
+from odradek.node.requests.router import NoAnswerError
+from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.log.region import Region, RegionGoneError
+
+PARTITIONS_MAX: Final = 500
+"""In one ListOffsets or Produce, so that the time for an answer does not grow with the client's request."""
+FEW: Final = 8
+READ_BYTES_MAX: Final = 4 * 1024 * 1024
+"""In one step. A response of the usual size needs one read, and no second copy."""
+
+Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
+T = TypeVar("T")
+
+
+async def work_on(count: int, steps: Steps[T]) -> T:
+    """`run` for work that grows only with `count` partitions. For a few, slices would cost more than the work."""
+    return finish(steps) if count <= FEW else await run(steps)
+
+
+def drained(items: list[T]) -> Iterator[T]:
+    """The items in order, each taken out of the list. So a long response is freed in the steps that read it."""
+    items.reverse()
+    while items:
+        yield items.pop()
+
+
+async def list_offsets(
+    ask: Callable[[int, ListOffsetsRequest], Awaitable[Any]],
+    image: MetadataImage,
+    timestamps: Iterable[tuple[tuple[str, int], int]],
+    isolation_level: int = 0,
+) -> dict[tuple[str, int], Listed]:
+    """The result of one attempt for each partition. Its offset is -1 if it has an error.
+
+    `ask(leader, request)` may raise NoAnswerError, which affects only the partitions of that leader.
+    """
+    found: dict[tuple[str, int], Listed] = {}
+    requests: dict[int, list[ListOffsetsRequest]] = {}
+
+    def divide() -> Steps[None]:
+        for key, timestamp in timestamps:
+            place = image.partition(*key)
+            if place is None:
+                error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            elif place.leader == NO_LEADER:
+                error = ErrorCode.LEADER_NOT_AVAILABLE
+            else:
+                # Until the leader answers. Not REQUEST_TIMED_OUT, which a client takes for its own deadline.
+                error = ErrorCode.NETWORK_EXCEPTION
+                asked = requests.setdefault(place.leader, [])
+                if not asked or len(asked[-1].topics) == PARTITIONS_MAX:
+                    asked.append(ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level))
+                partition = ListOffsetsRequest.ListOffsetsPartition(
+                    partition_index=key[1], timestamp=timestamp
+                )
+                asked[-1].topics.append(
+                    ListOffsetsRequest.ListOffsetsTopic(name=key[0], partitions=[partition])
+                )
+            found[key] = Listed(error_code=error, offset=-1)
+            yield
+
+    async def ask_leader(leader: int) -> None:
+        try:
+            for request in drained(requests[leader]):
+                for topic in (await ask(leader, request)).topics:
+                    found.update(((topic.name, one.partition_index), one) for one in topic.partitions)
+        except NoAnswerError:
+            await run(release(requests[leader]))
+
+    await run(divide())
+    await asyncio.gather(*map(ask_leader, requests))
+    return found
+
+
+async def fetch_within_limit(
+    ask: Callable[[FetchRequest], Awaitable[FetchResponse]], request: FetchRequest, claim: Claim, copies: int
+) -> FetchResponse:
+    """A response for whose records `claim` holds memory, `copies` times their size.
+
+    A parked Fetch must not have a reservation, so the response comes first. If there is no room for its records, it is
+    dropped, and asked for again when there is. Large records of this node stay in their files until then.
+    """
+    held = claim.size
+    claim.release()
+    claim.hold(held)
+    response = await ask(request)
+    size, has_room = copies * _records_size(response), asyncio.Event()
+    if size > SMALL_BYTES and not claim.reserve(held + size, "own fetch", has_room.set):
+        del response
+        await has_room.wait()
+        request.max_wait_ms, request.max_bytes = 0, size // copies
+        response = await ask(request)
+        claim.hold(held + copies * _records_size(response))
+    if size > SMALL_BYTES:
+        await _read_regions(response)
+    if len(request.topics) > PARTITIONS_MAX:
+        await run(release(request.topics))
+    return response
+
+
+async def _read_regions(response: FetchResponse) -> None:
+    """Replace the regions by their bytes. A partition whose records are gone, or whose disk hangs, gets none."""
+    unread: list[tuple[FetchResponse.PartitionData, Region, bytearray]] = []
+
+    def find() -> Steps[None]:
+        for topic in response.responses:
+            for one in topic.partitions:
+                if isinstance(region := cast(object, one.records), Region):
+                    one.records = b""
+                    unread.append((one, region, bytearray()))
+                yield
+        unread.reverse()
+
+    def read_until_cold() -> Steps[None]:
+        while unread:
+            one, region, records = unread[-1]
+            data: Buffer = b""
+            with suppress(RegionGoneError):
+                while region:
+                    if not (data := region.take(READ_BYTES_MAX, is_cached.set)):
+                        return
+                    if records or region:
+                        records += data
+                    yield
+                one.records = records or data
+            unread.pop()
+
+    await run(find())
+    while unread:
+        is_cached = asyncio.Event()  # a new one, because a disk that was given up may still answer
+        await run(read_until_cold())
+        try:
+            if unread:
+                async with asyncio.timeout(DISK_GRACE_MS / 1000):
+                    await is_cached.wait()
+        except TimeoutError:
+            unread.pop()
+
+
+def _records_size(response: FetchResponse) -> int:
+    return sum([len(one.records) for topic in response.responses for one in topic.partitions if one.records])

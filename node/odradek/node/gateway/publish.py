@@ -1,0 +1,376 @@
+"""Publish: records in, offsets out, at any node.
+
+Decides: which partition a record goes to, how records become batches, where those are written, when that is tried
+again, and what is known when it is given up. What a leader accepts is `produce`'s and the log's.
+
+A producer with a name is idempotent: it numbers its records, and a batch carries the number of its first record as its
+sequence, under a producer id made from the name (`storage.producer_state`, sparse producers). So any node recognises
+what was written before, and nothing has to be remembered but the log. For that, the same request has to become the same
+batches each time: where a record goes and how records are cut into batches depends on the request and the topic alone,
+and a request needs at most as many batches for a partition as a partition remembers of a producer.
+
+In a transaction, the producer id and the sequence of each partition come with the request.
+
+Outcomes: OK for all records, or an error. Without a name an error may come after some of the records were written;
+where not even that is known, the error is REQUEST_TIMED_OUT.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from hashlib import blake2b
+from random import Random
+from typing import Final, NamedTuple
+from weakref import WeakValueDictionary
+
+from odradek.common.slices import Steps, finish, run
+from odradek.node.cluster.auto_topics import AutoTopics
+from odradek.node.controller.controller import Controller
+from odradek.node.gateway.named_producers import Identity, ProducerPool, producer_id_of
+from odradek.node.gateway.own_requests import PARTITIONS_MAX
+from odradek.node.gateway.transactions import Transaction
+from odradek.node.metadata.image import TopicImage
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS, name_error
+from odradek.node.requests.api import Operation, Resource
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.security.authorization.access import Access
+from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
+from odradek.proto.kafka.partitioner import CACHED_KEY_SIZE, partition_for
+from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
+    MAX_SEQUENCE,
+    TRANSACTIONAL,
+    Entry,
+    assemble,
+    new_batch_steps,
+    parse_header,
+)
+from odradek.storage.log_config import LogConfig
+from odradek.storage.producers.producer_entry import BATCHES_RETAINED
+
+BATCH_BYTES_MAX: Final = 1024 * 1024
+BATCH_SLACK_BYTES: Final = 1024
+"""Of a batch's limit, for its header; the estimate of a record's size is generous."""
+RECORD_OVERHEAD_BYTES: Final = 21
+HEADER_OVERHEAD_BYTES: Final = 10
+RECORDS_PER_STEP: Final = 64
+"""A step for each small record would cost throughput."""
+SHORT_BYTES: Final = 4096
+"""A single record of this size is handled without the cost of slices."""
+RETRY_PAUSE_S: Final = 0.1
+GRACE_S: Final = 2.0
+"""Beyond the deadline, for the leader's response: it may say that nothing was written."""
+CREATION_WAIT_S: Final = 5.0
+"""For a topic that is created by being named; one that cannot be would be tried for as long as the producer waits."""
+INTERNAL_TOPIC: Final = (
+    "this is an internal topic of Kafka's protocol: clients cannot write to it, and gRPC does not have it"
+)
+
+_INT32_MAX: Final = (1 << 31) - 1
+_UNCERTAIN: Final = frozenset(
+    (
+        ErrorCode.REQUEST_TIMED_OUT,
+        ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
+        ErrorCode.NOT_LEADER_OR_FOLLOWER,  # also what becomes of those that wait where a leader is replaced
+        ErrorCode.KAFKA_STORAGE_ERROR,
+    )
+)
+"""After these errors it is unknown whether the batch was, or will be, written."""
+
+
+class PublishCommand(NamedTuple):
+    topic: str
+    records: Sequence[Entry]
+    partitions: Mapping[int, int]
+    """By the place of a record. For the other records, the key decides."""
+    producer_name: str
+    sequence: int
+    """The number of the first record, for a producer with a name."""
+    acks: int
+    transaction: Transaction | None = None
+
+
+class PublishError(Exception):
+    def __init__(self, error: ErrorCode, message: str | None = None) -> None:
+        super().__init__(message or error.name)
+        self.error = error
+        self.message = message
+
+
+@dataclass(slots=True)
+class _Write:
+    """What is left to write to one partition."""
+
+    partition: int
+    places: list[list[int]]
+    """Of the records of each batch."""
+    size: int
+    """Of the last batch, estimated."""
+    was_uncertain: bool = False
+    failure: PublishError | None = None
+
+
+class _Job(NamedTuple):
+    context: RequestContext
+    command: PublishCommand
+    identity: Identity | None
+    deadline: float
+    offsets: list[int]
+    is_short: bool
+
+
+class PublishService:
+    def __init__(
+        self,
+        calls: Calls,
+        access: Access,
+        controller: Controller,
+        auto_topics: AutoTopics,
+        log_config: Callable[[str], LogConfig],
+        random: Random,
+    ) -> None:
+        self._calls = calls
+        self._access = access
+        self._controller = controller
+        self._auto_topics = auto_topics
+        self._log_config = log_config
+        self._random = random
+        self._pool = ProducerPool(f"odradek-node-{controller.node_id}-{random.getrandbits(64):x}")
+        self._senders: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
+        self._new_image = asyncio.Event()
+        controller.subscribe(lambda _delta, _image: self._new_image.set())
+
+    def in_order(self, topic: str, producer_name: str) -> contextlib.AbstractAsyncContextManager[None]:
+        """For all work on a request. A large one that a small one overtook would have too low numbers."""
+        if not producer_name:
+            return contextlib.nullcontext()
+        return self._senders.setdefault((topic, producer_name), asyncio.Lock())
+
+    async def publish(
+        self, context: RequestContext, command: PublishCommand, deadline: float
+    ) -> tuple[list[int], list[int]]:
+        """Returns the partition and the offset of each record. Raises PublishError."""
+        # Produce would refuse too, but only after errors that tell whether the topic exists.
+        if refusal := self._access.refusal(
+            context, "Publish", Operation.WRITE, Resource.TOPIC, command.topic
+        ):
+            raise PublishError(*refusal)
+        topic = self._controller.image.topic(command.topic) or await self._create(
+            context, command.topic, deadline
+        )
+        is_short = len(command.records) == 1 and size_of(command.records[0]) <= SHORT_BYTES
+        planning = self._plan(command, len(topic.partitions))
+        chosen, writes = finish(planning) if is_short else await run(planning)
+        name = command.producer_name
+        identity = None
+        if command.transaction is None:
+            identity = Identity(producer_id_of(name), command.sequence) if name else self._pool.borrow()
+        offsets = [-1] * len(chosen)
+        try:
+            await self._write(_Job(context, command, identity, deadline, offsets, is_short), writes)
+        finally:
+            if identity is not None and not name:
+                self._pool.give_back(identity, len(chosen))
+        for write in writes:
+            if write.failure is not None:
+                raise _failed(write.failure, command, len(offsets) - offsets.count(-1))
+        return chosen, offsets
+
+    async def _pause(self, left_s: float) -> None:
+        """Before a retry. New metadata ends the pause, because it may have the topic or its next leader."""
+        self._new_image.clear()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(min(RETRY_PAUSE_S, left_s)):
+                await self._new_image.wait()
+
+    # -- before writing
+
+    async def _create(self, context: RequestContext, name: str, deadline: float) -> TopicImage:
+        if name_error(name) is not None:
+            raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION)
+        if name in INTERNAL_TOPIC_IDS:
+            raise PublishError(ErrorCode.INVALID_TOPIC_EXCEPTION, INTERNAL_TOPIC)
+        if self._access.config.auto_create_topics_enable and (
+            refusal := self._access.creation_refusal(context, "Publish", name)
+        ):
+            raise PublishError(*refusal)
+        deadline = min(deadline, after(CREATION_WAIT_S))
+        while (topic := self._controller.image.topic(name)) is None:
+            self._auto_topics.create(context, [name])
+            left_s = deadline - after(0)
+            if not self._auto_topics.is_creating(name) or left_s <= 0:
+                raise PublishError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+            await self._pause(left_s)
+        return topic
+
+    def _choose(self, command: PublishCommand, count: int) -> Steps[list[int]]:
+        """A partition for each record."""
+        chosen: list[int] = []
+        without_key = -1
+        asked = command.partitions
+        for place, (_, key, _, _) in enumerate(command.records):
+            if place in asked:
+                if asked[place] >= count:
+                    fault = f"topic {command.topic} has no partition {asked[place]}, only 0 to {count - 1}"
+                    raise PublishError(ErrorCode.INVALID_REQUEST, f"record {place}: {fault}")
+                chosen.append(asked[place])
+            elif key is not None:
+                chosen.append(partition_for(key, count))
+            else:
+                if without_key < 0:
+                    without_key = self._without_key(command, count)
+                chosen.append(without_key)
+            if not place % RECORDS_PER_STEP or (key and len(key) > CACHED_KEY_SIZE):
+                yield
+        return chosen
+
+    def _without_key(self, command: PublishCommand, count: int) -> int:
+        """One partition for all records without a key of a request. A repeated request must find the same."""
+        if not command.producer_name:
+            return self._random.randrange(count)
+        text = f"{command.producer_name}\0{command.sequence}".encode()
+        return int.from_bytes(blake2b(text, digest_size=8).digest(), "big") % count
+
+    def _plan(self, command: PublishCommand, count: int) -> Steps[tuple[list[int], list[_Write]]]:
+        """The partition of each record, and the batches of each partition."""
+        limit = min(self._log_config(command.topic).max_message_bytes, BATCH_BYTES_MAX) - BATCH_SLACK_BYTES
+        chosen = yield from self._choose(command, count)
+        writes: dict[int, _Write] = {}
+        for place, size in enumerate(map(size_of, command.records)):
+            write = writes.get(chosen[place])
+            if write is None:
+                writes[chosen[place]] = _Write(chosen[place], [[place]], size)
+            elif write.size + size > limit:
+                write.places.append([place])
+                write.size = size
+            else:
+                write.places[-1].append(place)
+                write.size += size
+            if not place % RECORDS_PER_STEP:
+                yield
+        for partition, write in writes.items():
+            if command.producer_name and len(write.places) > BATCHES_RETAINED:
+                raise PublishError(
+                    ErrorCode.RECORD_LIST_TOO_LARGE,
+                    f"partition {partition} would get {len(write.places)} batches of {limit} bytes, and a request"
+                    f" with a producer name or a transaction may have {BATCHES_RETAINED}: send fewer records",
+                )
+        return chosen, list(writes.values())
+
+    # -- writing
+
+    async def _write(self, job: _Job, writes: list[_Write]) -> None:
+        """Until each is done or has its failure: all must finish before the identity is lent again."""
+        while writes:
+            if len(writes) > 1 and len(parts := await run(self._divide(job.command.topic, writes))) > 1:
+                await asyncio.gather(*(self._write(job, part) for part in parts))
+                return
+            building = _request(job, writes)
+            request = finish(building) if job.is_short else await run(building)
+            try:
+                response = await self._calls.attempt(job.context, request, job.deadline + GRACE_S)
+            except NoAnswerError as failure:
+                response = await run(error_response_steps(request, failure.error))
+            answers = {one.index: one for one in response.responses[0].partition_responses}
+            for write in writes:
+                _settle(job, write, answers[write.partition])
+            writes = [write for write in writes if write.places and write.failure is None]
+            if writes and all(answers[write.partition].error_code for write in writes):
+                await self._pause(job.deadline - after(0))
+
+    def _divide(self, topic: str, writes: list[_Write]) -> Steps[list[list[_Write]]]:
+        """Into those that share a Produce request. It goes to one leader, and is no larger than a full batch."""
+        image = self._controller.image
+        parts: list[list[_Write]] = []
+        last: dict[int | None, tuple[list[_Write], int]] = {}
+        for write in writes:
+            place = image.partition(topic, write.partition)
+            leader = None if place is None else place.leader
+            part, size = last.get(leader, ([], 0))
+            more = write.size if len(write.places) == 1 else BATCH_BYTES_MAX
+            if not part or len(part) == PARTITIONS_MAX or size + more > BATCH_BYTES_MAX:
+                part, size = [], 0
+                parts.append(part)
+            part.append(write)
+            last[leader] = part, size + more
+            yield
+        return parts
+
+
+def _request(job: _Job, writes: list[_Write]) -> Steps[ProduceRequest]:
+    """With the next batch of each partition. A retry builds it again, because the log stamps offsets in place."""
+    records, topic = job.command.records, ProduceRequest.TopicProduceData(name=job.command.topic)
+    transaction = job.command.transaction
+    for write in writes:
+        places = write.places[0]
+        producer_id, epoch, sequence = (-1, -1, -1) if job.identity is None else job.identity.at(places[0])
+        if transaction is not None:
+            producer_id, epoch = transaction.producer
+            sequence = transaction.sequences.get((topic.name, write.partition), 0)
+        batch = yield from new_batch_steps(
+            [records[place] for place in places],
+            producer_id=producer_id,
+            producer_epoch=epoch,
+            base_sequence=sequence,
+        )
+        if transaction is not None:
+            batch = assemble(
+                parse_header(batch)._replace(attributes=TRANSACTIONAL), memoryview(batch)[HEADER_SIZE:]
+            )
+        topic.partition_data.append(ProduceRequest.PartitionProduceData(index=write.partition, records=batch))
+        yield
+    timeout_ms = min(max(1, int((job.deadline - after(0)) * 1000)), _INT32_MAX)
+    name = None if transaction is None else transaction.transactional_id
+    return ProduceRequest(
+        transactional_id=name, acks=job.command.acks, timeout_ms=timeout_ms, topic_data=[topic]
+    )
+
+
+def _settle(job: _Job, write: _Write, answer: ProduceResponse.PartitionProduceResponse) -> None:
+    """Note the outcome of the first batch of `write`. Only a batch with an identity is resent when in doubt."""
+    transaction = job.command.transaction
+    if not answer.error_code:
+        if transaction is not None:
+            sequences, key = transaction.sequences, (job.command.topic, write.partition)
+            sequences[key] = (sequences.get(key, 0) + len(write.places[0])) & MAX_SEQUENCE
+        offsets, write.was_uncertain = job.offsets, False
+        for offset, place in enumerate(write.places.pop(0), answer.base_offset):
+            offsets[place] = offset
+        return
+    error, is_late = ErrorCode(answer.error_code), after(0) >= job.deadline
+    write.was_uncertain |= error in _UNCERTAIN
+    if error.retriable and write.was_uncertain and (is_late or not (job.identity or transaction)):
+        write.failure = PublishError(ErrorCode.REQUEST_TIMED_OUT)
+    elif not error.retriable or is_late:
+        faults = "; ".join(
+            f"record {write.places[0][one.batch_index]}: {one.batch_index_error_message}"
+            for one in answer.record_errors
+        )
+        write.failure = PublishError(error, faults or answer.error_message)
+
+
+def _failed(failure: PublishError, command: PublishCommand, written: int) -> PublishError:
+    """A request that is worth sending again as it is has to be one of which nothing was written, or that has a name."""
+    error = failure.error
+    if written and error.retriable and not command.producer_name:
+        return PublishError(
+            ErrorCode.REQUEST_TIMED_OUT,
+            f"{written} of {len(command.records)} records were written, and the others failed with {error.name}. With a"
+            " producer name, a request can be repeated safely",
+        )
+    return failure
+
+
+def size_of(record: Entry) -> int:
+    """At most what a record takes in a batch, in bytes."""
+    _, key, value, headers = record
+    size = RECORD_OVERHEAD_BYTES + (len(key) if key else 0) + (len(value) if value else 0)
+    for name, content in headers:
+        size += HEADER_OVERHEAD_BYTES + len(name) * 4 + (len(content) if content else 0)
+    return size

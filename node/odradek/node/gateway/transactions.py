@@ -1,0 +1,127 @@
+"""The requests of a transactional producer, made by a node for a gRPC client. Protocol V2 only.
+
+Each is repeated until its deadline while a coordinator moves, or waits for the markers of the previous transaction.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Any, Final, NamedTuple
+
+from odradek.common.slices import Steps, run
+from odradek.node.gateway.own_requests import drained
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.transactions.states import Producer
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.transactions import (
+    EndTxnRequest,
+    InitProducerIdRequest,
+    TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
+)
+from odradek.proto.kafka.schema import Message
+
+RETRY_PAUSE_S: Final = 0.05
+FENCED: Final = (
+    ErrorCode.PRODUCER_FENCED,
+    ErrorCode.INVALID_PRODUCER_EPOCH,
+    ErrorCode.INVALID_PRODUCER_ID_MAPPING,
+)
+_REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND)
+
+
+class Transaction(NamedTuple):
+    transactional_id: str
+    producer: Producer
+    sequences: dict[tuple[str, int], int]
+    """Of the next batch of each partition; 0 for the others. `publish` advances them."""
+
+
+class Member(NamedTuple):
+    group_id: str
+    member_id: str = ""
+    generation: int = -1
+    instance_id: str | None = None
+
+
+class TransactionError(Exception):
+    def __init__(self, error: ErrorCode) -> None:
+        super().__init__(error.name)
+        self.error = error
+
+
+class TransactionCalls(NamedTuple):
+    """All methods raise TransactionError. After a retriable one, the request may have been carried out."""
+
+    calls: Calls
+    context: RequestContext
+    deadline: float
+
+    async def init(self, transactional_id: str, timeout_ms: int) -> Transaction:
+        given = await self._ask(
+            InitProducerIdRequest(transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
+        )
+        return Transaction(transactional_id, Producer(given.producer_id, given.producer_epoch), {})
+
+    async def send_offsets(
+        self, transaction: Transaction, member: Member, offsets: Iterable[tuple[str, int, int]]
+    ) -> None:
+        request = TxnOffsetCommitRequest(
+            transactional_id=transaction.transactional_id,
+            producer_id=transaction.producer.producer_id,
+            producer_epoch=transaction.producer.epoch,
+            group_id=member.group_id,
+            member_id=member.member_id,
+            group_instance_id=member.instance_id,
+            generation_id_or_member_epoch=member.generation,
+        )
+
+        def add() -> Steps[None]:
+            for topic, index, offset in offsets:
+                one = request.TxnOffsetCommitRequestPartition(partition_index=index, committed_offset=offset)
+                request.topics.append(request.TxnOffsetCommitRequestTopic(name=topic, partitions=[one]))
+                yield
+
+        await run(add())
+        await self._ask(request)
+
+    async def end(self, transaction: Transaction, *, commits: bool) -> Transaction:
+        """Returns the next transaction."""
+        name, (producer_id, epoch), _ = transaction
+        given = await self._ask(
+            EndTxnRequest(
+                transactional_id=name, producer_id=producer_id, producer_epoch=epoch, committed=commits
+            )
+        )
+        return Transaction(name, Producer(given.producer_id, given.producer_epoch), {})
+
+    async def _ask(self, request: Message) -> Any:
+        """Not `Calls.call`, which would report a commit as fenced although an earlier attempt may have succeeded."""
+        may_be_committed = False
+        while True:
+            try:
+                response = await self.calls.attempt(self.context, request, self.deadline)
+                error = await run(_error_of(response))
+            except NoAnswerError as failure:
+                error = failure.error
+            if not error:
+                return response
+            if may_be_committed and error in FENCED:
+                raise TransactionError(ErrorCode.REQUEST_TIMED_OUT)
+            is_final = not error.retriable or error is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+            if is_final or after(RETRY_PAUSE_S) >= self.deadline:
+                raise TransactionError(ErrorCode.ILLEGAL_GENERATION if error in _REPLACED else error)
+            may_be_committed = isinstance(request, EndTxnRequest) and request.committed
+            await asyncio.sleep(RETRY_PAUSE_S)
+
+
+def _error_of(response: Any) -> Steps[ErrorCode]:
+    if not isinstance(response, TxnOffsetCommitResponse):
+        return ErrorCode(response.error_code)
+    error = 0
+    for topic in drained(response.topics):
+        error = error or topic.partitions[0].error_code
+        yield
+    return ErrorCode(error)

@@ -1,0 +1,4 @@
+"""Kafka's classic rebalance protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
+
+Start with `group`, then `protocol`.
+"""

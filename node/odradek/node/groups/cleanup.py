@@ -1,0 +1,207 @@
+"""Removes committed offsets that have expired, and all offsets whose topic was deleted. Pure.
+
+The work grows with the offsets of the shard, so `step` does a part of it. Groups change between two steps. Each
+tombstone is therefore decided in the step that returns it, and a later commit follows it in the log.
+
+Source: KIP-211 (retention); Kafka 4.3's `OffsetMetadataManager`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from odradek.common.slices import Steps, finish
+from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.result import Instant, Result
+from odradek.node.groups.classic.group import ClassicGroup
+from odradek.node.groups.classic.rebalance import DEAD, EMPTY, STABLE, Rebalances
+from odradek.node.groups.commands import CommittedOffset
+from odradek.node.groups.pending import withdrawal
+from odradek.node.groups.records import NO_TIMESTAMP, GroupTombstone, OffsetTombstone
+from odradek.node.groups.stored import STEP_ITEMS, StoredGroups, offset_tombstone
+from odradek.proto.kafka.schema import ZERO_UUID
+
+_RECORD_ITEMS: Final = 10
+"""The cost of a record or a group, in offsets."""
+
+_Job = Iterator[int]
+"""Yields what it has done since the last yield, in offsets. A step may end there."""
+
+
+class Cleanup:
+    # Those of the current step.
+    _now: Instant
+    _out: Result[None]
+
+    def __init__(
+        self,
+        config: GroupConfig,
+        groups: dict[str, ClassicGroup],
+        stored: StoredGroups,
+        rebalances: Rebalances,
+    ) -> None:
+        self._config = config
+        self._groups = groups
+        self._stored = stored
+        self._rebalances = rebalances
+        self.jobs: deque[_Job] = deque()
+        self._deleted: list[Mapping[str, bytes]] = []
+
+    def expire(self, group: ClassicGroup) -> None:
+        """Drop what has outlived its retention, and the group once it is Empty and has no offsets."""
+        self.jobs.append(self._expire(group))
+
+    def delete_topics(self, topics: Mapping[str, bytes]) -> None:
+        """Drop the offsets of these topics, given as ids by name, but not those of new topics with their names."""
+        if not self._deleted:  # one pass over the groups serves all deletions that wait
+            self.jobs.append(self._delete_topics(self._take_deleted(), may_be_in_flight=True))
+        self._deleted.append(topics)
+
+    def resume_deletions(self, names: Mapping[bytes, str]) -> None:
+        """Drop what the previous leader has left of these topics, given as names by id."""
+        topics = zip(list(names.values()), list(names), strict=True)
+        self.jobs.append(self._delete_topics(topics, may_be_in_flight=False))
+
+    def step(self, now: Instant, out: Result[None]) -> None:
+        self._now, self._out = now, out
+        items = 0
+        while self.jobs and items < STEP_ITEMS:
+            try:
+                items += next(self.jobs[0])
+            except StopIteration:
+                self.jobs.popleft()
+        del self._now, self._out  # an old metadata image is large
+
+    def release(self) -> Steps[None]:
+        """Free the jobs, which refer to this object."""
+        while self.jobs:
+            self.jobs.pop()
+            yield
+
+    def _take_deleted(self) -> Iterator[tuple[str, bytes]]:
+        deleted, self._deleted = self._deleted, []
+        for topics in deleted:
+            yield from topics.items()
+
+    def _delete_topics(self, topics: Iterable[tuple[str, bytes]], *, may_be_in_flight: bool) -> _Job:
+        """`may_be_in_flight`: this leader may have proposed commits to these topics."""
+        ids: dict[str, set[bytes]] = {}
+        for topic, topic_id in topics:
+            ids.setdefault(topic, {ZERO_UUID}).add(topic_id)
+            yield 1
+        for group in list(self._groups.values()):
+            yield from self._delete_pending(group, ids)
+            offsets = self._stored.offsets_of(group.group_id)
+            may_grow = may_be_in_flight and group.commits_in_flight
+            for topic in list(ids if may_grow or len(ids) < len(offsets) else offsets):
+                if topic in ids and (may_grow or topic in offsets):
+                    yield from self._delete_topic(group, topic, ids[topic])
+                yield 1
+            yield 1
+
+    def _delete_pending(self, group: ClassicGroup, ids: Mapping[str, set[bytes]]) -> _Job:
+        """Deletes pending offsets of deleted topics, and the committed ones of their partitions, which are older."""
+        pending, group_id = self._stored.pending, group.group_id
+        keys = list(pending.partitions(group_id))
+        for start in range(0, len(keys), STEP_ITEMS):
+            if group.is_in(DEAD):
+                return
+            some = keys[start : start + STEP_ITEMS]
+            gone = [
+                key
+                for key in some
+                if key[0] in ids
+                and (sent_for := pending.topic_ids(group_id, key))
+                and sent_for <= ids[key[0]]
+                and not (group.commits_in_flight and self._now.image.topic(key[0]))  # see `_delete_topic`
+            ]
+            if gone:
+                tombstone = offset_tombstone(group_id, gone)
+                self._out.records += [finish(withdrawal(tombstone)), tombstone]
+            yield len(some)
+
+    def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> _Job:
+        offsets_of, group_id = self._stored.offsets_of, group.group_id
+        partitions = list(offsets_of(group_id).get(topic, ()))
+        is_whole = group.commits_in_flight > 0  # such a commit may have further partitions
+        for start in range(0, len(partitions) or 1, STEP_ITEMS):
+            has_successor = self._now.image.topic(topic) is not None
+            if group.is_in(DEAD) or (has_successor and group.commits_in_flight):
+                # The commit may belong to the new topic, and would precede the tombstone in the log. So the old offsets
+                # stay until they expire. OffsetFetch hides them, because their topic id differs.
+                return
+            stored = offsets_of(group_id).get(topic, {})
+            some = [partition for partition in partitions[start : start + STEP_ITEMS] if partition in stored]
+            gone = [(topic, partition) for partition in some if stored[partition].topic_id in ids]
+            is_whole &= len(gone) == len(some) and not has_successor
+            if is_whole and start + STEP_ITEMS >= len(partitions):
+                whole = OffsetTombstone.Topic(topic=topic)
+                self._out.records.append(OffsetTombstone(group_id=group_id, topics=[whole]))
+            else:
+                self._drop(group, gone)
+            yield _RECORD_ITEMS + len(some)
+
+    def _expire(self, group: ClassicGroup) -> _Job:
+        for _ in group.read_subscriptions():
+            yield STEP_ITEMS
+        commits, kept, seen = group.commits_ended, 0, 0
+        expired: list[tuple[str, int]] = []
+        next_ms: int | None = None
+        for topic, partition, committed in self._offsets(group):
+            due_ms = self._due_ms(group, topic, committed)
+            if due_ms is not None and due_ms <= self._now.wall_ms and not group.commits_in_flight:
+                expired.append((topic, partition))
+            else:
+                kept += 1
+                if due_ms is not None and (next_ms is None or due_ms < next_ms):
+                    next_ms = due_ms
+            seen += 1
+            if seen == STEP_ITEMS:
+                self._drop(group, expired)
+                expired, seen = [], 0
+                yield STEP_ITEMS
+        is_unchanged = commits == group.commits_ended and not group.commits_in_flight
+        is_awaited = group.pending_joins or self._stored.pending.partitions(group.group_id)
+        if group.is_in(EMPTY) and not is_awaited and is_unchanged and not kept:
+            self._rebalances.forget_group(group, self._now)
+            self._out.records.append(GroupTombstone(group_id=group.group_id))
+        elif not group.is_in(DEAD):
+            self._drop(group, expired)
+            if next_ms is not None:
+                delay_ms = next_ms - self._now.wall_ms
+            elif group.is_in(EMPTY):
+                delay_ms = 0  # a client is about to join or to commit: soon the group is used, or gone
+            else:
+                delay_ms = self._config.offsets_retention_ms  # nothing expires before a new generation
+            self._rebalances.check_expiry_in(group, delay_ms, self._now)
+        yield _RECORD_ITEMS + seen
+
+    def _offsets(self, group: ClassicGroup) -> Iterator[tuple[str, int, CommittedOffset]]:
+        """Each offset as it is when it is asked for."""
+        offsets_of, group_id = self._stored.offsets_of, group.group_id
+        for topic in list(offsets_of(group_id)):
+            for partition in list(offsets_of(group_id).get(topic, ())):
+                if group.state is DEAD:  # its id may belong to a new group
+                    return
+                if (committed := offsets_of(group_id).get(topic, {}).get(partition)) is not None:
+                    yield topic, partition, committed
+
+    def _drop(self, group: ClassicGroup, partitions: list[tuple[str, int]]) -> None:
+        if partitions:
+            self._out.records.append(offset_tombstone(group.group_id, partitions))
+
+    def _due_ms(self, group: ClassicGroup, topic: str, committed: CommittedOffset) -> int | None:
+        """When this offset expires as things are, or None while the group is using it."""
+        if group.protocol_type is None:
+            base_ms = committed.commit_timestamp_ms
+        elif group.state is EMPTY:
+            base_ms = group.state_timestamp_ms
+        elif group.state is STABLE and group.uses_consumer_protocol and not group.is_subscribed_to(topic):
+            base_ms = committed.commit_timestamp_ms
+        else:
+            return None
+        if committed.expire_timestamp_ms != NO_TIMESTAMP:
+            return committed.expire_timestamp_ms
+        return base_ms + self._config.offsets_retention_ms

@@ -1,0 +1,235 @@
+"""Committed offsets of one shard: who may commit or delete them. `cleanup` decides what expires.
+
+A large command builds its record in steps, and checks the group in the last one. Reads see
+committed offsets only (`stored.py`); a commit that is proposed and not yet committed is merely counted on its
+group, which keeps the group and its offsets from expiring underneath it. Does not decide whether topics exist
+(`handlers/offsets`).
+
+Invariants: an offset leaves by a later record only: a commit, a tombstone, the group's tombstone. A committed
+offset is never replaced by an older one, because the log orders them.
+
+Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); Kafka 4.3's
+`OffsetMetadataManager`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from copy import copy
+from typing import NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.groups.classic.group import ClassicGroup
+from odradek.node.groups.classic.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
+from odradek.node.groups.commands import (
+    NO_MEMBER_ID,
+    CommitOffsets,
+    CommitResult,
+    DeleteGroup,
+    DeleteOffsets,
+    DeleteOffsetsResult,
+)
+from odradek.node.groups.pending import PendingOffsets, withdrawal
+from odradek.node.groups.records import (
+    MAX_TIMESTAMP,
+    NO_TIMESTAMP,
+    GroupTombstone,
+    OffsetCommitRecord,
+    OffsetMarkerRecord,
+    OffsetTombstone,
+    PendingOffsetsRecord,
+)
+from odradek.node.groups.stored import STEP_ITEMS
+from odradek.proto.kafka.errors import ErrorCode
+
+
+class OffsetsStored(NamedTuple):
+    """A commit of this group is in the log now. `pending`: its topics, if it belongs to a transaction."""
+
+    group: ClassicGroup
+    pending: Sequence[OffsetCommitRecord.Topic] = ()
+
+
+class PreparedCommit(NamedTuple):
+    """The record and the answer of a commit, if its group accepts it."""
+
+    record: OffsetCommitRecord
+    result: CommitResult
+
+
+class GroupOffsets:
+    """Works on the live groups of a shard."""
+
+    def __init__(self, groups: dict[str, ClassicGroup], rebalances: Rebalances) -> None:
+        self._groups = groups
+        self._rebalances = rebalances
+
+    def commit(
+        self,
+        command: CommitOffsets,
+        prepared: PreparedCommit,
+        token: Token,
+        now: Instant,
+        out: Result[CommitResult],
+    ) -> None:
+        group = self._groups.get(command.group_id)
+        error = self._check_commit(group, command)
+        if error is not ErrorCode.NONE:
+            out.reply(token, CommitResult((error,) * len(command.offsets)))
+            return
+        is_member = command.member_id != NO_MEMBER_ID and command.transaction is None
+        if group is not None and is_member and group.is_in(STABLE, PREPARING):
+            self._rebalances.note_activity(group, group.members[command.member_id], now.monotonic_ms)
+        record = prepared.record
+        if deleted := now.deleted_topics:
+            # A deletion may have overtaken this commit, which must not replace the offsets of the topic's successor.
+            record.topics = [topic for topic in record.topics if topic.topic_id not in deleted]
+        if record.topics:
+            if group is None:
+                group = self._rebalances.create_group(command.group_id, now)
+            if command.retention_ms >= 0:
+                self._rebalances.check_expiry_in(group, command.retention_ms, now)
+            out.records.append(
+                record if command.transaction is None else _pending(record, *command.transaction)
+            )
+            _note_in_flight(group, out, () if command.transaction is None else record.topics)
+        out.reply(token, prepared.result)
+
+    def end_transaction(
+        self, marker: OffsetMarkerRecord, group_ids: Iterable[str], now: Instant, out: Result[ErrorCode]
+    ) -> None:
+        """`group_ids`: the groups for which the producer has pending offsets."""
+        out.records.append(marker)
+        for group_id in group_ids:
+            _note_in_flight(self._groups.get(group_id) or self._rebalances.create_group(group_id, now), out)
+
+    def _check_commit(self, group: ClassicGroup | None, command: CommitOffsets) -> ErrorCode:
+        anonymous = command.member_id == NO_MEMBER_ID and command.instance_id is None
+        if group is None:
+            if command.generation < 0:
+                return ErrorCode.NONE  # a simple group: offsets without members
+            return ErrorCode.GROUP_ID_NOT_FOUND
+        if command.generation < 0 and group.is_in(EMPTY):
+            return ErrorCode.NONE
+        if command.generation < 0 and anonymous:
+            # TxnOffsetCommit has no member before version 3. Such a producer is fenced by its epoch alone.
+            return ErrorCode.NONE if command.transaction else ErrorCode.UNKNOWN_MEMBER_ID
+        error = group.check_member(command.member_id, command.instance_id)
+        if error is not ErrorCode.NONE:
+            return error
+        if command.generation != group.generation:
+            return ErrorCode.ILLEGAL_GENERATION
+        # It knows the generation and not yet its assignment: what it would commit belongs to the one before.
+        # A transactional producer does not expect that error, and the next owner waits for its offsets.
+        is_early = group.is_in(COMPLETING) and command.transaction is None
+        return ErrorCode.REBALANCE_IN_PROGRESS if is_early else ErrorCode.NONE
+
+    def on_stored(self, stored: OffsetsStored) -> None:
+        stored.group.commits_in_flight -= 1
+        stored.group.commits_ended += 1
+
+    # Deletion
+
+    def delete(
+        self, command: DeleteOffsets, pending: PendingOffsets, now: Instant, out: Result[object]
+    ) -> Steps[DeleteOffsetsResult]:
+        """Begins again if the subscriptions of the group change between two steps."""
+        while (group := self._groups.get(command.group_id)) is not None:
+            yield from group.read_subscriptions()
+            before = group.protocol_type, group.subscribed_topics
+            tombstone, errors = yield from _prepare_deletion(command, copy(group))
+            withdrawn = yield from withdrawal(tombstone)
+            yield from group.read_subscriptions()
+            if group.is_in(DEAD) or before != (group.protocol_type, group.subscribed_topics):
+                continue
+            if not group.is_in(EMPTY) and not group.uses_consumer_protocol:
+                return DeleteOffsetsResult(ErrorCode.NON_EMPTY_GROUP)
+            if command.admit is not None and not command.admit():
+                return DeleteOffsetsResult(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
+            if tombstone.topics:
+                if group.commits_in_flight or pending.partitions(group.group_id):
+                    out.records.append(withdrawn)
+                out.records.append(tombstone)
+                self._rebalances.check_expiry_soon(group, now)
+            return DeleteOffsetsResult(ErrorCode.NONE, errors)
+        return DeleteOffsetsResult(ErrorCode.GROUP_ID_NOT_FOUND)
+
+    def delete_group(self, command: DeleteGroup, token: Token, now: Instant, out: Result[ErrorCode]) -> None:
+        group = self._groups.get(command.group_id)
+        if group is None:
+            out.reply(token, ErrorCode.GROUP_ID_NOT_FOUND)
+        elif not group.is_in(EMPTY):
+            out.reply(token, ErrorCode.NON_EMPTY_GROUP)
+        else:
+            self._rebalances.forget_group(group, now)
+            out.records.append(GroupTombstone(group_id=command.group_id))
+            out.reply(token, ErrorCode.NONE)
+
+
+def _note_in_flight(
+    group: ClassicGroup, out: Result[object], pending: Sequence[OffsetCommitRecord.Topic] = ()
+) -> None:
+    out.then.append(OffsetsStored(group, pending))
+    group.commits_in_flight += 1
+
+
+def _pending(record: OffsetCommitRecord, producer_id: int, number: int) -> PendingOffsetsRecord:
+    return PendingOffsetsRecord(
+        group_id=record.group_id,
+        producer_id=producer_id,
+        number=number,
+        commit_timestamp_ms=record.commit_timestamp_ms,
+        topics=record.topics,
+    )
+
+
+def _prepare_deletion(
+    command: DeleteOffsets, group: ClassicGroup
+) -> Steps[tuple[OffsetTombstone, tuple[ErrorCode, ...]]]:
+    topics: list[OffsetTombstone.Topic] = []
+    errors = []
+    for topic, partition in command.partitions:
+        if group.is_subscribed_to(topic):
+            errors.append(ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC)
+        else:
+            errors.append(ErrorCode.NONE)
+            if not topics or topics[-1].topic != topic:
+                topics.append(OffsetTombstone.Topic(topic=topic))
+            topics[-1].partitions.append(partition)
+        yield
+    return OffsetTombstone(group_id=command.group_id, topics=topics), tuple(errors)
+
+
+def prepare_commit(command: CommitOffsets, config: GroupConfig, now_wall_ms: int) -> Steps[PreparedCommit]:
+    topics: dict[tuple[str, bytes], OffsetCommitRecord.Topic] = {}
+    errors = [ErrorCode.NONE] * len(command.offsets)
+    for place, offset in enumerate(command.offsets):
+        if place and place % STEP_ITEMS == 0:
+            yield
+        if len(offset.metadata) > config.offset_metadata_max_bytes:
+            errors[place] = ErrorCode.OFFSET_METADATA_TOO_LARGE
+            continue
+        key = (offset.topic, offset.topic_id)
+        topic = topics.get(key)
+        if topic is None:
+            topic = topics[key] = OffsetCommitRecord.Topic(topic=offset.topic, topic_id=offset.topic_id)
+        topic.partitions.append(
+            OffsetCommitRecord.Partition(
+                partition=offset.partition,
+                offset=offset.offset,
+                leader_epoch=offset.leader_epoch,
+                metadata=offset.metadata,
+            )
+        )
+    expires_ms = NO_TIMESTAMP
+    if command.retention_ms >= 0:
+        expires_ms = min(now_wall_ms + command.retention_ms, MAX_TIMESTAMP)
+    record = OffsetCommitRecord(
+        group_id=command.group_id,
+        commit_timestamp_ms=now_wall_ms,
+        expire_timestamp_ms=expires_ms,
+        topics=list(topics.values()),
+    )
+    return PreparedCommit(record, CommitResult(tuple(errors)))

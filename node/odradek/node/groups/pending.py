@@ -1,0 +1,178 @@
+"""Offsets that transactions have sent and not yet ended: a part of the stored half of a group shard. Pure.
+
+The shard takes part in a transaction as a partition does. It gets a marker, and knows late markers and late offsets by
+the transaction's number (`transaction/states`). Of two commits for one partition the later in the log counts, whichever
+transaction ends first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps, collect
+from odradek.node.groups.commands import CommittedOffset
+from odradek.node.groups.records import (
+    NO_TIMESTAMP,
+    OffsetCommitRecord,
+    OffsetMarkerRecord,
+    OffsetTombstone,
+    PendingOffsetsRecord,
+    Record,
+)
+
+Key = tuple[str, int]
+"""Topic and partition."""
+
+ENDED_MAX: Final = 10_000
+"""The last marker of so many producers is known. The number is part of the format: all replicas must agree."""
+_STEP_ITEMS: Final = 250
+_NO_TOPIC_ID: Final = b"\xff" * 16
+"""Not the zero id, which stands for any topic of that name."""
+
+
+class _Pending(NamedTuple):
+    producer_id: int
+    number: int
+    offset: CommittedOffset
+
+
+class PendingOffsets:
+    def __init__(self) -> None:
+        self._by_group: dict[str, dict[Key, tuple[_Pending, ...]]] = {}  # in the order of the log
+        self._by_producer: dict[int, tuple[int, dict[str, dict[Key, None]]]] = {}  # number; keys by group
+        self._ended: dict[int, int] = {}  # the number of the last marker, least recent first
+
+    def partitions(self, group_id: str) -> Collection[Key]:
+        """Those with a pending offset. Later records change the result."""
+        return self._by_group.get(group_id, ())
+
+    def topic_ids(self, group_id: str, key: Key) -> set[bytes]:
+        """The ids of the topics that the pending offsets of a partition were sent for."""
+        return {pending.offset.topic_id for pending in self._by_group.get(group_id, {}).get(key, ())}
+
+    def all_groups(self) -> list[str]:
+        return list(self._by_group)
+
+    def groups(self, producer_id: int) -> list[str]:
+        return list(self._by_producer.get(producer_id, (0, ()))[1])
+
+    def has_ended(self, producer_id: int, number: int) -> bool:
+        is_followed = producer_id in self._by_producer and number < self._by_producer[producer_id][0]
+        return is_followed or number <= self._ended.get(producer_id, -1)
+
+    def add(self, record: PendingOffsetsRecord) -> Steps[None]:
+        """Adds the offsets in steps. A reader between two of them is not misled: the producer has no answer yet."""
+        producer_id, number = record.producer_id, record.number
+        if self.has_ended(producer_id, number):
+            return
+        keys = self._by_producer.setdefault(producer_id, (number, {}))[1].setdefault(record.group_id, {})
+        of_group = self._by_group.setdefault(record.group_id, {})
+        for count, (topic, one) in enumerate(_each(record.topics), 1):
+            key, times = (topic.topic, one.partition), (record.commit_timestamp_ms, NO_TIMESTAMP)
+            offset = CommittedOffset(one.offset, one.leader_epoch, one.metadata, *times, topic.topic_id)
+            others = [pending for pending in of_group.get(key, ()) if pending.producer_id != producer_id]
+            of_group[key] = (*others, _Pending(producer_id, number, offset))
+            keys[key] = None
+            if count % _STEP_ITEMS == 0:
+                yield
+
+    def offsets(self, producer_id: int, group_id: str) -> Steps[dict[str, dict[int, CommittedOffset]]]:
+        """What a commit of this producer's transaction makes visible."""
+        found: dict[str, dict[int, CommittedOffset]] = {}
+        of_group = self._by_group.get(group_id, {})
+        for count, (topic, partition) in enumerate(self._by_producer[producer_id][1][group_id], 1):
+            for pending in of_group.get((topic, partition), ()):
+                if pending.producer_id == producer_id:
+                    found.setdefault(topic, {})[partition] = pending.offset
+            if count % _STEP_ITEMS == 0:
+                yield
+        return found
+
+    def end(self, marker: OffsetMarkerRecord) -> Steps[None]:
+        """Drop the offsets of the transaction, and after a commit the older ones that they have replaced."""
+        producer_id = marker.producer_id
+        for group_id, keys in self._by_producer.get(producer_id, (0, {}))[1].items():
+            for count, key in enumerate(keys, 1):
+                queue = self._by_group.get(group_id, {}).get(key, ())
+                for place, pending in enumerate(queue):
+                    if pending.producer_id == producer_id:
+                        older = () if marker.is_commit else queue[:place]
+                        self._set(group_id, key, older + queue[place + 1 :])
+                if count % _STEP_ITEMS == 0:
+                    yield
+        self._by_producer.pop(producer_id, None)
+        self._ended.pop(producer_id, None)
+        self._ended[producer_id] = marker.number
+        if len(self._ended) > ENDED_MAX:
+            del self._ended[next(iter(self._ended))]
+
+    def replace(self, record: OffsetCommitRecord) -> Steps[None]:
+        """A commit outside a transaction follows the pending offsets in the log."""
+        if record.group_id in self._by_group:
+            for count, (topic, one) in enumerate(_each(record.topics), 1):
+                self._set(record.group_id, (topic.topic, one.partition), ())
+                if count % _STEP_ITEMS == 0:
+                    yield
+
+    def drop_group(self, group_id: str) -> None:
+        self._by_group.pop(group_id, None)
+
+    def _set(self, group_id: str, key: Key, queue: tuple[_Pending, ...]) -> None:
+        of_group = self._by_group.get(group_id, {})
+        if queue:
+            of_group[key] = queue
+        elif of_group.pop(key, None) and not of_group:
+            del self._by_group[group_id]
+
+    def records(self) -> Iterator[Record]:
+        """What makes this state from nothing, whatever is applied later."""
+        ended = (
+            OffsetMarkerRecord(producer_id=one, number=number) for one, number in self._ended.copy().items()
+        )
+        groups = [(group_id, queues.copy()) for group_id, queues in self._by_group.items()]
+        return chain(ended, _records(groups))
+
+
+def withdrawal(tombstone: OffsetTombstone) -> Steps[OffsetCommitRecord]:
+    """The record that makes `tombstone` remove pending offsets too, if it precedes it in the same entry.
+
+    A tombstone alone leaves them, as expiry needs it. A commit replaces them. This one has no offsets and names no
+    topic's id, so that a reader between the two records finds what it will find after them.
+    """
+    record = OffsetCommitRecord(group_id=tombstone.group_id)
+    for topic in tombstone.topics:
+        partitions = yield from collect(
+            record.Partition(partition=one, offset=-1) for one in topic.partitions
+        )
+        record.topics.append(record.Topic(topic=topic.topic, topic_id=_NO_TOPIC_ID, partitions=partitions))
+        yield
+    return record
+
+
+def _each(
+    topics: Iterable[OffsetCommitRecord.Topic],
+) -> Iterator[tuple[OffsetCommitRecord.Topic, OffsetCommitRecord.Partition]]:
+    return ((topic, one) for topic in topics for one in topic.partitions)
+
+
+def _records(groups: Iterable[tuple[str, dict[Key, tuple[_Pending, ...]]]]) -> Iterator[Record]:
+    for group_id, queues in groups:
+        for (topic, index), queue in queues.items():
+            for producer_id, number, offset in queue:
+                one = OffsetCommitRecord.Partition(
+                    partition=index,
+                    offset=offset.offset,
+                    leader_epoch=offset.leader_epoch,
+                    metadata=offset.metadata,
+                )
+                yield PendingOffsetsRecord(
+                    group_id=group_id,
+                    producer_id=producer_id,
+                    number=number,
+                    commit_timestamp_ms=offset.commit_timestamp_ms,
+                    topics=[
+                        OffsetCommitRecord.Topic(topic=topic, topic_id=offset.topic_id, partitions=[one])
+                    ],
+                )

@@ -1,0 +1,314 @@
+"""The replicated half of a group shard: what the records committed so far add up to.
+
+Changed only by `apply`, on every replica in the same order, so that it is equal on all of them and always
+ready to lead from. The live groups (`classic.py`), with their parked requests and deadlines, exist only on
+the leader and are made from this when leadership is gained; nothing here is undone when it is lost.
+
+Invariants: a group is here if it has metadata or at least one offset; no group has an empty topic; nothing
+here depends on time, configuration or iteration order of sets.
+
+Source: Kafka's `__consumer_offsets` semantics (last record per key, tombstones).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import chain, islice, starmap
+from typing import Final
+
+from odradek.common.slices import Steps, release
+from odradek.node.coordinator.records import encode_pieces
+from odradek.node.groups.classic.group import ClassicGroup, GroupState, Member
+from odradek.node.groups.commands import CommittedOffset, GroupProtocol
+from odradek.node.groups.pending import PendingOffsets
+from odradek.node.groups.records import (
+    GroupMetadataRecord,
+    GroupTombstone,
+    OffsetCommitRecord,
+    OffsetMarkerRecord,
+    OffsetTombstone,
+    PendingOffsetsRecord,
+    Record,
+)
+
+TopicOffsets = dict[str, dict[int, CommittedOffset]]
+"""Committed offsets by topic, then partition."""
+
+STEP_ITEMS: Final = 250
+"""Offsets in one step of long work."""
+_UNPAUSED_OFFSETS_MAX: Final = 1_000
+"""Up to this size a record is applied in one step, because a pause costs a copy of the group's topics."""
+_FROZEN: Final = -1
+
+
+@dataclass(slots=True)
+class StoredGroup:
+    """`snapshots`: how many snapshots had begun when this object was made. A later one may still read it. It is
+    `_FROZEN` if another reader may."""
+
+    metadata: GroupMetadataRecord | None = None
+    offsets: TopicOffsets = field(default_factory=dict)
+    snapshots: int = field(default=0, compare=False)
+    shared: set[str] = field(default_factory=set, compare=False)
+    """Topics whose offsets a snapshot may still read."""
+
+    def to_change(self, topic: str) -> dict[int, CommittedOffset]:
+        """The offsets of a topic, made if missing; a copy takes their place if a snapshot may still read them."""
+        partitions = self.offsets.get(topic)
+        if partitions is None or topic in self.shared:
+            partitions = self.offsets[topic] = partitions.copy() if partitions else {}
+            self.shared.discard(topic)
+        return partitions
+
+
+class StoredGroups:
+    """The groups of one shard by id."""
+
+    def __init__(self) -> None:
+        self.groups: dict[str, StoredGroup] = {}
+        self.pending = PendingOffsets()
+        self._snapshots = 0
+
+    def apply(self, record: Record) -> Steps[None] | None:
+        """See `Machine.apply`."""
+        match record:
+            case OffsetCommitRecord() | OffsetTombstone():
+                items = 0
+                for topic in record.topics:
+                    items += len(topic.partitions) or 1
+                    if items > _UNPAUSED_OFFSETS_MAX:
+                        self.frozen_offsets(record.group_id)  # readers see none of it before the last step
+                        return self._change_offsets(record)
+                for _ in self._change_offsets(record):
+                    pass
+            case GroupMetadataRecord():
+                group = self.groups[record.group_id] = self._to_change(record.group_id)
+                group.metadata = record
+            case PendingOffsetsRecord():
+                return self.pending.add(record)
+            case OffsetMarkerRecord():
+                if not self.pending.has_ended(record.producer_id, record.number):
+                    return self._end_transaction(record)
+            case GroupTombstone():
+                self.pending.drop_group(record.group_id)
+                if (gone := self.groups.pop(record.group_id, None)) and gone.offsets:
+                    return _free(list(gone.offsets.values()))
+            case _:
+                raise AssertionError(f"no meaning for {type(record).__name__}")
+        return None
+
+    def offsets_of(self, group_id: str) -> TopicOffsets:
+        """Not to be changed by the caller; empty for an unknown group."""
+        group = self.groups.get(group_id)
+        return group.offsets if group is not None else {}
+
+    def frozen_offsets(self, group_id: str) -> TopicOffsets:
+        """`offsets_of` for a reader that pauses: later records do not change the result."""
+        if (group := self.groups.get(group_id)) is not None:
+            group.snapshots = _FROZEN
+        return self.offsets_of(group_id)
+
+    def snapshot(self) -> Iterator[bytes]:
+        """See `Machine.snapshot`."""
+        self._snapshots += 1
+        groups = chain.from_iterable(starmap(_records, self.groups.copy().items()))
+        return encode_pieces(
+            chain(groups, self.pending.records())
+        )  # a later commit would replace a pending one
+
+    def discard(self) -> Steps[None]:
+        while self.groups:
+            yield from _free(list(self.groups.popitem()[1].offsets.values()))
+            yield
+
+    def _to_change(self, group_id: str) -> StoredGroup:
+        """The group, a new one, or a copy if it may still be read. The caller puts it into `groups`."""
+        group = self.groups.get(group_id)
+        if group is None:
+            return StoredGroup(snapshots=self._snapshots)
+        if group.snapshots != self._snapshots:
+            # Why no topic is copied yet: a group may have millions of offsets, too many for one turn of the loop.
+            return StoredGroup(group.metadata, group.offsets.copy(), self._snapshots, set(group.offsets))
+        return group
+
+    def _change_offsets(self, record: OffsetCommitRecord | OffsetTombstone) -> Steps[None]:
+        group = self._to_change(record.group_id)
+        yield from (
+            _commit(group, record) if isinstance(record, OffsetCommitRecord) else _delete(group, record)
+        )
+        if group.metadata is None and not group.offsets:
+            self.groups.pop(record.group_id, None)
+        else:
+            self.groups[record.group_id] = group
+        if isinstance(record, OffsetCommitRecord):
+            yield from self.pending.replace(record)
+        yield  # the old offsets and the record are freed in different steps
+
+    def _end_transaction(self, marker: OffsetMarkerRecord) -> Steps[None]:
+        """All offsets of a group appear in one step, and are pending until after it."""
+        for group_id in self.pending.groups(marker.producer_id) if marker.is_commit else ():
+            if offsets := (yield from self.pending.offsets(marker.producer_id, group_id)):
+                group = self.groups[group_id] = self._to_change(group_id)
+                for topic, partitions in offsets.items():
+                    group.to_change(topic).update(partitions)
+        yield from self.pending.end(marker)
+
+
+def _free(topics: list[dict[int, CommittedOffset]]) -> Steps[None]:
+    """A reader may still use the dictionaries. So lists take over their values, and are freed one by one."""
+    while topics:
+        values, parts = iter(topics.pop().values()), []
+        while part := list(islice(values, STEP_ITEMS)):
+            parts.append(part)
+            yield
+        yield from release(parts)
+
+
+def _commit(group: StoredGroup, record: OffsetCommitRecord) -> Steps[None]:
+    committed_ms, expires_ms = record.commit_timestamp_ms, record.expire_timestamp_ms
+    for topic in record.topics:
+        of_topic = group.to_change(topic.topic)
+        for start in range(0, len(topic.partitions), STEP_ITEMS):
+            for p in topic.partitions[start : start + STEP_ITEMS]:
+                values = p.offset, p.leader_epoch, p.metadata, committed_ms, expires_ms, topic.topic_id
+                # Twice as fast as the constructor.
+                of_topic[p.partition] = tuple.__new__(CommittedOffset, values)
+            yield
+
+
+def _delete(group: StoredGroup, record: OffsetTombstone) -> Steps[None]:
+    for topic in record.topics:
+        of_topic = group.to_change(topic.topic) if topic.partitions else {}
+        for start in range(0, len(topic.partitions), STEP_ITEMS):
+            for partition in topic.partitions[start : start + STEP_ITEMS]:
+                of_topic.pop(partition, None)
+            yield
+        if not of_topic:
+            group.offsets.pop(topic.topic, None)
+        yield
+
+
+def _records(group_id: str, group: StoredGroup) -> Iterator[Record]:
+    """What makes the group from nothing, in records that are short enough for one step."""
+    if group.metadata is not None:
+        yield group.metadata
+    for some in _sliced(group.offsets):
+        yield from offset_records(group_id, some)
+
+
+def _sliced(offsets: TopicOffsets) -> Iterator[TopicOffsets]:
+    some: TopicOffsets = {}
+    count = 0
+    for topic, partitions in offsets.items():
+        if count + len(partitions) > STEP_ITEMS:
+            yield some
+            some, count = {}, 0
+        if len(partitions) <= STEP_ITEMS:
+            some[topic] = partitions
+            count += len(partitions)
+            continue
+        items = iter(partitions.items())
+        while part := dict(islice(items, STEP_ITEMS)):
+            yield {topic: part}
+    yield some
+
+
+def offset_records(group_id: str, offsets: TopicOffsets) -> Iterator[OffsetCommitRecord]:
+    """The offsets as records: one per distinct pair of timestamps and topic id, which a record holds only
+    once.
+    """
+    records: dict[tuple[int, int], dict[tuple[str, bytes], OffsetCommitRecord.Topic]] = {}
+    for topic, partitions in offsets.items():
+        for partition, committed in partitions.items():
+            times = (committed.commit_timestamp_ms, committed.expire_timestamp_ms)
+            topics, key = records.setdefault(times, {}), (topic, committed.topic_id)
+            if (entry := topics.get(key)) is None:
+                entry = topics[key] = OffsetCommitRecord.Topic(topic=topic, topic_id=committed.topic_id)
+            entry.partitions.append(
+                OffsetCommitRecord.Partition(
+                    partition=partition,
+                    offset=committed.offset,
+                    leader_epoch=committed.leader_epoch,
+                    metadata=committed.metadata,
+                )
+            )
+    for (committed_ms, expires_ms), topics in records.items():
+        yield OffsetCommitRecord(
+            group_id=group_id,
+            commit_timestamp_ms=committed_ms,
+            expire_timestamp_ms=expires_ms,
+            topics=list(topics.values()),
+        )
+
+
+def offset_tombstone(group_id: str, partitions: Iterable[tuple[str, int]]) -> OffsetTombstone:
+    topics: dict[str, OffsetTombstone.Topic] = {}
+    for topic, partition in partitions:
+        topics.setdefault(topic, OffsetTombstone.Topic(topic=topic)).partitions.append(partition)
+    return OffsetTombstone(group_id=group_id, topics=list(topics.values()))
+
+
+def group_record(group: ClassicGroup, assignments: dict[str, bytes] | None = None) -> GroupMetadataRecord:
+    """The group as it is now, or as it will be with `assignments` (by member id; missing ones are empty)."""
+    return GroupMetadataRecord(
+        group_id=group.group_id,
+        protocol_type=group.protocol_type,
+        generation=group.generation,
+        protocol_name=group.protocol_name,
+        leader_id=group.leader_id,
+        state_timestamp_ms=group.state_timestamp_ms,
+        members=[
+            GroupMetadataRecord.Member(
+                member_id=member.member_id,
+                instance_id=member.instance_id,
+                client_id=member.client_id,
+                client_host=member.client_host,
+                rebalance_timeout_ms=member.rebalance_timeout_ms,
+                session_timeout_ms=member.session_timeout_ms,
+                protocols=[
+                    GroupMetadataRecord.Protocol(name=protocol.name, metadata=protocol.metadata)
+                    for protocol in member.protocols
+                ],
+                assignment=member.assignment
+                if assignments is None
+                else assignments.get(member.member_id, b""),
+            )
+            for member in group.members.values()
+        ],
+    )
+
+
+def live_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[ClassicGroup]:
+    """The group as its last record left it: Stable with its members, or Empty. Its sessions are the caller's
+    to start.
+    """
+    group = ClassicGroup(group_id, now_wall_ms)
+    record = stored.metadata
+    if record is None:
+        return group
+    for m in record.members:
+        group.add(
+            Member(
+                m.member_id,
+                m.instance_id,
+                m.client_id,
+                m.client_host,
+                m.rebalance_timeout_ms,
+                m.session_timeout_ms,
+                tuple(GroupProtocol(p.name, p.metadata) for p in m.protocols),
+                m.assignment,
+            ),
+            record.protocol_type or "",
+        )
+        yield
+    group.protocol_type = record.protocol_type
+    group.protocol_name = record.protocol_name
+    group.generation = record.generation
+    group.leader_id = record.leader_id
+    group.state = GroupState.STABLE if group.members else GroupState.EMPTY
+    group.previous_state = group.state
+    if record.state_timestamp_ms >= 0:
+        group.state_timestamp_ms = record.state_timestamp_ms
+    group.refresh_subscriptions()
+    return group

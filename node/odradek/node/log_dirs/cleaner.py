@@ -1,0 +1,178 @@
+"""When compacted logs are compacted, and how fast. One log at a time, the dirtiest first.
+
+The work runs on the event loop, in far shorter slices than other long work (`proto.slices`), because it may go on for
+minutes and every Produce would wait for a slice. The busier the loop is, the longer they are, so it is never starved.
+
+Each replica compacts its own log. It removes tombstones and markers only while all replicas are in the ISR, because
+one that is behind would have to copy the whole log again (`storage/log/purge_point`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from time import perf_counter
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.config import NodeConfig
+from odradek.node.log_dirs.maintenance import run_in_worker
+from odradek.node.partition.replicas import Partition, Replicas
+from odradek.node.runtime.deadline_timer import Alarm
+from odradek.storage.compaction.compaction import Compaction
+from odradek.storage.compaction.plan import Plan, plan_compaction
+from odradek.storage.disk.port import DiskError
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.manager.log_dirs import LogDirs
+
+_SLICE_S: Final = 0.00005
+_SHARE_OF_TURN: Final = 0.25
+"""A slice may also last this share of the time that others have taken since the last one."""
+_FREE_TURNS: Final = 4
+_IDLE_TURN_S: Final = 0.000025
+_BACKOFF_MS_MIN: Final = 10
+_BACKOFF_MS_MAX: Final = 86_400_000
+_RETRY_MS: Final = 10_000
+_PAUSE_S_MAX: Final = 1.0
+
+
+class Cleaner:
+    """`may_write_format` is asked when a log is due. `clock` gives wall-clock ms."""
+
+    def __init__(
+        self,
+        logs: LogDirs,
+        replicas: Replicas,
+        config: Callable[[], NodeConfig],
+        may_write_format: Callable[[], bool],
+        clock: Callable[[], int],
+        new_alarm: Callable[[Callable[[int], int | None]], Alarm],
+    ) -> None:
+        self._logs = logs
+        self._replicas = replicas
+        self._config = config
+        self._may_write_format = may_write_format
+        self._clock = clock
+        self._alarm = new_alarm(self._on_due)
+        self._task: asyncio.Task[None] | None = None
+        self._is_running = False
+        self.compactions = self.failures = self.read_bytes = self.written_bytes = 0
+        self.max_dirty_ratio = 0.0
+        logs.schedule.on_compacted = self.announce
+
+    def start(self) -> None:
+        self._is_running = self._config().log_cleaner_enable
+        self.announce()
+
+    def stop(self) -> None:
+        self._is_running = False
+        if self._task is not None:
+            self._task.cancel()
+
+    def announce(self) -> None:
+        """There is another compacted log, or the settings have changed."""
+        if self._is_running and self._task is None and self._logs.schedule.compacted:
+            backoff_ms = min(max(self._config().log_cleaner_backoff_ms, _BACKOFF_MS_MIN), _BACKOFF_MS_MAX)
+            self._alarm.announce(self._alarm.monotonic_ms() + backoff_ms)
+
+    def _on_due(self, now_ms: int) -> None:
+        if self._is_running and self._task is None:
+            self._task = asyncio.get_running_loop().create_task(self._run())
+            self._task.add_done_callback(self._on_done)
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._task = None
+        if not task.cancelled():
+            self.announce()
+            task.result()
+
+    async def _run(self) -> None:
+        due = await slices.run(self._find_due())
+        if due and self._may_write_format():
+            for log in due:
+                await self._compact(log)
+
+    def _find_due(self) -> Steps[list[PartitionLog]]:
+        compacted, due, highest = self._logs.schedule.compacted, {}, 0.0
+        for log in list(compacted):
+            if log.is_offline or not log.config.is_compacted:
+                compacted.pop(log, None)
+            elif compacted.get(log, 0) <= self._alarm.monotonic_ms():
+                plan = yield from self._plan(log)
+                highest = max(highest, plan.dirty_ratio)
+                if plan.is_due:
+                    due[log] = plan.dirty_ratio
+            yield
+        self.max_dirty_ratio = highest
+        return sorted(due, key=due.__getitem__, reverse=True)
+
+    def _plan(self, log: PartitionLog) -> Steps[Plan]:
+        if not self._is_wanted(log) or not log.home.responds:
+            return Plan()
+        partition = self._replicas.find_own(log.topic, log.partition)  # it knows the high watermark
+        if not isinstance(partition, Partition) or partition.log is not log or partition.place is None:
+            return Plan()
+        # Without a lease, the ISR that this node knows may be old.
+        may_forget = self._replicas.is_lease_held and set(partition.place.isr) >= set(
+            partition.place.replicas
+        )
+        try:
+            return (yield from plan_compaction(log, self._clock(), may_forget=may_forget))
+        except DiskError as error:
+            log.home.on_error(error)
+            return Plan()
+
+    def _is_wanted(self, log: PartitionLog) -> bool:
+        """A move to another directory would begin anew after each swap."""
+        is_moving = self._logs.future(log.topic, log.partition) is not None
+        return log.config.is_compacted and not log.is_offline and not is_moving
+
+    def _prepare(self, log: PartitionLog) -> Steps[Compaction | None]:
+        plan = yield from self._plan(log)
+        buffer_bytes = self._config().log_cleaner_dedupe_buffer_size
+        return Compaction(log, plan, self._clock(), buffer_bytes) if plan.is_due else None
+
+    async def _compact(self, log: PartitionLog) -> None:
+        work = await slices.run(self._prepare(log))
+        if work is None:
+            return
+        loop = asyncio.get_running_loop()
+        clock = getattr(loop, "slice_clock", perf_counter)
+        until, allowed_at = clock() + _SLICE_S, loop.time()
+        for chore in work.chores():
+            if chore is not None:
+                await run_in_worker(log.home, chore)
+                until = clock() + _SLICE_S
+            elif (paused := clock()) >= until:
+                allowed_at = max(allowed_at, loop.time() - _PAUSE_S_MAX) + self._count(work)
+                if allowed_at > loop.time():
+                    await asyncio.sleep(min(allowed_at - loop.time(), _PAUSE_S_MAX))
+                    paused = clock()
+                resumed = await _let_others_finish(clock)
+                until = resumed + min(max(_SLICE_S, (resumed - paused) * _SHARE_OF_TURN), slices.SLICE_S)
+                work.now_ms, work.is_cancelled = self._clock(), not self._is_wanted(log)
+        self._count(work)
+        self.compactions += 1
+        if work.has_failed:
+            self.failures += 1
+            self._logs.schedule.compacted[log] = self._alarm.monotonic_ms() + _RETRY_MS
+
+    def _count(self, work: Compaction) -> float:
+        """Take the bytes that it has read and written since the last call. Returns the seconds that they may take."""
+        moved = work.read_bytes + work.written_bytes
+        self.read_bytes += work.read_bytes
+        self.written_bytes += work.written_bytes
+        work.read_bytes = work.written_bytes = 0
+        return moved and moved / max(self._config().log_cleaner_io_max_bytes_per_second, 1.0)
+
+
+async def _let_others_finish(clock: Callable[[], float]) -> float:
+    """Pause until the loop is idle, or for a few turns, because a request needs several. Returns the time."""
+    now = clock()
+    for _ in range(_FREE_TURNS):
+        await asyncio.sleep(0)
+        began, now = now, clock()
+        if now - began < _IDLE_TURN_S:
+            break
+    return now

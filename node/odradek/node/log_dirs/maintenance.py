@@ -1,0 +1,93 @@
+"""When the logs are looked after: the timer that `storage.log_schedule` asks for and does not own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.runtime.deadline_timer import FAILED_MS, Alarm
+from odradek.storage.disk.maintenance_steps import Blocking, Chores
+from odradek.storage.disk.port import DiskSyncError
+from odradek.storage.log.log_dir import LogDir
+from odradek.storage.manager.log_schedule import LogSchedule
+
+_HANG_CHECK_S: Final = 1.0
+
+
+class Maintenance:
+    """Runs what is due. The logs speak wall-clock time (their files carry it), timers are monotonic."""
+
+    def __init__(
+        self,
+        logs: LogSchedule,
+        clock: Callable[[], int],
+        new_alarm: Callable[[Callable[[int], int | None]], Alarm],
+    ) -> None:
+        self._logs = logs
+        self._clock = clock
+        self._alarm = new_alarm(self._on_due)
+        self._task: asyncio.Task[None] | None = None
+        self._is_stopped = False
+
+    def announce(self, due_ms: int) -> None:
+        """A log wants to be looked after at `due_ms` (wall clock)."""
+        self._alarm.announce(self._monotonic(due_ms))
+
+    def start(self) -> None:
+        self._alarm.announce(self._monotonic(self._logs.next_deadline_ms()))
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self._alarm.cancel()
+        if self._task is not None:
+            self._task.cancel()
+
+    def _monotonic(self, due_ms: int) -> int:
+        return self._alarm.monotonic_ms() + max(0, due_ms - self._clock())
+
+    def _on_due(self, now_ms: int) -> None:
+        if self._task is None and not self._is_stopped:
+            self._task = asyncio.get_running_loop().create_task(self._run())
+            self._task.add_done_callback(partial(self._on_done, now_ms))
+
+    def _on_done(self, began_ms: int, task: asyncio.Task[None]) -> None:
+        self._task = None
+        if not task.cancelled() and not self._is_stopped:
+            # A deadline in the past must not become a busy loop.
+            earliest_ms = began_ms + (FAILED_MS if task.exception() else 1)
+            self._alarm.announce(max(self._monotonic(self._logs.next_deadline_ms()), earliest_ms))
+            task.result()
+
+    async def _run(self) -> None:
+        chores = self._logs.chores(self._clock())
+        while (blocking := await slices.run(self._until_blocking(chores))) is not None:
+            await run_in_worker(
+                next(home for home in self._logs.dirs if home.path == blocking.directory), blocking
+            )
+
+    @staticmethod
+    def _until_blocking(chores: Chores) -> Steps[Blocking | None]:
+        for chore in chores:
+            if chore is not None:
+                return chore
+            yield
+        return None
+
+
+async def run_in_worker(home: LogDir, blocking: Blocking) -> None:
+    """Return early if the disk hangs. The caller then goes on with the other directories."""
+    ended = asyncio.get_running_loop().create_future()
+
+    def on_done(error: Exception | None) -> None:
+        blocking.error = error
+        ended.set_result(None)
+        if isinstance(error, DiskSyncError):  # also if the caller has gone on
+            home.fail(error)
+
+    home.worker.run(blocking.job, on_done)
+    while not ended.done() and home.responds:
+        await asyncio.wait([ended], timeout=_HANG_CHECK_S)

@@ -1,0 +1,186 @@
+"""Logs that this node had and does not find: their disk is not mounted, or `log.dirs` leaves their directory out.
+
+Decides whether the node may start without them. An empty mount point looks like a new disk, so the node keeps notes
+beside its metadata of the logs that it has in other directories. A log that was never written has no note, and nothing
+of it is lost. Without notes (data of a release that kept none, or a new disk for the metadata) the directories count
+that the metadata has for the replicas.
+
+Partitions with other replicas are filled by those. The only replica of a partition would go on, empty, and its records
+would disappear from view: the node refuses to start, unless the operator has given the directory up by its id. An
+option without the id would stay in a script, and hide the data of the next disk that is not mounted.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import lru_cache, partial
+from typing import Final, NamedTuple
+
+from odradek.node.log_dirs.identity import METADATA_FOLDER, Identity, format_uuid, parse_uuid
+from odradek.node.metadata.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
+from odradek.proto.kafka.config_types import ConfigError
+from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.port import Disk, DiskFullError, MissingFileError, Syncable, replace_file
+from odradek.storage.manager.log_dirs import LogDirs
+
+FILE_NAME: Final = "logs-elsewhere"
+_NAMED_MAX: Final = 5
+
+log = logging.getLogger(__name__)
+
+
+class KnownLog(NamedTuple):
+    """A log of this node, in the directory with that id."""
+
+    name: str
+    topic_id: bytes
+    directory_id: bytes
+    is_only: bool = False
+    """No other node has a replica; the notes do not say it."""
+
+
+def look_for_missing_logs(
+    disk: Disk,
+    identity: Identity,
+    log_dirs: LogDirs,
+    topics: Collection[TopicImage],
+    node_id: int,
+    given_up: Collection[str],
+) -> None:
+    """Compare what the cluster has on this node with what is here, and have new logs noted from now on.
+
+    `given_up`: ids of directories. Raises ConfigError where records would disappear from view, DiskError."""
+    ids = identity.directory_ids
+    notes = LogNotes(disk, f"{identity.metadata_dir}/{METADATA_FOLDER}")
+    noted = notes.read()
+    # A node that loses the directory of the metadata loses the notes too, so its logs get none.
+    own = ids.get(identity.metadata_dir)
+    is_all_here = noted == {} and all(
+        ids.get(home.path, UNASSIGNED_DIRECTORY) == own or not home.names for home in log_dirs.dirs
+    )
+    found, missing = compare(() if is_all_here else topics, node_id, ids, log_dirs.where, noted)
+    if identity.failed:
+        found += missing  # they may be in the directory that cannot be read, and are offline
+    elif missing:
+        refuse_to_hide(missing, given_up, {home.path: not home.names for home in log_dirs.dirs})
+        log.warning(
+            "the logs of %d partitions, such as %s, are missing from log.dirs. Other replicas fill them again; without"
+            " one, the partition is empty",
+            len(missing),
+            missing[0].name,
+        )
+    elsewhere = [one for one in found if one.directory_id != own]
+    try:
+        notes.write(elsewhere)
+    except DiskFullError as error:
+        log.warning("the list of the logs in other directories could not be written: %s", error)
+        if noted is None:
+            return
+    for home in log_dirs.dirs:
+        if ids.get(home.path, own) != own:
+            home.note = partial(notes.add, ids[home.path])
+
+
+class LogNotes:
+    """A file with a line for each log. A later line for a name replaces an earlier one."""
+
+    def __init__(self, disk: Disk, folder: str) -> None:
+        self._disk = disk
+        self._path = f"{folder}/{FILE_NAME}"
+        self._text: str | None = None
+
+    def read(self) -> dict[str, KnownLog] | None:
+        """By name; None without a file. A line that a power cut left incomplete does not count. Raises DiskError."""
+        try:
+            text = self._text = self._disk.read(self._path).decode("ascii", "replace")
+        except MissingFileError:
+            return None
+        return {one.name: one for line in text.splitlines(keepends=True) if (one := _parse(line)) is not None}
+
+    def write(self, logs: Iterable[KnownLog]) -> None:
+        """Replace what was read, durably. Raises DiskError."""
+        text = "".join(map(_format, logs))
+        if text != self._text:
+            replace_file(self._disk, self._path, text.encode("ascii"))
+
+    def add(self, directory_id: bytes, name: str, topic_id: bytes) -> Sequence[Syncable]:
+        """Note one more log, in a file that is there; what has to be synced for it. Raises DiskError."""
+        file = self._disk.open(self._path)
+        try:
+            file.append([_format(KnownLog(name, topic_id, directory_id)).encode("ascii")])
+        finally:
+            file.close()
+        return [NameSync(self._disk, self._path)]
+
+
+# Neighbouring lines have the same ids.
+_format_id, _parse_id = lru_cache(format_uuid), lru_cache(parse_uuid)
+
+
+def _format(one: KnownLog) -> str:
+    return f"{_format_id(one.directory_id)} {_format_id(one.topic_id)} {one.name}\n"
+
+
+def _parse(line: str) -> KnownLog | None:
+    directory_id, _, rest = line.partition(" ")
+    topic_id, _, name = rest.partition(" ")
+    try:
+        return (
+            KnownLog(name[:-1], _parse_id(topic_id), _parse_id(directory_id)) if name[-1:] == "\n" else None
+        )
+    except ValueError:
+        return None
+
+
+def compare(
+    topics: Iterable[TopicImage],
+    node_id: int,
+    ids: Mapping[str, bytes],
+    where: Callable[[str, int], tuple[str, bool] | None],
+    noted: Mapping[str, KnownLog] | None,
+) -> tuple[list[KnownLog], list[KnownLog]]:
+    """The logs of this node that are on disk, and those that are missing. `ids`: of its directories, by path."""
+    found: list[KnownLog] = []
+    missing: list[KnownLog] = []
+    present = {UNASSIGNED_DIRECTORY, LOST_DIRECTORY, *ids.values()}
+    for topic in topics:
+        for index, place in enumerate(topic.partitions):
+            if node_id not in place.replicas:
+                continue
+            name = f"{topic.name}-{index}"
+            at = where(topic.name, index)
+            if at is not None and at[1]:
+                found.append(KnownLog(name, topic.topic_id, ids.get(at[0], UNASSIGNED_DIRECTORY)))
+                continue
+            directory_id = assigned_directory(place, node_id)
+            if noted is not None:
+                note = noted.get(name)
+                directory_id = (
+                    note.directory_id if note and note.topic_id == topic.topic_id else UNASSIGNED_DIRECTORY
+                )
+            if directory_id not in present:
+                missing.append(KnownLog(name, topic.topic_id, directory_id, len(place.replicas) == 1))
+    return found, missing
+
+
+def refuse_to_hide(
+    missing: Iterable[KnownLog], given_up: Collection[str], log_dirs: Mapping[str, bool]
+) -> None:
+    """Raises ConfigError for logs that no other node has, unless their directories are `given_up`, by id.
+
+    `log_dirs`: whether each is empty."""
+    only = [one for one in missing if one.is_only and format_uuid(one.directory_id) not in given_up]
+    if not only:
+        return
+    names = sorted(one.name for one in only)
+    ids = sorted({format_uuid(one.directory_id) for one in only})
+    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
+    empty = " and ".join(path for path, is_empty in log_dirs.items() if is_empty)
+    options = " ".join(f"--lost-directory {one}" for one in ids)
+    raise ConfigError(
+        f"this node has the only replica of {', '.join(names[:_NAMED_MAX])}{more}, in a log directory (directory.id"
+        f" {', '.join(ids)}) that is not in log.dirs ({', '.join(log_dirs)}). Mount its disk"
+        f"{f' ({empty} is empty)' if empty else ''}, or add the directory to log.dirs. If it is lost for good,"
+        f" `odradek start {options}` starts these partitions anew, without records"
+    )

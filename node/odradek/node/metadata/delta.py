@@ -1,0 +1,362 @@
+"""What a batch of records changes in an image: built by replaying records, then turned into the next image.
+
+Decides what each record means. Does not decide whether a change is wise: records in the log have been
+agreed on, so one that does not fit the image is a broken invariant and stops the node.
+
+The delta is also what listeners get, beside the new image: created and changed topics, deleted topics,
+changed configs and brokers. Its size is that of the change, never that of the cluster. Equal partitions
+become one object.
+
+Source: KIP-500 and Kafka's MetadataDelta, for the idea.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import chain
+from typing import Any, Final
+
+from odradek.common.slices import Steps
+from odradek.node.config.definitions import is_password
+from odradek.node.metadata.acl_table import AclEdits
+from odradek.node.metadata.image import (
+    PARTITIONS_PER_STEP,
+    BrokerImage,
+    ConfigResource,
+    Configs,
+    Layout,
+    MetadataImage,
+    PartitionImage,
+    ResourceType,
+    TopicImage,
+    collision_key,
+    may_collide,
+)
+from odradek.node.metadata.partition_changes import apply_change, decode_indexes, decoded
+from odradek.node.metadata.records import (
+    BrokerChangeRecord,
+    ClusterRecord,
+    ConfigRecord,
+    FeatureLevelRecord,
+    PartitionChangesRecord,
+    PartitionRun,
+    PartitionsRecord,
+    ProducerIdsRecord,
+    Record,
+    RegisterBrokerRecord,
+    RemoveTopicRecord,
+    SnapshotRecord,
+    TopicRecord,
+    UnregisterBrokerRecord,
+)
+from odradek.node.metadata.tables import TABLES, AclsRecord, Row
+from odradek.proto.kafka.config_types import Secret
+
+INTERNED_PARTITIONS_MAX: Final = 4096
+_TOPICS_PER_STEP: Final = 128
+
+Interned = dict[PartitionImage, PartitionImage]
+
+
+@dataclass(slots=True)
+class _Move:
+    """`count` equal partitions change in the same way."""
+
+    before: PartitionImage
+    after: PartitionImage
+    count: int = 0
+
+
+class MetadataDelta:
+    """Changes from `before` on. `changed_topics` holds topics as they are now, those of `created_ids` too;
+    `deleted_topics` as they last were. In `changed_configs` and `changed_brokers` None means gone.
+    """
+
+    def __init__(self, before: MetadataImage, interned: Interned | None = None) -> None:
+        self.before = before
+        self.changed_topics: dict[bytes, TopicImage] = {}
+        self.created_ids: set[bytes] = set()
+        self.deleted_topics: dict[bytes, TopicImage] = {}
+        self.changed_configs: dict[ConfigResource, Configs | None] = {}
+        self.changed_brokers: dict[int, BrokerImage | None] = {}
+        self.changed_features: dict[str, int] = {}
+        self._changed_rows: dict[str, dict[Any, Row | None]] = {}
+        """By table. Listeners compare the tables of two images instead."""
+        self._acls = AclEdits(before.acls)
+        self.cluster_id = before.cluster_id
+        self.next_producer_id = before.next_producer_id
+        self.snapshot_index = -1
+        """The last entry in the snapshot, if the records are those of one."""
+        self._interned: Interned = {} if interned is None else interned
+        self._layouts = defaultdict(int, before.layouts)
+        self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
+        """By the id of a run, which is unique as long as the run is kept here."""
+
+    @cached_property
+    def deleted_ids(self) -> dict[str, bytes]:
+        """By name, for a delta that is complete. All coordinator shards share it."""
+        return {topic.name: topic_id for topic_id, topic in self.deleted_topics.items()}
+
+    def replay(self, record: Record, index: int) -> Steps[None]:
+        """Takes over a record of the entry `index`."""
+        yield from _REPLAY[type(record)](self, record, index) or ()
+
+    def build(self, index: int) -> Steps[MetadataImage]:
+        """The image after the changes; `index` is the last entry in it."""
+        before = self.before
+        by_id: dict[bytes, TopicImage | None] = {**dict.fromkeys(self.deleted_topics), **self.changed_topics}
+        by_name, collisions = yield from self._build_names()
+        tables = {table: getattr(before, table) for table in TABLES.values()}
+        for table, rows in self._changed_rows.items():
+            tables[table] = yield from tables[table].updated_in_steps(rows)
+        return MetadataImage(
+            applied_index=index,
+            cluster_id=self.cluster_id,
+            brokers=_merged(before.brokers, self.changed_brokers),
+            topics_by_name=(yield from before.topics_by_name.updated_in_steps(by_name)),
+            topics_by_id=(yield from before.topics_by_id.updated_in_steps(by_id)),
+            configs=(yield from before.configs.updated_in_steps(self.changed_configs)),
+            collisions=(yield from before.collisions.updated_in_steps(collisions)),
+            next_producer_id=self.next_producer_id,
+            features=_merged(before.features, {n: v or None for n, v in self.changed_features.items()}),
+            partition_count=sum(self._layouts.values()),
+            layouts={layout: count for layout, count in self._layouts.items() if count},
+            acls=(yield from self._acls.build()),
+            has_had_scram_users=before.has_had_scram_users or "scram" in self._changed_rows,
+            **tables,
+        )
+
+    def _build_names(self) -> Steps[tuple[dict[str, TopicImage | None], dict[str, tuple[str, ...] | None]]]:
+        """The changes of `topics_by_name` and of `collisions`."""
+        by_name: dict[str, TopicImage | None] = {}
+        collisions: dict[str, tuple[str, ...] | None] = {}
+        for count, topic in enumerate(chain(self.deleted_topics.values(), self.changed_topics.values())):
+            if count % _TOPICS_PER_STEP == 0:
+                yield
+            name, is_deleted = topic.name, count < len(self.deleted_topics)
+            by_name[name] = None if is_deleted else topic
+            if may_collide(name):
+                key = collision_key(name)
+                names = (collisions[key] if key in collisions else self.before.collisions.get(key)) or ()
+                if is_deleted:
+                    collisions[key] = tuple(other for other in names if other != name) or None
+                elif name not in names:
+                    collisions[key] = (*names, name)
+        return by_name, collisions
+
+    def _find_topic(self, topic_id: bytes) -> TopicImage:
+        topic = self.changed_topics.get(topic_id)
+        if topic is None and topic_id not in self.deleted_topics:
+            topic = self.before.topics_by_id.get(topic_id)
+        assert topic is not None, f"a metadata record names topic {topic_id.hex()}, which does not exist"
+        return topic
+
+    def _partitions(self, runs: Sequence[PartitionRun]) -> Steps[tuple[PartitionImage, ...]]:
+        partitions: list[PartitionImage] = []
+        for count, run in enumerate(runs, 1):
+            known = self._of_runs.get(id(run))
+            if known is None:
+                partition = self._shared(run.image())
+                known = run, partition, partition.layout
+                if len(self._of_runs) < INTERNED_PARTITIONS_MAX:
+                    self._of_runs[id(run)] = known
+                yield
+            elif count % PARTITIONS_PER_STEP == 0:
+                yield
+            partitions += [known[1]] * run.count
+            self._layouts[known[2]] += run.count
+        return tuple(partitions)
+
+    def _shared(self, image: PartitionImage) -> PartitionImage:
+        shared = self._interned.get(image)
+        if shared is None:
+            if len(self._interned) >= INTERNED_PARTITIONS_MAX:
+                self._interned.clear()
+            shared = self._interned[image] = image
+        return shared
+
+    def _replay_snapshot(self, record: SnapshotRecord, index: int) -> None:
+        self.snapshot_index = record.applied_index
+
+    def _replay_cluster(self, record: ClusterRecord, index: int) -> None:
+        self.cluster_id = record.cluster_id
+
+    def _replay_feature(self, record: FeatureLevelRecord, index: int) -> None:
+        self.changed_features[record.name] = record.feature_level
+
+    def _replay_register_broker(self, record: RegisterBrokerRecord, index: int) -> None:
+        self.changed_brokers[record.broker_id] = record.image(index)
+
+    def _replay_unregister_broker(self, record: UnregisterBrokerRecord, index: int) -> None:
+        self.changed_brokers[record.broker_id] = None
+
+    def _replay_broker_change(self, record: BrokerChangeRecord, index: int) -> None:
+        broker = self.changed_brokers.get(record.broker_id, self.before.brokers.get(record.broker_id))
+        assert broker is not None and broker.epoch == record.broker_epoch, (
+            f"a change of broker {record.broker_id}, epoch {record.broker_epoch}, where {broker} is registered"
+        )
+        if record.fenced >= 0:
+            broker = replace(broker, fenced=bool(record.fenced))
+        if record.in_controlled_shutdown >= 0:
+            broker = replace(broker, in_controlled_shutdown=bool(record.in_controlled_shutdown))
+        if record.directories is not None:
+            broker = replace(broker, directories=tuple(record.directories))
+        if record.lease_ms >= 0:
+            broker = replace(broker, lease_ms=record.lease_ms)
+        if record.unwritable is not None:
+            broker = replace(broker, unwritable=tuple(record.unwritable))
+        self.changed_brokers[record.broker_id] = broker
+
+    def _replay_topic(self, record: TopicRecord, index: int) -> Steps[None]:
+        self.created_ids.add(record.topic_id)
+        self.changed_topics[record.topic_id] = TopicImage(
+            record.name, record.topic_id, (yield from self._partitions(record.partitions))
+        )
+
+    def _replay_partitions(self, record: PartitionsRecord, index: int) -> Steps[None]:
+        topic = self._find_topic(record.topic_id)
+        assert record.first_partition == len(topic.partitions), (
+            f"partitions from {record.first_partition} on, where {topic.name} has {len(topic.partitions)}"
+        )
+        self.changed_topics[record.topic_id] = TopicImage(
+            topic.name, topic.topic_id, topic.partitions + (yield from self._partitions(record.partitions))
+        )
+
+    def _replay_partition_changes(self, record: PartitionChangesRecord, index: int) -> Steps[None]:
+        """Visits what changes, and copies the partitions of each changed topic once."""
+        changed: dict[bytes, tuple[TopicImage, list[PartitionImage]]] = {}
+        count = 0
+        for coded in record.changes:
+            change = decoded(coded)
+            made: dict[int, _Move] = {}  # by the id of what was there before
+            for part in coded.topics:
+                if part.topic_id not in changed:
+                    topic = self._find_topic(part.topic_id)
+                    changed[part.topic_id] = topic, list(topic.partitions)
+                    yield
+                topic, partitions = changed[part.topic_id]
+                for number in decode_indexes(part.partitions):
+                    before = topic.partitions[number]
+                    move = made.get(id(before))
+                    if move is None:
+                        move = made[id(before)] = _Move(before, self._shared(apply_change(before, change)))
+                        yield
+                    partitions[number] = move.after
+                    move.count += 1
+                    count += 1
+                    if count % PARTITIONS_PER_STEP == 0:
+                        yield
+            for move in made.values():
+                self._layouts[move.before.layout] -= move.count
+                self._layouts[move.after.layout] += move.count
+                yield
+        for topic_id in list(changed):
+            topic, partitions = changed.pop(topic_id)
+            self.changed_topics[topic_id] = TopicImage(topic.name, topic_id, tuple(partitions))
+            yield
+
+    def _replay_remove_topic(self, record: RemoveTopicRecord, index: int) -> Steps[None]:
+        topic = self._find_topic(record.topic_id)
+        for partition in topic.partitions:
+            self._layouts[partition.layout] -= 1
+            yield
+        self.created_ids.discard(record.topic_id)
+        self.changed_topics.pop(record.topic_id, None)
+        earlier = self.before.topics_by_id.get(record.topic_id)
+        if earlier is not None:
+            self.deleted_topics[record.topic_id] = earlier
+        resource = (int(ResourceType.TOPIC), topic.name)
+        if resource in self.before.configs:
+            self.changed_configs[resource] = None
+        else:
+            self.changed_configs.pop(resource, None)
+
+    def _replay_config(self, record: ConfigRecord, index: int) -> None:
+        resource = (record.resource_type, record.resource_name)
+        if resource in self.changed_configs:
+            now = self.changed_configs[resource]
+        else:
+            now = self.before.configs.get(resource)
+        configs = dict(now or {})
+        for change in record.changes:
+            if change.value is None:
+                configs.pop(change.name, None)
+            else:
+                configs[change.name] = Secret(change.value) if is_password(change.name) else change.value
+        self.changed_configs[resource] = configs or None
+
+    def _replay_producer_ids(self, record: ProducerIdsRecord, index: int) -> None:
+        assert record.next_producer_id >= self.next_producer_id, "producer ids are never given out twice"
+        self.next_producer_id = record.next_producer_id
+
+    def _replay_acls(self, record: AclsRecord, index: int) -> Steps[None]:
+        return self._acls.replay(record)
+
+    def _replay_row(self, row: Row, index: int) -> None:
+        self._changed_rows.setdefault(TABLES[type(row)], {})[row.key] = None if row.is_removed else row
+
+
+_REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None] | None]]] = {
+    SnapshotRecord: MetadataDelta._replay_snapshot,
+    ClusterRecord: MetadataDelta._replay_cluster,
+    FeatureLevelRecord: MetadataDelta._replay_feature,
+    RegisterBrokerRecord: MetadataDelta._replay_register_broker,
+    UnregisterBrokerRecord: MetadataDelta._replay_unregister_broker,
+    TopicRecord: MetadataDelta._replay_topic,
+    PartitionsRecord: MetadataDelta._replay_partitions,
+    RemoveTopicRecord: MetadataDelta._replay_remove_topic,
+    ConfigRecord: MetadataDelta._replay_config,
+    ProducerIdsRecord: MetadataDelta._replay_producer_ids,
+    BrokerChangeRecord: MetadataDelta._replay_broker_change,
+    PartitionChangesRecord: MetadataDelta._replay_partition_changes,
+    AclsRecord: MetadataDelta._replay_acls,
+    **dict.fromkeys(TABLES, MetadataDelta._replay_row),
+}
+
+
+def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[MetadataDelta]:
+    """The delta from one image to another: after a snapshot was loaded, or for a listener that joins late.
+
+    Visits both images once.
+    """
+    delta = MetadataDelta(before)
+    delta._layouts = defaultdict(int, after.layouts)
+    delta.cluster_id = after.cluster_id
+    delta.next_producer_id = after.next_producer_id
+    for topic in after.topics_by_id.values():
+        yield
+        earlier = before.topics_by_id.get(topic.topic_id)
+        if earlier is None:
+            delta.created_ids.add(topic.topic_id)
+        if earlier is None or earlier != topic:
+            delta.changed_topics[topic.topic_id] = topic
+    for topic_id, topic in before.topics_by_id.items():
+        yield
+        if topic_id not in after.topics_by_id:
+            delta.deleted_topics[topic_id] = topic
+    for resource, configs in zip(after.configs, after.configs.values(), strict=True):
+        yield
+        if before.configs.get(resource) != configs:
+            delta.changed_configs[resource] = configs
+    for resource in before.configs:
+        yield
+        if resource not in after.configs:
+            delta.changed_configs[resource] = None
+    for broker_id, broker in after.brokers.items():
+        if before.brokers.get(broker_id) != broker:
+            delta.changed_brokers[broker_id] = broker
+    delta.changed_brokers.update({broker: None for broker in before.brokers if broker not in after.brokers})
+    delta.changed_features = {n: v for n, v in after.features.items() if before.features.get(n) != v}
+    delta.changed_features.update({name: 0 for name in before.features if name not in after.features})
+    return delta
+
+
+def _merged(before: Any, changes: dict[Any, Any]) -> Any:
+    """A small mapping with changes, in key order; None removes. The same object when nothing changes."""
+    if not changes:
+        return before
+    merged = {**before, **changes}
+    return {key: merged[key] for key in sorted(merged) if merged[key] is not None}

@@ -1,0 +1,185 @@
+"""An immutable mapping whose changed copies share everything that did not change.
+
+A trie over a stable hash of the key, with small dicts as leaves. A change copies one leaf and the few
+branches above it, never the whole mapping.
+Iteration order depends only on the keys and on nothing random, so that a simulated run repeats; sort where
+a client sees it.
+
+Does not decide anything about metadata. Not for keys that an attacker can make collide without limit: a full
+collision degrades to one dict, which is still a dict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, ValuesView
+from itertools import chain
+from typing import Any, Final, Generic, TypeAlias, TypeVar, overload
+from zlib import crc32
+
+from odradek.common.slices import Steps, finish
+
+K = TypeVar("K")  # str, bytes, int or tuple[int, str]
+V = TypeVar("V")
+D = TypeVar("D")
+
+_BITS: Final = 4
+_FAN_OUT: Final = 1 << _BITS
+_MASK: Final = _FAN_OUT - 1
+_SUBTREES: Final = _FAN_OUT * _FAN_OUT
+_KEYS_PER_STEP: Final = 256
+_LEAF_ENTRIES_MAX: Final = 128
+_DEPTH_MAX: Final = 32 // _BITS
+
+Node: TypeAlias = Any
+"""A branch (a tuple of _FAN_OUT nodes) or a leaf (a dict, never changed once it is reachable)."""
+
+
+def _stable_hash(key: object) -> int:
+    """32 bits that are the same in every process, unlike `hash` of a string."""
+    if type(key) is str:
+        return crc32(key.encode())
+    if type(key) is bytes:
+        return crc32(key)
+    if type(key) is int:
+        return crc32(key.to_bytes(8, "big", signed=True))
+    assert isinstance(key, tuple), f"not a key of this map: {key!r}"
+    if len(key) == 2 and type(key[0]) is int:
+        return crc32(key[1].encode(), key[0])
+    return crc32(repr(key).encode())
+
+
+class PersistentMap(Mapping[K, V], Generic[K, V]):
+    """`updated(...)` returns a new map; this one never changes."""
+
+    __slots__ = ("_root", "_size")
+
+    def __init__(self, entries: Mapping[K, V] | Iterable[tuple[K, V]] = ()) -> None:
+        self._root: Node = {}
+        self._size = 0
+        changes: dict[K, V | None] = dict(entries)
+        if changes:
+            filled = self.updated(changes)
+            self._root, self._size = filled._root, filled._size
+
+    def __getitem__(self, key: K) -> V:
+        value = self.get(key)
+        if value is None:
+            raise KeyError(key)
+        return value
+
+    @overload
+    def get(self, key: K, /) -> V | None: ...
+    @overload
+    def get(self, key: K, default: V | D, /) -> V | D: ...
+    def get(self, key: K, default: Any = None) -> Any:
+        node = self._root
+        if type(node) is tuple:
+            bits = _stable_hash(key)
+            while type(node) is tuple:
+                node = node[bits & _MASK]
+                bits >>= _BITS
+        return node.get(key, default)
+
+    def __contains__(self, key: Any) -> bool:
+        return self.get(key) is not None
+
+    def __len__(self) -> int:
+        return self._size
+
+    def __iter__(self) -> Iterator[K]:
+        return chain.from_iterable(_leaves(self._root))
+
+    def values(self) -> ValuesView[V]:
+        return _Values(self)
+
+    def __repr__(self) -> str:
+        return f"PersistentMap({dict(self.items())!r})"
+
+    def updated(self, changes: Mapping[K, V | None]) -> PersistentMap[K, V]:
+        """A map with `changes` applied; a value of None removes its key. Values are therefore never None."""
+        return finish(self.updated_in_steps(changes))
+
+    def updated_in_steps(self, changes: Mapping[K, V | None]) -> Steps[PersistentMap[K, V]]:
+        """A step edits one subtree, so a leaf of a large map is copied once however many changes fall into it."""
+        if not changes:
+            return self
+        edited: PersistentMap[K, V] = PersistentMap.__new__(PersistentMap)
+        if not self._size and len(changes) > _FAN_OUT * _LEAF_ENTRIES_MAX:
+            edited._root, edited._size = yield from _filled(changes)
+            return edited
+        subtrees: dict[int, list[tuple[int, K, V | None]]] = {}
+        for count, (key, value) in enumerate(changes.items(), 1):
+            bits = _stable_hash(key)
+            subtrees.setdefault(bits % _SUBTREES, []).append((bits, key, value))
+            if count % _KEYS_PER_STEP == 0:
+                yield
+        edited._root, edited._size = self._root, self._size
+        for subtree in list(subtrees):
+            edited._root, grown = _edit(edited._root, subtrees.pop(subtree), 0)
+            edited._size += grown
+            yield
+        return edited
+
+
+class _Values(ValuesView[V]):
+    """The inherited iterator would look up each key."""
+
+    _mapping: PersistentMap[Any, V]
+
+    def __iter__(self) -> Iterator[V]:
+        return chain.from_iterable(map(dict.values, _leaves(self._mapping._root)))
+
+
+def _filled(entries: Mapping[K, V | None]) -> Steps[tuple[Node, int]]:
+    """A trie of two levels and its size, in one pass. A leaf that is too large splits at its first change."""
+    leaves: list[dict[K, V]] = [{} for _ in range(_SUBTREES)]
+    for count, (key, value) in enumerate(entries.items(), 1):
+        if value is not None:
+            leaves[_stable_hash(key) % _SUBTREES][key] = value
+        if count % _KEYS_PER_STEP == 0:
+            yield
+    return tuple(tuple(leaves[child::_FAN_OUT]) for child in range(_FAN_OUT)), sum(map(len, leaves))
+
+
+def _edit(node: Node, changes: list[tuple[int, K, V | None]], depth: int) -> tuple[Node, int]:
+    """The edited copy of `node` and by how many entries it grew."""
+    if type(node) is tuple:
+        by_child: dict[int, list[tuple[int, K, V | None]]] = {}
+        shift = depth * _BITS
+        for change in changes:
+            by_child.setdefault((change[0] >> shift) & _MASK, []).append(change)
+        children = list(node)
+        grown = 0
+        for index, some in by_child.items():
+            children[index], more = _edit(children[index], some, depth + 1)
+            grown += more
+        return tuple(children), grown
+    leaf: dict[K, V] = node.copy()
+    before = len(leaf)
+    for _, key, value in changes:
+        if value is None:
+            leaf.pop(key, None)
+        else:
+            leaf[key] = value
+    grown = len(leaf) - before
+    if len(leaf) > _LEAF_ENTRIES_MAX and depth < _DEPTH_MAX:
+        return _split(leaf, depth), grown
+    return leaf, grown
+
+
+def _split(leaf: dict[K, V], depth: int) -> Node:
+    if len(leaf) <= _LEAF_ENTRIES_MAX or depth >= _DEPTH_MAX:
+        return leaf
+    shift = depth * _BITS
+    children: list[dict[K, V]] = [{} for _ in range(_FAN_OUT)]
+    for key, value in leaf.items():
+        children[(_stable_hash(key) >> shift) & _MASK][key] = value
+    return tuple(_split(child, depth + 1) for child in children)
+
+
+def _leaves(node: Node) -> Iterator[dict[Any, Any]]:
+    if type(node) is tuple:
+        for child in node:
+            yield from _leaves(child)
+    else:
+        yield node

@@ -1,0 +1,444 @@
+"""The records of the metadata log: what the cluster agrees on, one change each, and their bytes.
+
+Decides the formats. One Raft entry, and one snapshot, is a *frame*: a list of records that take effect
+together. Layout of a frame: int8 format (0), then per record: unsigned varint type, unsigned varint
+version, unsigned varint length, body. A body is in the message notation of `odradek.proto.kafka.schema`,
+always flexible, so that a later version may add tagged fields and older nodes still read it.
+
+Invariants: a type number is never reused; a record of an unknown type or version stops the node (it would
+otherwise disagree silently with the others), so a new one is written only at a level of a feature that every node
+supports (`features`); encoding is deterministic.
+
+Partitions are written as runs of equal neighbours, so that a topic's record does not grow with its partitions
+while they are equal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import groupby
+from typing import Final, Generic, Self, TypeVar
+
+from odradek.common.slices import Steps, collect
+from odradek.node.metadata.image import PARTITIONS_PER_STEP, BrokerImage, Endpoint, PartitionImage
+from odradek.node.metadata.tables import (
+    AclsRecord,
+    ControllerRecord,
+    QuotaRecord,
+    Row,
+    ScramRecord,
+    TokenRecord,
+)
+from odradek.proto.kafka.codec import decode_exactly, decode_from, decode_steps, encode_steps
+from odradek.proto.kafka.schema import (
+    Message,
+    Struct,
+    array,
+    boolean,
+    int8,
+    int16,
+    int32,
+    int64,
+    octets,
+    string,
+    uuid,
+)
+from odradek.raft.ports import LaterReleaseError
+
+R = TypeVar("R")
+
+FRAME_FORMAT: Final = 0
+EMPTY_FRAME: Final = bytes((FRAME_FORMAT,))
+RECORD_VERSION: Final = 0
+SHARED_RUNS_MAX: Final = 4096
+_LONG_RECORD_BYTES: Final = 4096
+_NO_ELEMENTS: Final = b"\x01"
+
+
+class ClusterRecord(Message, versions="0", flexible="0+"):
+    """The cluster's identity: the first record of every metadata log."""
+
+    cluster_id: str = string("0+")
+
+
+class FeatureLevelRecord(Message, versions="0", flexible="0+"):
+    """A finalized feature; level 0 removes it."""
+
+    name: str = string("0+")
+    feature_level: int = int16("0+")
+
+
+class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
+    """A broker's registration, which replaces an earlier one. Its epoch is the index of the entry."""
+
+    class EndpointField(Struct):
+        name: str = string("0+")
+        host: str = string("0+")
+        port: int = int32("0+")
+        security_protocol: str = string("0+")
+
+    broker_id: int = int32("0+")
+    incarnation_id: bytes = uuid("0+")
+    broker_epoch: int = int64("0+", default=-1)
+    endpoints: list[EndpointField] = array("EndpointField", "0+")
+    rack: str | None = string("0+", nullable="0+", default=None)
+    fenced: bool = boolean("0+")
+    in_controlled_shutdown: bool = boolean("0+")
+    directories: list[bytes] = array(uuid, "0+")
+    lease_ms: int = int32("0+", tag=0)
+    unwritable: list[bytes] = array(uuid, "0+", tag=1)
+    coordinator_settings: list[str] = array(string, "0+", tag=2)
+
+    @classmethod
+    def of(cls, broker: BrokerImage) -> Self:
+        return cls(
+            broker_id=broker.broker_id,
+            incarnation_id=broker.incarnation_id,
+            broker_epoch=broker.epoch,
+            endpoints=[
+                cls.EndpointField(
+                    name=name,
+                    host=endpoint.host,
+                    port=endpoint.port,
+                    security_protocol=endpoint.security_protocol,
+                )
+                for name, endpoint in broker.endpoints.items()
+            ],
+            rack=broker.rack,
+            fenced=broker.fenced,
+            in_controlled_shutdown=broker.in_controlled_shutdown,
+            directories=list(broker.directories),
+            lease_ms=broker.lease_ms,
+            unwritable=list(broker.unwritable),
+            coordinator_settings=list(broker.coordinator_settings),
+        )
+
+    def image(self, index: int) -> BrokerImage:
+        """The broker as registered by the entry `index`."""
+        return BrokerImage(
+            broker_id=self.broker_id,
+            epoch=index if self.broker_epoch == -1 else self.broker_epoch,
+            incarnation_id=self.incarnation_id,
+            endpoints={
+                point.name: Endpoint(point.host, point.port, point.security_protocol)
+                for point in self.endpoints
+            },
+            rack=self.rack,
+            fenced=self.fenced,
+            in_controlled_shutdown=self.in_controlled_shutdown,
+            directories=tuple(self.directories),
+            lease_ms=self.lease_ms,
+            unwritable=tuple(self.unwritable),
+            coordinator_settings=tuple(self.coordinator_settings),
+        )
+
+
+class UnregisterBrokerRecord(Message, versions="0", flexible="0+"):
+    broker_id: int = int32("0+")
+
+
+class BrokerChangeRecord(Message, versions="0", flexible="0+"):
+    """Something of one registration changed. `fenced`, `in_controlled_shutdown`: 1 yes, 0 no, -1 as before.
+    `directories`: what is usable now, `unwritable`: what of it takes no writes; null as before. `lease_ms`: -1 as
+    before."""
+
+    broker_id: int = int32("0+")
+    broker_epoch: int = int64("0+")
+    fenced: int = int8("0+", default=-1)
+    in_controlled_shutdown: int = int8("0+", default=-1)
+    directories: list[bytes] | None = array(uuid, "0+", nullable="0+", default=None, tag=0)
+    lease_ms: int = int32("0+", default=-1, tag=1)
+    unwritable: list[bytes] | None = array(uuid, "0+", nullable="0+", default=None, tag=2)
+
+
+class PartitionRun(Message, versions="0", flexible="0+"):
+    """`count` neighbouring partitions that are equal. Only inside other records. `isr` null: all replicas."""
+
+    count: int = int32("0+")
+    replicas: list[int] = array(int32, "0+")
+    isr: list[int] | None = array(int32, "0+", nullable="0+", default=None)
+    leader: int = int32("0+")
+    leader_epoch: int = int32("0+")
+    partition_epoch: int = int32("0+")
+    directories: list[bytes] = array(uuid, "0+")
+    adding_replicas: list[int] = array(int32, "0+", tag=0)
+    removing_replicas: list[int] = array(int32, "0+", tag=1)
+    eligible_leader_replicas: list[int] = array(int32, "0+", tag=2)
+    last_known_elr: list[int] = array(int32, "0+", tag=3)
+
+    @classmethod
+    def of(cls, count: int, partition: PartitionImage) -> Self:
+        return cls(
+            count=count,
+            replicas=list(partition.replicas),
+            isr=None if partition.isr == partition.replicas else list(partition.isr),
+            leader=partition.leader,
+            leader_epoch=partition.leader_epoch,
+            partition_epoch=partition.partition_epoch,
+            directories=list(partition.directories),
+            adding_replicas=list(partition.adding_replicas),
+            removing_replicas=list(partition.removing_replicas),
+            eligible_leader_replicas=list(partition.eligible_leader_replicas),
+            last_known_elr=list(partition.last_known_elr),
+        )
+
+    def image(self) -> PartitionImage:
+        replicas = tuple(self.replicas)
+        return PartitionImage(
+            replicas=replicas,
+            isr=replicas if self.isr is None else tuple(self.isr),
+            leader=self.leader,
+            leader_epoch=self.leader_epoch,
+            partition_epoch=self.partition_epoch,
+            directories=tuple(self.directories),
+            adding_replicas=tuple(self.adding_replicas),
+            removing_replicas=tuple(self.removing_replicas),
+            eligible_leader_replicas=tuple(self.eligible_leader_replicas),
+            last_known_elr=tuple(self.last_known_elr),
+        )
+
+
+_shared_run = lru_cache(SHARED_RUNS_MAX)(PartitionRun.of)
+
+
+def runs_of(partitions: Iterable[PartitionImage]) -> Steps[list[PartitionRun]]:
+    """Equal neighbours as one run. Equal runs are one object, which the caller must not change."""
+    return collect(_shared_run(len(list(same)), one) for one, same in groupby(partitions))
+
+
+class TopicRecord(Message, versions="0", flexible="0+"):
+    """A new topic with its first partitions."""
+
+    name: str = string("0+")
+    topic_id: bytes = uuid("0+")
+    partitions: list[PartitionRun] = array(PartitionRun, "0+")
+
+
+class PartitionsRecord(Message, versions="0", flexible="0+"):
+    """More partitions of a topic, from `first_partition` on, which is its number of partitions so far."""
+
+    topic_id: bytes = uuid("0+")
+    first_partition: int = int32("0+")
+    partitions: list[PartitionRun] = array(PartitionRun, "0+")
+
+
+class PartitionChangesRecord(Message, versions="0", flexible="0+"):
+    """One change to each of many partitions, which may be of many topics; grouped by what changes.
+
+    What is null stays as it is. Each changed partition's partition epoch grows by one, and its leader epoch too where
+    `leader` is not -2; so partitions with different epochs can share a change, and the failover of a broker is a few
+    changes however many partitions it led. `partitions` is in the code of `partition_changes.decode_indexes`.
+    """
+
+    class Change(Struct):
+        leader: int = int32("0+", default=-2)
+        isr: list[int] | None = array(int32, "0+", nullable="0+", default=None)
+        topics: list[PartitionChangesRecord.Partitions] = array("Partitions", "0+")
+        eligible_leader_replicas: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=0)
+        last_known_elr: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=1)
+        replicas: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=2)
+        adding_replicas: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=3)
+        removing_replicas: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=4)
+        directories: list[bytes] | None = array(uuid, "0+", nullable="0+", default=None, tag=5)
+
+    class Partitions(Struct):
+        topic_id: bytes = uuid("0+")
+        partitions: bytes = octets("0+")
+
+    changes: list[Change] = array("Change", "0+")
+
+
+class RemoveTopicRecord(Message, versions="0", flexible="0+"):
+    """A topic is gone, and its configs with it."""
+
+    topic_id: bytes = uuid("0+")
+
+
+class ConfigRecord(Message, versions="0", flexible="0+"):
+    """Changes to the configs of one resource: a null value removes a config, others stay as they are."""
+
+    class Change(Struct):
+        name: str = string("0+")
+        value: str | None = string("0+", nullable="0+", default=None)
+
+    resource_type: int = int8("0+")
+    resource_name: str = string("0+")
+    changes: list[Change] = array("Change", "0+")
+
+    @classmethod
+    def of(cls, resource_type: int, name: str, changes: Mapping[str, str | None] | Mapping[str, str]) -> Self:
+        return cls(
+            resource_type=int(resource_type),
+            resource_name=name,
+            changes=[cls.Change(name=config, value=value) for config, value in changes.items()],
+        )
+
+
+class ProducerIdsRecord(Message, versions="0", flexible="0+"):
+    """All producer ids below `next_producer_id` belong to somebody."""
+
+    broker_id: int = int32("0+")
+    next_producer_id: int = int64("0+")
+
+
+class SnapshotRecord(Message, versions="0", flexible="0+"):
+    """The head of a snapshot: the last entry that is in it. Never in the log."""
+
+    applied_index: int = int64("0+")
+
+
+Record = (
+    SnapshotRecord
+    | ClusterRecord
+    | FeatureLevelRecord
+    | RegisterBrokerRecord
+    | UnregisterBrokerRecord
+    | TopicRecord
+    | PartitionsRecord
+    | RemoveTopicRecord
+    | ConfigRecord
+    | ProducerIdsRecord
+    | BrokerChangeRecord
+    | PartitionChangesRecord
+    | AclsRecord
+    | Row
+)
+
+_CLASSES: Final[dict[int, type[Record]]] = {
+    1: ClusterRecord,
+    2: FeatureLevelRecord,
+    3: RegisterBrokerRecord,
+    4: UnregisterBrokerRecord,
+    5: TopicRecord,
+    6: PartitionsRecord,
+    7: RemoveTopicRecord,
+    8: ConfigRecord,
+    9: ProducerIdsRecord,
+    10: SnapshotRecord,
+    11: BrokerChangeRecord,
+    12: PartitionChangesRecord,
+    13: AclsRecord,
+    14: ScramRecord,
+    15: TokenRecord,
+    16: QuotaRecord,
+    17: ControllerRecord,
+}
+_TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
+
+
+@dataclass(frozen=True, slots=True)
+class Result(Generic[R]):
+    """What a pure operation of the controller returns: records to agree on, and the answer once they are.
+
+    The operation itself changes nothing. Without records it answers from what was agreed on before it.
+    """
+
+    records: Sequence[Record]
+    response: R
+
+
+class FrameError(ValueError):
+    """A damaged frame."""
+
+
+def append_records(frame: bytearray, records: Iterable[Record]) -> Steps[None]:
+    """Adds records to a frame, which starts as `EMPTY_FRAME`."""
+    for record in records:
+        body = b"".join((yield from encode_steps(record, RECORD_VERSION)))
+        _write_varint(frame, _TYPES[type(record)])
+        _write_varint(frame, RECORD_VERSION)
+        _write_varint(frame, len(body))
+        frame += body
+        yield
+
+
+def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[None]:
+    """Gives each record to `take`. Raises `LaterReleaseError`, `FrameError`, or `DecodeError` for a damaged body."""
+    if not frame:
+        raise FrameError("metadata frame without a byte")
+    if frame[0] != FRAME_FORMAT:
+        raise LaterReleaseError(f"format {frame[0]} of the metadata")
+    position, end = 1, len(frame)
+    runs = _RunReader()
+    while position < end:
+        number, position = _read_varint(frame, position)
+        version, position = _read_varint(frame, position)
+        length, position = _read_varint(frame, position)
+        cls = _CLASSES.get(number)
+        if cls is None or version != RECORD_VERSION:
+            raise LaterReleaseError(f"metadata records of type {number}, version {version}")
+        if length > end - position:
+            raise FrameError(f"metadata record of {length} bytes where {end - position} are left")
+        body = frame[position : position + length]
+        position += length
+        record: Record
+        if cls is TopicRecord or cls is PartitionsRecord:
+            record = yield from runs.record(cls, body)
+        elif length > _LONG_RECORD_BYTES:
+            record = yield from decode_steps(cls, version, body)
+        else:
+            record = decode_exactly(cls, version, body)
+        yield from take(record)
+        yield
+
+
+class _RunReader:
+    """Decodes equal runs once. With several brokers each partition is a run, and they take most of a start's time."""
+
+    def __init__(self) -> None:
+        self._known: dict[bytes, PartitionRun] = {}
+        self._lengths: set[int] = set()
+
+    def record(self, cls: type[TopicRecord | PartitionsRecord], body: bytes) -> Steps[Record]:
+        start = 16 + 4  # topic_id, first_partition
+        if cls is TopicRecord:
+            length, start = _read_varint(body, 0)
+            start += length - 1 + 16  # name, topic_id
+        count, position = _read_varint(body, start)
+        runs = []
+        for _ in range(count - 1):
+            # No encoded run is the beginning of another, so a match of any length is the run.
+            for length in self._lengths:
+                if (run := self._known.get(body[position : position + length])) is not None:
+                    position += length
+                    break
+            else:
+                run, position = self._decode(body, position)
+                yield
+            runs.append(run)
+            if len(runs) % PARTITIONS_PER_STEP == 0:
+                yield
+        record = decode_exactly(cls, RECORD_VERSION, body[:start] + _NO_ELEMENTS + body[position:])
+        record.partitions = runs
+        return record
+
+    def _decode(self, body: bytes, position: int) -> tuple[PartitionRun, int]:
+        run, end = decode_from(PartitionRun, RECORD_VERSION, body, position)
+        if len(self._known) < SHARED_RUNS_MAX:
+            self._known[body[position:end]] = run
+            self._lengths.add(end - position)
+        return run, end
+
+
+def _write_varint(out: bytearray, value: int) -> None:
+    while value > 0x7F:
+        out.append(value & 0x7F | 0x80)
+        value >>= 7
+    out.append(value)
+
+
+def _read_varint(data: bytes, position: int) -> tuple[int, int]:
+    if position < len(data) and data[position] < 0x80:
+        return data[position], position + 1
+    value = shift = 0
+    while True:
+        if position >= len(data) or shift > 63:
+            raise FrameError("metadata frame ends inside a number")
+        byte = data[position]
+        position += 1
+        value |= (byte & 0x7F) << shift
+        if byte < 0x80:
+            return value, position
+        shift += 7

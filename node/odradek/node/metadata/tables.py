@@ -1,0 +1,158 @@
+"""The tables of the metadata: ACLs, SCRAM credentials, delegation tokens, client quotas and controllers.
+
+A record of the metadata log is a whole row. It replaces the row with its key, or removes that row if it `is_removed`.
+The image holds the records themselves, so nobody may change one. They need data format 4 (`cluster/data_format`).
+The ACLs are the exception: one resource may have thousands, so a record can change a part of them (`acl_table`).
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import Final
+
+from odradek.proto.kafka.schema import (
+    Message,
+    Struct,
+    array,
+    boolean,
+    float64,
+    int8,
+    int32,
+    int64,
+    octets,
+    string,
+    uuid,
+)
+
+AclPattern = tuple[int, int, str]
+"""Resource type, pattern type and name, with the numbers of the wire."""
+QuotaEntity = tuple[tuple[str, str | None], ...]
+"""Pairs of entity type and name, sorted by type. None is the default of the type."""
+
+
+class AclAction(IntEnum):
+    """What an `AclsRecord` does with its entries. ADD and REMOVE need `features.ACL_CHANGES_LEVEL`."""
+
+    REPLACE = 0
+    ADD = 1
+    REMOVE = 2
+
+
+class AclsRecord(Message, versions="0", flexible="0+"):
+    """ACLs of one resource pattern."""
+
+    class Entry(Struct):
+        principal: str = string("0+")
+        host: str = string("0+")
+        operation: int = int8("0+")
+        permission_type: int = int8("0+")
+
+    resource_type: int = int8("0+")
+    pattern_type: int = int8("0+")
+    name: str = string("0+")
+    entries: list[Entry] = array("Entry", "0+")
+    action: int = int8("0+", tag=0)
+
+    @property
+    def key(self) -> AclPattern:
+        return self.resource_type, self.pattern_type, self.name
+
+
+class ScramRecord(Message, versions="0", flexible="0+"):
+    """The SCRAM credentials of one user (RFC 5802), one for each mechanism."""
+
+    class Credential(Struct):
+        mechanism: int = int8("0+")
+        iterations: int = int32("0+")
+        salt: bytes = octets("0+")
+        stored_key: bytes = octets("0+")
+        server_key: bytes = octets("0+")
+
+    user: str = string("0+")
+    credentials: list[Credential] = array("Credential", "0+")
+
+    @property
+    def key(self) -> str:
+        return self.user
+
+    @property
+    def is_removed(self) -> bool:
+        return not self.credentials
+
+
+NO_SCRAM_USER: Final = ScramRecord(user="")
+"""Removes a user who cannot exist. Like every `ScramRecord`, it says that the cluster has had users."""
+
+
+class TokenRecord(Message, versions="0", flexible="0+"):
+    """A delegation token. Its HMAC is not stored: nodes compute it from `delegation.token.secret.key`."""
+
+    token_id: str = string("0+")
+    owner: str = string("0+")
+    requester: str = string("0+")
+    renewers: list[str] = array(string, "0+")
+    issue_ms: int = int64("0+")
+    expiry_ms: int = int64("0+")
+    max_ms: int = int64("0+")
+    is_removed: bool = boolean("0+")
+
+    @property
+    def key(self) -> str:
+        return self.token_id
+
+
+class QuotaRecord(Message, versions="0", flexible="0+"):
+    """All quotas of one entity."""
+
+    class Part(Struct):
+        entity_type: str = string("0+")
+        name: str | None = string("0+", nullable="0+", default=None)
+
+    class Limit(Struct):
+        name: str = string("0+")
+        value: float = float64("0+")
+
+    entity: list[Part] = array("Part", "0+")
+    limits: list[Limit] = array("Limit", "0+")
+
+    @property
+    def key(self) -> QuotaEntity:
+        return tuple((part.entity_type, part.name) for part in self.entity)
+
+    @property
+    def is_removed(self) -> bool:
+        return not self.limits
+
+
+class ControllerRecord(Message, versions="0", flexible="0+"):
+    """Where other nodes reach the controller listeners of a node."""
+
+    class Listener(Struct):
+        name: str = string("0+")
+        host: str = string("0+")
+        port: int = int32("0+")
+
+    node_id: int = int32("0+")
+    directory_id: bytes = uuid("0+")
+    listeners: list[Listener] = array("Listener", "0+")
+    is_removed: bool = boolean("0+")
+
+    @property
+    def key(self) -> int:
+        return self.node_id
+
+    @property
+    def addresses(self) -> dict[str, tuple[str, int]]:
+        """By the name of the listener."""
+        return {one.name: (one.host, one.port) for one in self.listeners}
+
+
+Row = ScramRecord | TokenRecord | QuotaRecord | ControllerRecord
+
+TABLES: Final[dict[type[Row], str]] = {
+    ScramRecord: "scram",
+    TokenRecord: "tokens",
+    QuotaRecord: "quotas",
+    ControllerRecord: "controllers",
+}
+"""The attribute of `MetadataImage` that has the rows of each class."""

@@ -1,0 +1,31 @@
+"""The rules for topic names, and the names and ids of Kafka's internal topics."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+TOPIC_NAME_LENGTH_MAX: Final = 249
+METADATA_LOG_NAME: Final = "__cluster_metadata"
+CONSUMER_OFFSETS: Final = "__consumer_offsets"
+TRANSACTION_STATE: Final = "__transaction_state"
+INTERNAL_TOPIC_IDS: Final = {
+    CONSUMER_OFFSETS: b"odradek.offsets.",
+    TRANSACTION_STATE: b"odradek.txn.stat",
+}
+"""These topics are in no image: see `dataplane/internal_topics`."""
+
+_LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
+
+
+def name_error(name: str) -> str | None:
+    """What is wrong with a topic name, as a sentence; None for a legal one."""
+    if not name:
+        return "a topic name must not be empty"
+    if name in (".", ".."):
+        return f"a topic cannot be named '{name}'"
+    if len(name) > TOPIC_NAME_LENGTH_MAX:
+        return f"a topic name has at most {TOPIC_NAME_LENGTH_MAX} characters, this one has {len(name)}"
+    if not _LEGAL_NAME.fullmatch(name):
+        return f"topic name '{name}' has characters other than ASCII letters, digits, '.', '_' and '-'"
+    return None

@@ -1,0 +1,360 @@
+"""The parts of one node, constructed and joined. Handlers and gRPC methods get them as `node`.
+
+Metadata flows from the controller's image to the replicas and the coordinators; nothing flows back but requests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any
+
+from odradek.common import slices
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.cluster.addresses import ClusterService
+from odradek.node.cluster.auto_topics import AutoTopics
+from odradek.node.cluster.broker_endpoints import BrokerEndpoints
+from odradek.node.cluster.data_format import DataFormat
+from odradek.node.cluster.directory_reports import DirectoryReports
+from odradek.node.cluster.lease import Lease
+from odradek.node.cluster.lifecycle import Lifecycle, Obstacles
+from odradek.node.config import NodeConfig
+from odradek.node.controller.controller import Controller
+from odradek.node.controller.effective import EffectiveConfigs
+from odradek.node.controller.settings import ControllerSettings
+from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.runtime import CoordinatorRuntime
+from odradek.node.dataplane.fetch import Fetches
+from odradek.node.dataplane.internal_topics import InternalTopics
+from odradek.node.dataplane.produce import Produces
+from odradek.node.gateway.consume.service import ConsumeService
+from odradek.node.gateway.publish import PublishService
+from odradek.node.groups.shard import GroupShard, member_ids
+from odradek.node.log_dirs.identity import random_uuid
+from odradek.node.log_dirs.moves import LogDirsService
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import BrokerImage, MetadataImage
+from odradek.node.net.controller_requests import ControllerRequests
+from odradek.node.net.limits import memory_limit
+from odradek.node.net.listener import NodeConnections
+from odradek.node.net.peer import Address, Peers
+from odradek.node.partition.ports import ReplicationPorts
+from odradek.node.ports import NodePorts
+from odradek.node.quorum.feed import Feed
+from odradek.node.quorum.quorum import Quorum
+from odradek.node.quorum.remote_quorum import RemoteQuorum
+from odradek.node.quotas.buckets import Quotas
+from odradek.node.replication.config import replication_config
+from odradek.node.replication.replication import Replication
+from odradek.node.requests.api import Api
+from odradek.node.requests.context import greeting_of
+from odradek.node.requests.router import Calls, after
+from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.security.authentication.authenticator import Logins
+from odradek.node.security.authorization.access import Access
+from odradek.node.security.dialer import Dialer
+from odradek.node.security.tls.certificates import Certificates
+from odradek.node.telemetry import ClientMetrics
+from odradek.node.transactions.markers import Markers
+from odradek.node.transactions.producer_id_block import ProducerIdBlock
+from odradek.node.transactions.shard import TransactionShard
+from odradek.node.transactions.states import Transaction
+from odradek.proto.kafka.messages.controller import AlterPartitionRequest
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log_config import LogConfig
+from odradek.storage.manager.log_dirs import LogDirs
+
+ALTER_PARTITION_TIMEOUT_S = 2
+
+NewAlarm = Callable[[Callable[[int], int | None]], Alarm]
+
+
+class Services:
+    def __init__(
+        self,
+        config: NodeConfig,
+        log_dirs: LogDirs,
+        ports: NodePorts,
+        new_alarm: NewAlarm,
+        quorum: Quorum | None,
+        table: Iterable[Api],
+    ) -> None:
+        self.config = config
+        """As the node was started; see `node_config`."""
+        self.node_id = config.node_id
+        self.log_dirs = log_dirs
+        self._quorum = quorum
+        self.elapsed_ms = ports.elapsed_ms
+        self.wall_ms = ports.wall_ms
+        self.random = ports.random
+        self.incarnation_id = random_uuid(ports.random.randbytes)
+        self.memory = memory_limit(config)
+        self.connections = NodeConnections()
+        self.client_metrics = ClientMetrics()
+        self.warnings = Repeats(logging.getLogger(__name__))
+        self.directory_ids: Mapping[str, bytes] = {}
+        """Of the log directories by path, once they are known."""
+        self.lifecycle: Lifecycle | None = None
+        """From the registration on, in a cluster of several nodes."""
+        self.described_partitions: dict[bytes, dict[str, Any]] = {}
+        """The cache of the Metadata handler, by topic id and listener."""
+        self._loop = asyncio.get_running_loop()
+        self._effective = EffectiveConfigs(config)
+        self.certificates = Certificates(lambda: self.node_config)
+        self.access = Access(config, lambda: self.image, ports.wall_ms)
+        self.quotas = Quotas(
+            lambda: self.node_config, lambda: self.image, self.monotonic_ms, self.access.is_node
+        )
+        self._make_call_path(config, ports, new_alarm, table)
+        self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.calls)
+        self.auto_topics = AutoTopics(self.calls, lambda: self.node_config)
+        self.producer_id_block = ProducerIdBlock(
+            self.calls, self.node_id if config.is_broker else -1, self.broker_epoch
+        )
+        self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)
+        self._markers = Markers(self.calls, self.coordinators, self.current)
+        self.data_format = DataFormat(self.calls, lambda: self.image)
+        self.logins = Logins(
+            lambda: self.node_config,
+            self.controller,
+            self.data_format,
+            self.current,
+            ports.wall_ms,
+            self.access.audit,
+        )
+        self._make_data_path(config, log_dirs, ports, new_alarm)
+        self.cluster = ClusterService(config.node_id, config.advertised_listeners, lambda: self.image)
+        self.publish = PublishService(
+            self.calls, self.access, self.controller, self.auto_topics, self.log_config, ports.random
+        )
+        self.consume = ConsumeService()
+        self.controller.subscribe(self._on_image)
+        self.controller.subscribe(self.quotas.on_image)
+
+    def _make_call_path(
+        self, config: NodeConfig, ports: NodePorts, new_alarm: NewAlarm, table: Iterable[Api]
+    ) -> None:
+        """The controller, the coordinators, and the ways to those of other nodes."""
+        settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
+        self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
+        self.dialer = Dialer(config, listener, self.certificates)
+        self._peers = Peers(
+            BrokerEndpoints(listener, self.broker),
+            self.dialer.connect,
+            greeting=greeting_of(self.incarnation_id),
+        )
+        to_voters: ControllerRequests | Peers
+        to_voters = probe = ControllerRequests(
+            self._ask, lambda one: self.quorum.address_of(one), self._peers
+        )
+        self.controller = Controller(
+            config.node_id, self._effective, ports.random, new_alarm, settings, probe
+        )
+        limits = self.group_config = GroupConfig()
+        limits.follow(config, self.image)
+        self.coordinators = CoordinatorRuntime(
+            config.node_id,
+            config.coordinator_shards,
+            lambda: [
+                GroupShard(limits, member_ids(ports.random)),
+                TransactionShard(limits, self._send_markers),
+            ],
+            self._loop,
+            ports.wall_ms,
+        )
+        self.feed = Feed(self.controller, ports.wall_ms)
+        if config.controller_listeners:
+            self.controller.machine.on_entry = self.feed.on_entry
+        self.controller.on_leadership_change = self.coordinators.on_leadership_change = self._on_leadership
+        self.remote_quorum: RemoteQuorum | None = None
+        if not config.is_controller:
+            dialer = Dialer(config, config.controller_listener_names[0], self.certificates)
+            dialer.prepare()
+            voters: dict[int, Address] = {}
+            to_voters = Peers(voters.get, dialer.connect)
+            self.remote_quorum = RemoteQuorum(
+                config, voters, to_voters, self.controller, self.coordinators, self.hurry
+            )
+        self.calls = Calls(
+            table,
+            self,
+            self.controller,
+            self.coordinators,
+            self._peers,
+            to_voters,
+            self.current,
+            config,
+            self.access.guard,
+        )
+
+    def _make_data_path(
+        self, config: NodeConfig, log_dirs: LogDirs, ports: NodePorts, new_alarm: NewAlarm
+    ) -> None:
+        for home in self.log_dirs.dirs:
+            home.on_full = self.hurry
+        self.replication = Replication(
+            config.node_id,
+            log_dirs,
+            replication_config(config),
+            ReplicationPorts(
+                image=lambda: self.controller.image,
+                log_config=self.log_config,
+                throttle_rates=self._throttle_rates,
+                clock=ports.wall_ms,
+                monotonic=self.monotonic_ms,
+                call_soon=self._loop.call_soon,
+                new_alarm=new_alarm,
+                is_lease_held=self.lease.is_held,
+                broker_epoch=self.broker_epoch,
+                peers=self._peers,
+                memory=self.memory,
+                alter_partition=self.alter_partition,
+                on_source_lost=self.controller.on_broker_lost,
+                directory_ids=lambda: self.directory_ids,
+                report_directory=self._directory_reports.report,
+            ),
+        )
+        for home in self.log_dirs.dirs:
+            home.on_damage = self.replication.on_damage
+        self.replicas = self.replication.replicas
+        self.lease.on_renewed = self.replicas.acknowledgements.on_lease_renewed
+        self.produce = Produces(self.replicas, ports.wall_ms, new_alarm)
+        self.fetch = Fetches(
+            self.replication,
+            self.topic_name,
+            self.internal_topics,
+            config.fetch_max_bytes,
+            config.max_incremental_fetch_session_cache_slots,
+            self.memory.limit_bytes // 2,
+            lambda: ports.random.randrange(1, 2**31),
+            new_alarm,
+        )
+        self.log_moves = LogDirsService(
+            self.replicas,
+            log_dirs,
+            lambda: self.image.topics_by_id.values(),
+            ports.wall_ms,
+            lambda: random_uuid(ports.random.randbytes).hex(),
+            lambda: self.node_config.replica_alter_log_dirs_bytes_per_second,
+            self._on_log_moved,
+        )
+
+    @property
+    def quorum(self) -> Quorum:
+        assert self._quorum is not None, "only a controller has Raft groups"
+        return self._quorum
+
+    async def current(self) -> None:
+        """Return when this node has applied all metadata that was committed before the call."""
+        await (self.remote_quorum or self.quorum).current()
+
+    def _ask(self, node_id: int, frame: bytes, timeout_ms: int) -> Awaitable[bytes]:
+        return (self.feed if self.feed.is_observed_by(node_id) else self.quorum).ask(
+            node_id, frame, timeout_ms
+        )
+
+    def attach(self) -> None:
+        """The Raft groups are open."""
+        self.controller.attach(self.quorum.metadata)
+        for index, shard in enumerate(self.quorum.shards):
+            self.coordinators.attach(index, shard)
+
+    def stop(self) -> None:
+        """Answer what is parked, ask nothing of anybody any more."""
+        self.replication.stop()
+        self.coordinators.stop()
+        self._markers.stop()
+        if self.lifecycle is not None:
+            self.lifecycle.stop()
+        self._directory_reports.stop()
+        self._peers.close()
+        if self.remote_quorum is not None:
+            self.remote_quorum.stop()
+        self.logins.stop()
+        self.certificates.stop()
+        self.access.stop()
+        self.quotas.stop()
+
+    @property
+    def image(self) -> MetadataImage:
+        return self.controller.image
+
+    def topic_name(self, topic_id: bytes) -> str | None:
+        topic = self.image.topics_by_id.get(topic_id)
+        return None if topic is None else topic.name
+
+    def log_config(self, name: str) -> LogConfig:
+        return self._effective.log_config(self.image, name)
+
+    def broker(self, broker_id: int) -> BrokerImage | None:
+        return self.image.brokers.get(broker_id)
+
+    def broker_epoch(self) -> int:
+        if self.lifecycle is not None:
+            return self.lifecycle.broker_epoch
+        broker = self.broker(self.node_id)
+        return -1 if broker is None else broker.epoch
+
+    def hurry(self) -> None:
+        """See `Lifecycle.hurry`."""
+        if self.lifecycle is not None:
+            self.lifecycle.hurry()
+
+    async def alter_partition(self, request: AlterPartitionRequest) -> Any:
+        """One attempt, because the leader must know when the outcome is unknown. Raises ConnectionError."""
+        return await self.calls.attempt(self.calls.own, request, after(ALTER_PARTITION_TIMEOUT_S))
+
+    def monotonic_ms(self) -> int:
+        return int(self._loop.time() * 1000)
+
+    def obstacles(self) -> Obstacles:
+        """Why others should lead what is led here, or some of it."""
+        ids, now_ms = self.directory_ids, self.monotonic_ms()
+        known = [home for home in self.log_dirs.dirs if home.path in ids]
+        return Obstacles(
+            [ids[home.path] for home in known if home.error is not None],
+            [ids[home.path] for home in known if home.obstacle(now_ms) is not None],
+            is_blind=self.config.is_controller and self.quorum.metadata.is_installing,
+        )
+
+    @property
+    def node_config(self) -> NodeConfig:
+        """The node's settings with what was changed while running."""
+        return self._effective.node(self.controller.image)
+
+    def _throttle_rates(self) -> tuple[int, int]:
+        """Of replication, in bytes a second, as leader and as follower."""
+        node = self.node_config
+        return node.leader_replication_throttled_rate, node.follower_replication_throttled_rate
+
+    def _on_leadership(self) -> None:
+        self.feed.wake()
+        self.calls.order.on_leadership_change()
+
+    def _send_markers(self, transactional_id: str, transaction: Transaction) -> None:
+        self._markers.send(transactional_id, transaction)
+
+    def _on_log_moved(self, log: PartitionLog) -> None:
+        topic = self.image.topic(log.topic)
+        place = None if topic is None else self.image.partition(log.topic, log.partition)
+        if topic is not None and place is not None and self.node_id in place.replicas:
+            self.replication.directories.may_be_followed(topic, log.partition, place)
+
+    def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        self.consume.on_acls(image.acls)
+        if self.config.is_broker:
+            self.replication.on_image(delta, image)
+        if len(self.consume) and (delta.changed_topics or delta.deleted_topics):
+            topics = (*delta.changed_topics.values(), *delta.deleted_topics.values())
+            self.consume.on_image({topic.name for topic in topics})
+        if delta.changed_brokers:
+            self.group_config.follow(self.config, image)
+        self.coordinators.on_image(delta, image)
+        if delta.deleted_topics:
+            slices.spawn(self._forget_described(delta.deleted_topics))
+
+    def _forget_described(self, topic_ids: Iterable[bytes]) -> slices.Steps[None]:
+        for topic_id in topic_ids:
+            self.described_partitions.pop(topic_id, None)
+            yield

@@ -1,0 +1,159 @@
+"""Which voters a node knew before `controller.quorum.voters` changed: a small file beside its Raft log.
+
+Decides what a change of the setting asks for. The node compares the setting with the one that was carried out last. So
+an unchanged setting undoes nothing that AddRaftVoter, RemoveRaftVoter or the setting of another node has changed since;
+and a voter that the setting leaves out can be reached until it is removed.
+
+The file also has the addresses that the node has learned from other controllers. With
+`controller.quorum.bootstrap.servers` alone, all addresses are of that kind, and the settings ask for no change.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from typing import Final
+
+from odradek.common import text_files
+from odradek.node.config.bootstrap import other_controllers
+from odradek.node.config.listeners import Voter, format_address, parse_voters
+from odradek.node.config.node_config import NodeConfig
+from odradek.node.config.properties import format_properties, parse_properties
+from odradek.node.log_dirs.identity import METADATA_FOLDER
+from odradek.proto.kafka.config_types import ConfigError, split_list
+from odradek.storage.disk.port import Disk, DiskError, replace_file
+
+FILE_NAME: Final = "voters.properties"
+
+
+@dataclass(frozen=True, slots=True)
+class KnownVoters:
+    """`named`: by the setting; without it, this node. `settled`: those of them that were voters once by this setting;
+    None in data of a release without the file. `former`: voters that the setting leaves out and that may not be removed
+    yet. `addresses` are of all that are known; `moved_from` those that the setting had before, of voters that have
+    another one by it. `had_others`: the cluster had other nodes, and they may be registered.
+    """
+
+    node_id: int
+    named: frozenset[int]
+    settled: frozenset[int] | None
+    former: frozenset[int]
+    addresses: tuple[Voter, ...]
+    had_others: bool
+    moved_from: tuple[Voter, ...] = ()
+    is_forced: bool = False
+    """This node goes on without the others."""
+    given_up: tuple[Voter, ...] = ()
+    """By that, as far as it is known where they listen."""
+    learned: tuple[Voter, ...] = ()
+    """Other controllers, whose addresses come from the metadata or from other nodes."""
+    is_dynamic: bool = False
+    """The settings name controllers to ask, and say nothing about who votes."""
+    asks_others: bool = False
+    """Some of those are other nodes."""
+
+    @property
+    def is_alone(self) -> bool:
+        """No other node belongs to the cluster, or ever did."""
+        return self.named == {self.node_id} and not (self.former or self.had_others or self.asks_others)
+
+    @property
+    def added(self) -> frozenset[int]:
+        """Nodes that the setting makes voters."""
+        return self.named - (self.named if self.settled is None else self.settled)
+
+    def since(self, members: Collection[int]) -> KnownVoters:
+        """With what the Raft log says where the file says nothing: all voters of the setting were members always."""
+        if self.settled is not None:
+            return self
+        had_others = self.had_others or bool(set(members) - {self.node_id})
+        return replace(
+            self,
+            settled=self.named.intersection(members),
+            former=frozenset() if self.is_dynamic else frozenset(members) - self.named,
+            had_others=had_others,
+        )
+
+    def carried_out(self) -> KnownVoters:
+        """The setting is in force."""
+        addresses = tuple(voter for voter in self.addresses if voter.node_id in self.named)
+        had_others = self.had_others or bool(self.former) or self.named != {self.node_id}
+        return replace(
+            self, settled=self.named, former=frozenset(), addresses=addresses, had_others=had_others
+        )
+
+    def forced(self) -> KnownVoters:
+        """For `--force-voters`. Raises ConfigError where the setting names other nodes."""
+        if self.named != {self.node_id}:
+            raise ConfigError(
+                "--force-voters makes this node the only voter, but controller.quorum.voters names others: name this"
+                " node alone there, or leave the option out"
+            )
+        own = tuple(voter for voter in self.addresses if voter.node_id == self.node_id)
+        given_up = tuple(voter for voter in self.learned + self.addresses if voter not in own)
+        had_others = not self.is_alone or self.settled is None
+        return replace(
+            self, addresses=own, learned=(), had_others=had_others, is_forced=True, given_up=given_up
+        )
+
+    def apply_to(self, config: NodeConfig) -> NodeConfig:
+        """The settings with all voters that this node has to reach."""
+        applied = copy.copy(config)
+        applied.quorum_voters = self.addresses
+        applied.is_alone = self.is_alone
+        return applied
+
+
+def read_known_voters(disk: Disk, config: NodeConfig) -> KnownVoters:
+    """What the setting and the file say together. Raises ConfigError for a file that cannot be read."""
+    node_id = config.node_id
+    named = frozenset(voter.node_id for voter in config.quorum_voters) or frozenset({node_id})
+    is_dynamic = bool(config.quorum_bootstrap_servers) and not config.quorum_voters
+    unstored = KnownVoters(node_id, named, None, frozenset(), config.quorum_voters, False)
+    if is_dynamic:
+        unstored = replace(unstored, is_dynamic=True, asks_others=bool(other_controllers(config)))
+    for directory in dict.fromkeys([config.metadata_log_dir, *config.log_dirs]):
+        path = f"{directory}/{METADATA_FOLDER}/{FILE_NAME}"
+        try:
+            text = text_files.decode(disk.read(path))
+        except DiskError:
+            continue
+        try:
+            stored = parse_properties(text)
+            voters = parse_voters(split_list(stored["voters"]))
+            learned = parse_voters(split_list(stored.get("learned", "")))
+            settled, former = (frozenset(map(int, split_list(stored[key]))) for key in ("settled", "former"))
+            had_others = stored["had.others"] == "true"
+        except (ConfigError, KeyError, ValueError) as error:
+            raise ConfigError(f"{path} is damaged ({error}): restore it, or remove it") from None
+        if is_dynamic:
+            others = {voter.node_id: voter for voter in learned + voters if voter.node_id != node_id}
+            return replace(
+                unstored, settled=named, had_others=had_others or bool(others), learned=(*others.values(),)
+            )
+        left_out = tuple(voter for voter in voters if voter.node_id not in named)
+        former = (former | {voter.node_id for voter in left_out}) - named
+        addresses = config.quorum_voters + left_out
+        moved_from = tuple(voter for voter in voters if voter not in addresses)
+        return KnownVoters(
+            node_id, named, settled & named, former, addresses, had_others, moved_from, learned=learned
+        )
+    return unstored
+
+
+def write_known_voters(disk: Disk, folder: str, known: KnownVoters) -> None:
+    """Durably, in the folder of the Raft log. Raises DiskError."""
+    assert known.settled is not None, "the log is looked at first"
+    properties = {
+        "voters": _formatted(known.addresses),
+        "learned": _formatted(known.learned),
+        "settled": ",".join(map(str, sorted(known.settled))),
+        "former": ",".join(map(str, sorted(known.former))),
+        "had.others": str(known.had_others).lower(),
+    }
+    replace_file(disk, f"{folder}/{FILE_NAME}", format_properties(properties).encode("utf-8"))
+
+
+def _formatted(voters: Collection[Voter]) -> str:
+    return ",".join(f"{voter.node_id}@{format_address(voter.host, voter.port)}" for voter in voters)

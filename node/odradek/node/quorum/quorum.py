@@ -1,0 +1,448 @@
+"""Consensus on this node: the host of all Raft groups, its ways to the other voters, and where groups are led.
+
+Decides which groups there are (0 is the metadata, then one per coordinator shard), and when this node's metadata is as
+new as the cluster's. The voters may change while the cluster runs; the shards follow the metadata group
+(`quorum/voters`). A changed `controller.quorum.voters` is carried out that way (`quorum/voter_setting`).
+Where the stored voters cannot agree to it, the node does not start. `dynamic_quorum` supplies the controllers that this
+setting does not name.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+from odradek.common.durations import Durations
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.listeners import format_address
+from odradek.node.coordinator.loading import ShardLoading
+from odradek.node.coordinator.shard_count import check_shard_count, note_shard_count
+from odradek.node.log_dirs.identity import METADATA_FOLDER
+from odradek.node.ports import Address, Batch, NodePorts, OnAsk, RaftTransport
+from odradek.node.quorum import shard_leaders
+from odradek.node.quorum.known_voters import KnownVoters, read_known_voters, write_known_voters
+from odradek.node.quorum.raft_peers import RaftPeers
+from odradek.node.quorum.voter_setting import VoterSetting
+from odradek.node.quorum.voters import VoterChanges, follow, listed
+from odradek.raft.group import RaftGroup
+from odradek.raft.host import HostSettings, RaftHost
+from odradek.raft.ports import LaterReleaseError, NotAskedError, RaftError, RaftStoppedError, StateMachine
+from odradek.raft.store.wal_format import WalFormatError
+from odradek.raft.transport.handshake import History
+from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskLockedError
+
+log = logging.getLogger(__name__)
+
+METADATA_GROUP: Final = 0
+_RETRY_S: Final = 0.02
+_READ_TIMEOUT_S: Final = 2
+_REMINDER_S: Final = 30
+_BALANCE_INTERVAL_S: Final = 1.0
+_HEARTBEATS_PER_TIMEOUT: Final = 5
+_INFLIGHT_BYTES: Final = 128 * 1024
+"""For each group and follower. A voter that returns gets so much of every shard in one turn, in small entries."""
+_SETTLED_S: Final = 20.0
+"""How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
+_PATIENCE_S: Final = 30.0
+"""How long a node waits at its start for voters that its setting leaves out."""
+_WAY_OUT: Final = (
+    "If they are lost for good, `odradek start --force-voters` continues with the data of this node. Data that only the"
+    " others had is lost, and they may return only with empty directories"
+)
+
+
+class Quorum:
+    """Use: `await start()`, `open`, `await current()` whenever it matters, `await stop()`."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        ports: NodePorts,
+        disk: Disk,
+        cluster_id: Callable[[], str],
+        on_failure: Callable[[BaseException], None],
+        on_peer_lost: Callable[[int], None],
+        on_ask: OnAsk | None = None,
+        known: KnownVoters | None = None,
+        on_removed: Callable[[frozenset[int]], None] = lambda former: None,
+    ) -> None:
+        """`on_ask` answers requests of other nodes. `known`: the voters that the settings and the last start name.
+        `on_removed` is called when the voters that the setting leaves out are removed."""
+        self._config = config
+        self._disk = disk
+        connect: Callable[..., RaftTransport] = partial(ports.raft_transport, config.node_id, cluster_id)
+        if on_ask is not None:
+            connect = partial(connect, on_ask=on_ask)
+        known = known or read_known_voters(disk, config)
+        self.peers = RaftPeers(config, known, connect, self._receive, self._lost, self._found)
+        self.relay = self.peers.relay
+        self._loop = asyncio.get_running_loop()
+        self._on_peer_lost = on_peer_lost
+        self._on_failure = on_failure
+        self.first_voters = frozenset() if self._known.asks_others else self._known.named
+        """Who votes as long as the log does not say it. Empty while that is not known."""
+        self.directory_id = b""
+        """Of the metadata directory, once it is known."""
+        self._registered: frozenset[int] = frozenset()
+        """Controllers with a record in the metadata. Each is a member."""
+        self._host = RaftHost(
+            config.node_id,
+            disk,
+            f"{config.metadata_log_dir}/{METADATA_FOLDER}",
+            transport=self.peers.transport,
+            flusher=ports.flusher,
+            settings=_host_settings(config, ports),
+            random=ports.random,
+            on_failure=on_failure,
+            on_membership=self._on_membership,
+        )
+        self._metadata: RaftGroup | None = None
+        self._shards: list[RaftGroup] = []
+        self.voter_changes: VoterChanges | None = None
+        """Changes the voters, once the groups are open; None without a controller listener."""
+        self._balancing: asyncio.TimerHandle | None = None
+        self._loading: ShardLoading | None = None
+        self._announced_id: int | None = None
+        """The active controller that the log names."""
+        self.balance_interval_s = _BALANCE_INTERVAL_S
+        self.settled_after_s = _SETTLED_S
+        self.patience_s = _PATIENCE_S
+        self._setting: VoterSetting | None = None
+        """While a changed controller.quorum.voters is carried out."""
+        self._on_removed = on_removed
+        self._was_current = False
+
+    @property
+    def _known(self) -> KnownVoters:
+        return self.peers.known
+
+    @property
+    def is_alone(self) -> bool:
+        """No other node belongs to the cluster."""
+        return self._known.is_alone
+
+    @property
+    def is_seeking(self) -> bool:
+        """Once started: only other controllers can say who votes."""
+        return self._known.asks_others and self.history.is_blank() and not self._known.is_forced
+
+    @property
+    def history(self) -> History:
+        return self._host.history
+
+    @property
+    def voters(self) -> frozenset[int]:
+        return self.first_voters if self._metadata is None else self._metadata.membership.voters
+
+    @property
+    def hears_leader(self) -> bool:
+        return self.metadata.leader_id in self.peers.reachable
+
+    @property
+    def metadata(self) -> RaftGroup:
+        assert self._metadata is not None, "open comes first"
+        return self._metadata
+
+    @property
+    def shards(self) -> Sequence[RaftGroup]:
+        return self._shards
+
+    @property
+    def groups(self) -> Sequence[RaftGroup]:
+        """All of them; none before `open`."""
+        return [] if self._metadata is None else [self._metadata, *self._shards]
+
+    @property
+    def sync_durations(self) -> Mapping[str, Durations]:
+        """How long syncs took, by what was synced."""
+        return self._host.sync_durations
+
+    # -- life
+
+    async def start(self, metadata_dir: str | None = None) -> None:
+        """`metadata_dir` has the metadata, if that is not where the settings put it.
+
+        Raises ConfigError where it cannot listen for the other controllers, or for the data of another node, DiskError.
+        """
+        if metadata_dir is not None:
+            self._host.path = f"{metadata_dir}/{METADATA_FOLDER}"
+        try:
+            await self._host.start()
+        except (DiskLockedError, WalFormatError) as error:
+            raise ConfigError(f"the metadata in {self._host.path} cannot be used: {error}") from None
+        if self._host.given_up and not self._known.is_forced:
+            raise ConfigError(self._host.given_up)
+        # Nodes that were given up may come back, and must learn that.
+        is_expected = self._known.had_others and self._config.controller_listeners
+        if self.is_seeking or not (is_expected or self.peers.addresses.keys() - {self._config.node_id}):
+            return
+        if not self._config.controller_listeners:
+            raise ConfigError(
+                f"controller.quorum.voters does not name node {listed(self._known.former)}, but the metadata in"
+                f" {self._host.path} belongs to a cluster with it: start with the cluster's settings. To leave the"
+                " cluster, name only this node there, and keep its controller listener until the change is complete"
+            )
+        await self.peers.listen(self.history)
+
+    def open(self, metadata: StateMachine, shards: Sequence[StateMachine], *, may_found: bool = True) -> None:
+        """Bring all groups back. Without `may_found` this node only joins a cluster that exists, and waits for it.
+
+        Raises ConfigError for a log that lost what only it had, needs a later release or has another number of shards,
+        DiskError, ApplyError."""
+        check_shard_count(self._disk, self._host.path, len(shards))
+        machines = [metadata, *shards]
+        try:
+            groups = [
+                self._host.open_group(
+                    METADATA_GROUP + number,
+                    sorted(self.first_voters or self._known.named),
+                    machine,
+                    may_found=may_found,
+                    only_here=self._known.is_forced,
+                    load=machine is metadata,
+                )
+                for number, machine in enumerate(machines)
+            ]
+            # With the default limit, the start waits about a third of a second at most.
+            self._loading = ShardLoading(groups[1:], self._host.settings.snapshot_log_bytes // 2)
+        except LaterReleaseError as error:
+            raise ConfigError(str(error)) from None
+        for group in groups:
+            if group.damaged and self.is_alone:
+                raise ConfigError(
+                    f"the Raft log in {self._host.path} has lost acknowledged entries (group"
+                    f" {group.group_id}): restore the directory from a copy. Without one,"
+                    " `odradek start --force-voters` continues with what can still be read"
+                )
+        self._metadata, self._shards = groups[0], groups[1:]
+        self._compare_voters(self._metadata)
+        if self._config.controller_listeners:
+            reached = frozenset(voter.node_id for voter in self._config.quorum_voters)
+            self.voter_changes = VoterChanges(self._metadata, reached | self._known.named, self._shards)
+            if self._known.added or self._known.former:
+                self._setting = VoterSetting(
+                    self._config.node_id,
+                    self._known.added,
+                    self._known.former,
+                    groups,
+                    self.voter_changes,
+                    self.peers.reachable,
+                    self._loop.time,
+                )
+        if not self.is_alone:
+            self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
+
+    def has_applied_log(self) -> bool:
+        """Once started: the metadata has all that was committed on this node's disk. `open` applies only the snapshot,
+        and only a node without a log waits before it."""
+        return self._metadata is None or self._metadata.applied_index >= self._metadata.commit_at_start
+
+    def on_joined(self) -> None:
+        """This node belongs to the cluster, which has as many shards. Raises DiskError."""
+        note_shard_count(self._disk, self._host.path, len(self._shards))
+        if self._loading is not None:
+            self._loading.load()
+
+    def _compare_voters(self, metadata: RaftGroup) -> None:
+        """The setting with the stored voters. Raises ConfigError where those can never agree to it."""
+        stored = metadata.membership
+        has_log = metadata.status().last_index > 0
+        known = self._known.since(stored.members if has_log else self._known.named)
+        addresses = self.peers.addresses.keys() | {self._config.node_id}
+        if has_log and not known.asks_others and 2 * len(stored.incoming & addresses) <= len(stored.incoming):
+            raise ConfigError(
+                f"controller.quorum.voters names node {listed(known.named)}, but the metadata in {self._host.path} has"
+                f" the voters {listed(stored.incoming)}, and this node does not know the addresses of the"
+                f" others: start it once with the old setting, and change it then. {_WAY_OUT}"
+            )
+        if self.is_alone:
+            self.peers.known = replace(self._known, settled=known.settled)
+        else:
+            self.peers.known = known
+            write_known_voters(self._disk, self._host.path, known)
+
+    async def current(self) -> None:
+        """Return when the metadata machine has applied everything that was committed before the call.
+
+        The only voter also waits for small shards. It raises what stopped its groups, such as a DiskError."""
+        if self.is_alone:
+            try:
+                for group in self.groups if self._loading and self._loading.is_small else [self.metadata]:
+                    await group.wait_until_leader()
+            except RaftStoppedError as error:
+                raise error.__cause__ or error from None
+            return
+        began_s = self._loop.time()
+        told_s = began_s + _READ_TIMEOUT_S - _REMINDER_S  # nodes that start together need a moment
+        while True:
+            try:
+                async with asyncio.timeout(_READ_TIMEOUT_S):
+                    await self.metadata.read_index()
+                self._was_current = True
+                return
+            except (RaftError, TimeoutError):
+                now_s = self._loop.time()
+                if now_s - began_s >= self.patience_s:
+                    self._give_up()
+                if now_s - told_s >= _REMINDER_S:
+                    told_s = now_s
+                    log.warning("not ready after %d s: %s", now_s - began_s, self._what_is_missing())
+            await asyncio.sleep(_RETRY_S)
+
+    def _give_up(self) -> None:
+        """Raises ConfigError where the node waits for voters that its setting leaves out: they may be switched off."""
+        stored = self.metadata.membership.voters
+        away = stored - self.peers.reachable
+        if not self._was_current and away & self._known.former:
+            raise ConfigError(
+                f"controller.quorum.voters names node {listed(self._known.named)} only, but the metadata in"
+                f" {self._host.path} has the voters {listed(stored)}, most of which have to agree, and node"
+                f" {listed(away)} does not answer: start the other voters until this node serves. {_WAY_OUT}"
+            )
+
+    def _what_is_missing(self) -> str:
+        """Why there is no leader, for the operator."""
+        voters = self.metadata.membership.voters
+        away = voters - self.peers.reachable
+        who = f"; no answer from node {listed(away)}" if away else ""
+        if self.metadata.damaged:
+            return (
+                f"the Raft log in {self._host.path} has lost entries. A leader restores them, which needs a majority"
+                f" of the voters {listed(voters)} with complete logs{who}. If most of them have lost entries, restore"
+                " their logs from copies, or continue with one node: `odradek start --force-voters`"
+            )
+        if self.metadata.status().last_index == 0 and self.metadata.raft.config.may_found:
+            setting = "bootstrap.servers" if self._known.is_dynamic else "voters"
+            return f"a new cluster needs all voters of controller.quorum.{setting}{who}"
+        own = self.address_of(self._config.node_id)
+        if not away and own is not None:
+            setting = "advertised.listeners" if self._known.is_dynamic else "controller.quorum.voters there"
+            who = f"; all answer, and must reach this node at {format_address(*own)} ({setting})"
+        return f"the cluster has no leader, which needs a majority of the voters {listed(voters)}{who}"
+
+    async def hand_over(self) -> None:
+        """Have other voters lead the groups that are led here, as far as they are there: for a node that will stop."""
+        await shard_leaders.hand_over(self._config.node_id, self.groups)
+
+    async def stop(self) -> None:
+        """Make everything durable, end. Raises DiskError."""
+        if self._balancing is not None:
+            self._balancing.cancel()
+        if self._loading is not None:
+            self._loading.stop()
+        if self.voter_changes is not None:
+            self.voter_changes.stop()
+        try:
+            await self._host.stop()
+        finally:
+            await self.peers.stop()
+
+    # -- the other nodes
+
+    async def ask(self, node_id: int, frame: bytes, timeout_ms: int) -> bytes:
+        """See `RaftTransport.ask`."""
+        if self.peers.transport is None:
+            raise NotAskedError("this node is the only controller")
+        return await self.peers.transport.ask(node_id, frame, timeout_ms)
+
+    def address_of(self, node_id: int) -> Address | None:
+        """Where a node listens for the other controllers; None where that is not known."""
+        if self.peers.transport is not None and node_id != self._config.node_id:
+            return self.peers.transport.address_of(node_id)
+        return self.peers.addresses.get(node_id)
+
+    def learn(self, addresses: Mapping[int, Address], registered: frozenset[int] | None = None) -> None:
+        """Replaces the addresses that the node has learned, and perhaps the controllers that the metadata has."""
+        self._registered = self._registered if registered is None else registered
+        if not self.peers.learn(addresses):
+            return
+        if self.peers.listening is None:
+            self.peers.listen(self.history).add_done_callback(self._on_listening)
+        if self._metadata is None:
+            return
+        try:
+            write_known_voters(self._disk, self._host.path, self._known)
+        except DiskError as error:
+            log.error("the addresses of the controllers cannot be stored for the next start: %s", error)
+        if self._balancing is not None:
+            self._balancing.cancel()
+        self._balancing = self._loop.call_later(0, self._balance)
+
+    def _on_listening(self, start: asyncio.Task[None]) -> None:
+        if not start.cancelled() and (error := start.exception()) is not None:
+            self._on_failure(error)
+
+    def _receive(self, batch: Batch) -> None:
+        if self._loading is not None:
+            self._loading.on_batch(batch)
+        self._host.receive(batch)
+
+    def _found(self, node_id: int) -> None:
+        self._host.on_peer_found(node_id)
+
+    def _lost(self, node_id: int) -> None:
+        self._host.on_peer_lost(node_id)
+        self._on_peer_lost(node_id)
+
+    # -- leadership
+
+    def _balance(self) -> None:
+        """Why by a timer: whether a follower is caught up changes with every entry, and a move is not urgent."""
+        self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
+        self._follow()
+        if self._setting is not None and self._setting.look():
+            self._on_carried_out()
+        elif self.voter_changes is not None:
+            self.voter_changes.forget_former_members(self._registered | self.peers.learned.keys())
+        if self.voter_changes is not None and self.metadata.is_leader:
+            self.voter_changes.teach(self._registered)
+        self._announce_controller()
+        shard_leaders.balance(self._config.node_id, self._shards, self._is_settled)
+
+    def _announce_controller(self) -> None:
+        leader_id = self.metadata.status().leader_id
+        if leader_id is not None and leader_id != self._announced_id:
+            self._announced_id = leader_id
+            log.info("node %d is the active controller", leader_id)
+
+    def _on_carried_out(self) -> None:
+        """The changed setting is in force: the next start compares with it."""
+        former, known = self._known.former, self._known.carried_out()
+        try:
+            write_known_voters(self._disk, self._host.path, known)
+        except DiskFullError:
+            return  # the next look tries again
+        self.peers.known, self._setting = known, None
+        log.info(
+            "the change of controller.quorum.voters is complete: the voters are %s",
+            listed(self._known.named),
+        )
+        if former:
+            self._on_removed(former)
+
+    def _on_membership(self, _: RaftGroup) -> None:
+        if self.voter_changes is not None:
+            self._loop.call_soon(self._follow)
+
+    def _follow(self) -> None:
+        for group in self._shards:
+            follow(self.metadata, group)
+
+    def _is_settled(self, node_id: int) -> bool:
+        return self.peers.back_for_s(node_id) >= self.settled_after_s
+
+
+def _host_settings(config: NodeConfig, ports: NodePorts) -> HostSettings:
+    timeout_ms = config.quorum_fetch_timeout_ms
+    raft = replace(
+        ports.raft_limits.raft,
+        election_timeout_ms=timeout_ms,
+        heartbeat_interval_ms=max(1, timeout_ms // _HEARTBEATS_PER_TIMEOUT),
+        append_bytes_max=min(ports.raft_limits.raft.append_bytes_max, _INFLIGHT_BYTES // 2),
+        inflight_bytes_max=min(ports.raft_limits.raft.inflight_bytes_max, _INFLIGHT_BYTES),
+    )
+    return replace(ports.raft_limits, raft=raft, threaded=ports.is_threaded)

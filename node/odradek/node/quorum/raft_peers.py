@@ -1,0 +1,152 @@
+"""The other controllers: where they listen, which of them answer, and Raft's transport to them.
+
+The transport starts with the first other controller, so a node on its own never loads gRPC.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from typing import Final
+
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.listeners import Voter
+from odradek.node.metadata.tables import ControllerRecord
+from odradek.node.net.own_host import controller_addresses
+from odradek.node.ports import Address, Batch, RaftTransport
+from odradek.node.quorum.known_voters import KnownVoters
+from odradek.node.quorum.leader_watch import LeaderWatch
+from odradek.node.quorum.raft_relay import LOOPBACK, RaftRelay
+from odradek.raft.transport.handshake import History
+
+_WATCH_S: Final = 3.0
+"""How long a forced node listens for a leader: two election timeouts at least, and the time to connect."""
+
+
+class RaftPeers:
+    """`connect` makes the transport from the addresses and the three callables."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        known: KnownVoters,
+        connect: Callable[..., RaftTransport],
+        on_batch: Callable[[Batch], None],
+        on_lost: Callable[[int], None],
+        on_found: Callable[[int], None],
+    ) -> None:
+        self._config = config
+        self.known = known
+        self._on_batch = on_batch
+        self._on_lost = on_lost
+        self._on_found = on_found
+        self._loop = asyncio.get_running_loop()
+        self._listener = next(iter(config.controller_listener_names), "")
+        """The one that Raft connects to."""
+        self.own_addresses = controller_addresses(config)
+        self.relay = RaftRelay()
+        self.reachable = {config.node_id}
+        self._returned_s: dict[int, float] = {}
+        """When a node that was lost was found again; infinity while it is lost."""
+        self._watch: LeaderWatch | None = None
+        """While a forced node listens for the voters that it would give up."""
+        self.listening: asyncio.Task[None] | None = None
+        self.transport: RaftTransport | None = None
+        if config.controller_listeners or config.quorum_voters:
+            dialled = self.addresses | _by_id(known.given_up)
+            self.transport = connect(dialled, self._receive, self._lost, self._found)
+
+    @property
+    def addresses(self) -> dict[int, Address]:
+        """Of all controllers, this one included. The setting counts before what the node has learned."""
+        own = {self._config.node_id: self.own_addresses[self._listener]} if self.known.is_dynamic else {}
+        return self.learned | _by_id(self._config.quorum_voters) | own
+
+    @property
+    def learned(self) -> dict[int, Address]:
+        return _by_id(self.known.learned)
+
+    def addresses_at(self, listener: str, registered: Mapping[int, ControllerRecord]) -> dict[int, Address]:
+        """For somebody who connects to the controller listeners of this name, as far as they are known."""
+        if listener == self._listener or listener not in self.own_addresses:
+            return self.addresses
+        others = {
+            one: row.addresses[listener] for one, row in registered.items() if listener in row.addresses
+        }
+        return others | {self._config.node_id: self.own_addresses[listener]}
+
+    def learn(self, addresses: Mapping[int, Address]) -> bool:
+        """Replaces the learned addresses. Whether the transport has to do something about it."""
+        others = sorted(addresses.keys() - {self._config.node_id})
+        learned = tuple(Voter(node_id, *addresses[node_id]) for node_id in others)
+        if self.transport is None or (learned == self.known.learned and (self.listening or not learned)):
+            return False
+        self.known = replace(self.known, learned=learned, had_others=True)
+        self.transport.set_peers(self.addresses)
+        return True
+
+    def back_for_s(self, node_id: int) -> float:
+        """How long a node has answered since it was lost; infinity if it never was."""
+        return self._loop.time() - self._returned_s.get(node_id, -math.inf)
+
+    def listen(self, history: History) -> asyncio.Task[None]:
+        """Starts the transport. The task raises ConfigError."""
+        self.listening = asyncio.create_task(self._listen(history))
+        return self.listening
+
+    async def stop(self) -> None:
+        if self.listening is not None:
+            await asyncio.wait([self.listening])
+        self.relay.port = 0
+        if self.transport is not None:
+            await self.transport.stop()
+
+    async def _listen(self, history: History) -> None:
+        transport, known = self.transport, self.known
+        assert transport is not None
+        # A forced node starts even if the others have given it up, and takes no history over.
+        transport.history = History(history.ids, history.is_blank) if known.given_up else history
+        transport.former_peers = _by_id(known.moved_from)
+        transport.relay = self.relay
+        try:
+            await transport.start(LOOPBACK, 0)
+        except OSError as error:
+            raise ConfigError(f"Raft needs a port on {LOOPBACK}: {error}") from None
+        self.relay.port = transport.port
+        if known.given_up:
+            await self._refuse_to_give_up_a_quorum()
+            transport.set_peers(self.addresses)
+            transport.history = history
+
+    async def _refuse_to_give_up_a_quorum(self) -> None:
+        """Raises ConfigError where the voters that `--force-voters` gives up are not lost: they would have to stop."""
+        self._watch = LeaderWatch()
+        leader_id = await self._watch.leader(_WATCH_S)
+        self._watch = None
+        if leader_id is not None:
+            raise ConfigError(
+                f"--force-voters is only for lost voters, but node {leader_id} runs and leads the others: start without"
+                " this option"
+            )
+
+    def _receive(self, batch: Batch) -> None:
+        if self._watch is not None:
+            self._watch.on_batch(batch)
+        self._on_batch(batch)
+
+    def _found(self, node_id: int) -> None:
+        self.reachable.add(node_id)
+        if node_id in self._returned_s:
+            self._returned_s[node_id] = self._loop.time()
+        self._on_found(node_id)
+
+    def _lost(self, node_id: int) -> None:
+        self.reachable.discard(node_id)
+        self._returned_s[node_id] = math.inf
+        self._on_lost(node_id)
+
+
+def _by_id(voters: Iterable[Voter]) -> dict[int, Address]:
+    return {voter.node_id: (voter.host, voter.port) for voter in voters}

@@ -1,0 +1,239 @@
+"""The controllers as a node sees them that is only a broker. `feed` is their side.
+
+The broker keeps the metadata in memory alone, and loads it from the active controller at each start. It takes the
+controller with the highest term for the leader of a Raft group. So a frozen controller is replaced as soon as its
+successor answers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, cast
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.common.slices import run
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.controller.controller import Controller
+from odradek.node.coordinator.runtime import CoordinatorRuntime
+from odradek.node.net.peer import Address, Peers, PeerUnavailableError
+from odradek.node.ports import OnAsk
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import (
+    AnswerControllerRequest,
+    PollControllerRequest,
+    PollControllerResponse,
+    ReadIndexRequest,
+    ReadIndexResponse,
+)
+
+_WAIT_MS: Final = 1_000
+_TIMEOUT_MS: Final = 4_000
+_SNAPSHOT_TIMEOUT_MS: Final = 120_000
+_PAUSE_S_MIN, _PAUSE_S_MAX = 0.05, 0.5
+_SILENT_FAILURES: Final = 8
+"""Nodes that start together, and a controller that restarts, need a moment."""
+_FAILURES: Final = (ConnectionError, TimeoutError)
+_REFUSALS: Final = {
+    ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "the principal of this node needs ClusterAction on the cluster, or a place"
+    " in super.users of the controllers",
+    ErrorCode.NOT_CONTROLLER: "it is starting",
+}
+
+log = logging.getLogger(__name__)
+
+
+class RemoteQuorum:
+    """`addresses` are those of `peers`. Ids below 0 stand for `controller.quorum.bootstrap.servers`."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        addresses: dict[int, Address],
+        peers: Peers,
+        controller: Controller,
+        coordinators: CoordinatorRuntime,
+        on_new_controller: Callable[[], None],
+    ) -> None:
+        self._node_id = config.node_id
+        self._addresses = addresses
+        addresses.update({voter.node_id: (voter.host, voter.port) for voter in config.quorum_voters})
+        addresses.update({-1 - at: address for at, address in enumerate(config.quorum_bootstrap_servers)})
+        self._configured = frozenset(addresses)
+        self._peers = peers
+        self._controller = controller
+        self._coordinators = coordinators
+        coordinators.told_leaders = [None] * config.coordinator_shards
+        self._on_new_controller = on_new_controller
+        self._leads: dict[int, dict[int, int]] = {}
+        """By controller that answers: the terms of the groups that it leads."""
+        self._terms = [0] * (1 + config.coordinator_shards)
+        self._polling: set[int] = set()
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._applying = asyncio.Lock()
+        self._news = asyncio.Event()
+        self._failures = Repeats(log)
+
+    def start(self, answer: OnAsk, on_failure: Callable[[BaseException], None]) -> None:
+        """`answer` serves the requests that controllers relay."""
+        self._answer, self._on_failure = answer, on_failure
+        self._poll_all()
+
+    def stop(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        self._peers.close()
+
+    async def current(self) -> None:
+        """Return when this node has applied all metadata that was committed before the call."""
+        while True:
+            if (index := await self._read_index()) is not None:
+                break
+            await asyncio.sleep(_PAUSE_S_MIN)
+        while self._controller.image.applied_index < index:
+            await self._news.wait()
+
+    async def _read_index(self) -> int | None:
+        if (active_id := self._controller.active_controller_id) is not None:
+            with suppress(*_FAILURES):
+                response = await self._peers.request(active_id, ReadIndexRequest(), 0, _WAIT_MS)
+                assert isinstance(response, ReadIndexResponse)
+                return None if response.error_code else response.index
+        return None
+
+    def _poll_all(self) -> None:
+        for node_id in sorted(self._addresses.keys() - self._polling):
+            self._polling.add(node_id)
+            self._spawn(self._keep_polling(node_id))
+
+    async def _keep_polling(self, node_id: int) -> None:
+        working_on: set[int] = set()
+        failures, wants_snapshot = 0, False
+        while (address := self._addresses.get(node_id)) is not None:
+            if node_id < 0 and self._controller.active_controller_id is not None:
+                await self._news.wait()
+                continue
+            try:
+                response = await self._poll(node_id, working_on, wants_snapshot)
+            except _FAILURES as error:
+                failures += 1
+                self._note_leads(node_id, {})
+                if failures > _SILENT_FAILURES:
+                    reason = str(error) or "no answer in time"
+                    self._failures.warn(
+                        str(node_id), "the controller at %s:%d does not serve this node: %s", *address, reason
+                    )
+                await asyncio.sleep(min(_PAUSE_S_MIN * failures, _PAUSE_S_MAX))
+                continue
+            failures, wants_snapshot = 0, response.needs_snapshot
+            self._note_voters(response, address)
+            if node_id < 0:
+                await asyncio.sleep(_PAUSE_S_MAX)
+                continue
+            for relayed in response.relayed:
+                working_on.add(relayed.request_id)
+                work = self._spawn(self._carry_out(node_id, relayed))
+                work.add_done_callback(partial(lambda key, _: working_on.discard(key), relayed.request_id))
+            self._note_leads(node_id, {one.group: one.term for one in response.leads})
+            await self._apply(response)
+        self._polling.discard(node_id)
+        self._note_leads(node_id, {})
+
+    async def _poll(self, node_id: int, working_on: set[int], wants_snapshot: bool) -> PollControllerResponse:
+        """Raises ConnectionError, TimeoutError; ConfigError where this node cannot go on."""
+        request = PollControllerRequest(
+            broker_id=self._node_id if node_id >= 0 else -1,
+            applied_index=self._controller.image.applied_index,
+            wants_snapshot=wants_snapshot,
+            max_wait_ms=_WAIT_MS if node_id in self._leads else 0,
+            groups=sorted(self._leads.get(node_id, ())),
+            working_on=sorted(working_on),
+        )
+        timeout_ms = _SNAPSHOT_TIMEOUT_MS if wants_snapshot else _TIMEOUT_MS
+        response = cast(PollControllerResponse, await self._peers.request(node_id, request, 0, timeout_ms))
+        error = ErrorCode(response.error_code)
+        if error is ErrorCode.OFFSET_OUT_OF_RANGE:
+            raise ConfigError("the controllers have lost metadata that this node has applied: start it again")
+        if error is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
+            raise ConfigError(f"node.id={self._node_id} belongs to a controller: each node needs its own")
+        if error:
+            said = f" ({response.error_message})" if response.error_message else ""
+            raise PeerUnavailableError(_REFUSALS.get(error, error.name) + said)
+        if 0 <= node_id != response.node_id:
+            raise PeerUnavailableError(
+                f"it is node {response.node_id}, not {node_id} (controller.quorum.voters)"
+            )
+        return response
+
+    @property
+    def voters(self) -> frozenset[int]:
+        """The voters, as the settings name them and as the controllers last did."""
+        return frozenset(node_id for node_id in self._addresses if node_id >= 0)
+
+    def _note_voters(self, response: PollControllerResponse, dialled: Address) -> None:
+        """The settings count before what a controller says, and the active one says who has left."""
+        told = {one.node_id: (one.host, one.port) for one in response.voters}
+        is_active = any(one.group == 0 for one in response.leads)
+        for node_id in (self._addresses.keys() | told.keys()) - self._configured:
+            if node_id in told and (is_active or node_id not in self._addresses):
+                self._addresses[node_id] = told[node_id]
+            elif is_active:
+                del self._addresses[node_id]
+        if response.node_id not in self._configured and (not is_active or response.node_id in told):
+            self._addresses[response.node_id] = dialled  # it works, and the advertised one may not
+        self._poll_all()
+
+    def _note_leads(self, node_id: int, terms: dict[int, int]) -> None:
+        if self._leads.get(node_id) == terms:
+            return
+        self._leads[node_id] = terms
+        leaders: list[int | None] = []
+        for group in range(len(self._terms)):
+            term, leader = max((led.get(group, -1), one) for one, led in self._leads.items())
+            self._terms[group] = max(self._terms[group], term)
+            leaders.append(leader if term == self._terms[group] else None)
+        self._coordinators.told_leaders = leaders[1:]
+        if self._controller.told_leader_id != leaders[0]:
+            self._controller.told_leader_id = leaders[0]
+            if leaders[0] is not None:
+                log.info("node %d is the active controller", leaders[0])
+                self._on_new_controller()
+            self._announce()
+
+    async def _apply(self, response: PollControllerResponse) -> None:
+        machine = self._controller.machine
+        if not response.entries and not response.snapshot:
+            return
+        async with self._applying:  # a former controller may send the same entries
+            if response.snapshot_index > machine.image.applied_index:
+                await run(machine.restore(response.snapshot))
+            for entry in response.entries:
+                if entry.previous_index == machine.image.applied_index:
+                    await run(machine.apply(entry.index, entry.data))
+        self._announce()
+
+    def _announce(self) -> None:
+        self._news.set()
+        self._news = asyncio.Event()
+
+    async def _carry_out(self, node_id: int, relayed: PollControllerResponse.Relayed) -> None:
+        with suppress(ValueError, *_FAILURES):  # the next poll tells the controller
+            frame = await self._answer(relayed.frame)
+            answer = AnswerControllerRequest(
+                broker_id=self._node_id, request_id=relayed.request_id, frame=frame
+            )
+            await self._peers.request(node_id, answer, 0, _TIMEOUT_MS)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._on_done)
+        return task
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self._on_failure(error)

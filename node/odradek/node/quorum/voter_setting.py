@@ -1,0 +1,90 @@
+"""Carrying out a changed `controller.quorum.voters`: new voters come, those that it leaves out go.
+
+Decides when to begin, and which node does it. New voters join once all of them can be reached. Until then those that
+run learn, and may serve as brokers. The node that leads the quorum adds voters, if its own setting names them, because
+only then it knows their addresses. A node whose setting leaves voters out takes the lead for it, because the leader's
+setting need not say so. A new leader has time to do it first, as several nodes may have that setting. How a change
+proceeds is decided in `voters`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence, Set
+from typing import Final
+
+from odradek.node.quorum.voters import VoterChanges, has_followed, listed
+from odradek.raft.group import RaftGroup
+
+log = logging.getLogger(__name__)
+
+REMINDER_S: Final = 30
+_LEADER_TIME_S: Final = 2
+"""How long a leader may take to begin with a removal, before this node takes the lead for it."""
+
+
+class VoterSetting:
+    """`added` and `removed` is what the setting asks for; `groups` are those of Raft, the metadata first; `reachable`
+    are the nodes that answer now."""
+
+    def __init__(
+        self,
+        node_id: int,
+        added: frozenset[int],
+        removed: frozenset[int],
+        groups: Sequence[RaftGroup],
+        changes: VoterChanges,
+        reachable: Set[int],
+        now_s: Callable[[], float],
+    ) -> None:
+        self._node_id = node_id
+        self._added = added
+        self._removed = removed
+        self._groups = groups
+        self._changes = changes
+        self._reachable = reachable
+        self._now_s = now_s
+        self._told_s: float | None = None
+        self._leader_id: int | None = None
+        self._led_since_s = now_s()
+
+    def look(self) -> bool:
+        """Do what can be done now; True once the setting is in force in all groups."""
+        metadata = self._groups[0]
+        membership = metadata.membership
+        missing, leaving = self._added - membership.incoming, self._removed & membership.voters
+        if not missing and not leaving:
+            return all(has_followed(metadata, group) for group in self._groups)
+        away = missing - self._reachable
+        if away:
+            self._remind(f"new voters join when all of them answer: no answer from node {listed(away)}")
+        elif leaving and self._node_id not in membership.voters:
+            self._remind(
+                f"this node leaves out node {listed(leaving)} in this setting, and that node leaves out this one:"
+                " use the same setting on all nodes"
+            )
+        after = (membership.incoming | self._added) - self._removed
+        silent = after - self._reachable
+        if leaving and 2 * len(silent) >= len(after):
+            self._remind(
+                f"it needs a majority of the voters {listed(after)}: no answer from node {listed(silent)}"
+            )
+            return False
+        leader_id = metadata.status().leader_id
+        if leader_id != self._leader_id:
+            self._leader_id, self._led_since_s = leader_id, self._now_s()
+        if not metadata.is_leader:
+            is_late = self._now_s() - self._led_since_s >= _LEADER_TIME_S
+            if leaving and not away and not membership.is_joint and is_late:
+                metadata.claim_leadership()
+        elif away:
+            self._changes.teach(missing - away)
+        elif not self._changes.is_busy:
+            self._changes.begin(after)
+        return False
+
+    def _remind(self, reason: str) -> None:
+        now_s = self._now_s()
+        if self._told_s is None or now_s - self._told_s >= REMINDER_S:
+            self._told_s = now_s
+            log.warning("the change of controller.quorum.voters waits: %s", reason)

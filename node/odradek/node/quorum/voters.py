@@ -1,0 +1,210 @@
+"""Changing the voters while the cluster runs: one change of the metadata group, which the other groups follow.
+
+Decides the steps of a change, and when a new voter has caught up. A new voter receives the log first: a
+voter that is behind is as bad as one that is down. A former voter still receives the log, because it may be a
+broker and needs the metadata. A change begins only when most of the voters after it answer: otherwise
+nothing could be agreed on from then on, not even the way back. How a step is agreed on is Raft's (joint consensus).
+
+The coordinator shards have the members of the metadata group: the node that leads a shard sees to that (`follow`). A
+change is complete when all of them have followed, so that a voter that was removed can be switched off.
+
+Source: KIP-853 for the answers to administrators; Ongaro's thesis 4.2.1 (catching up new servers), 4.3.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.controller.controller import ControllerError
+from odradek.node.requests.router import after
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.raft.core.status import MemberStatus
+from odradek.raft.group import RaftGroup
+from odradek.raft.ports import MembershipChangeError, RaftError
+
+CATCH_UP_MS: Final = 10_000
+"""How long a new voter may take to get the log."""
+ANSWER_MS: Final = 2_000
+"""How long most of the voters after a change may take to answer."""
+_LOOK_MS: Final = 20
+
+log = logging.getLogger(__name__)
+
+
+class VoterChanges:
+    """`known` are the nodes that the others can reach: each of them is a member, whether it votes or not. `shards` are
+    the groups that follow."""
+
+    def __init__(self, metadata: RaftGroup, known: frozenset[int], shards: Sequence[RaftGroup] = ()) -> None:
+        self._metadata = metadata
+        self._known = known
+        self._shards = shards
+        self._work: asyncio.Task[None] | None = None
+        self._refusals = Repeats(log)
+
+    @property
+    def is_busy(self) -> bool:
+        return self._work is not None and not self._work.done()
+
+    async def change(self, voters: frozenset[int], *, until_committed: bool) -> None:
+        """Have exactly these voters. Raises ControllerError; without `until_committed` only if it cannot begin.
+
+        NOT_CONTROLLER where this node does not lead the metadata group, or lost it meanwhile; REQUEST_TIMED_OUT while
+        another change is under way, or for a new voter that does not catch up in time.
+        """
+        if self.is_busy:
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, "another change of the voters is in progress")
+        work = self.begin(voters)
+        if until_committed:
+            await asyncio.shield(work)
+
+    def begin(self, voters: frozenset[int]) -> asyncio.Task[None]:
+        """The same without waiting; not while `is_busy`."""
+        self._work = asyncio.get_running_loop().create_task(self._carry_out(voters))
+        self._work.add_done_callback(self._log_failure)  # also when its client is gone
+        return self._work
+
+    def stop(self) -> None:
+        """Stop waiting: a change that was agreed on continues without this node."""
+        if self._work is not None:
+            self._work.cancel()
+
+    def teach(self, nodes: frozenset[int]) -> None:
+        """Have these nodes learn, where this node leads the metadata group."""
+        membership = self._metadata.membership
+        if not nodes <= membership.members and not membership.is_joint and not self.is_busy:
+            learners = membership.learners | (nodes - membership.incoming)
+            self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+
+    def forget_former_members(self, kept: frozenset[int]) -> None:
+        """Send nothing more to nodes that only learn and that a node which is left alone cannot reach."""
+        membership = self._metadata.membership
+        if membership.learners - kept and membership.incoming == self._known and len(self._known) == 1:
+            learners = membership.learners & kept
+            self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+
+    async def forget(self, node_id: int) -> None:
+        """Send nothing more to a node that only learns. Raises ControllerError."""
+
+        def is_forgotten() -> bool:
+            membership = self._metadata.membership
+            if node_id in membership.learners and not membership.is_joint:
+                learners = membership.learners - {node_id}
+                self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+            return node_id not in membership.learners and self._metadata.is_membership_committed
+
+        if not await _until(is_forgotten, CATCH_UP_MS):
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, f"node {node_id} is still an observer")
+
+    def _log_failure(self, work: asyncio.Future[None]) -> None:
+        if not work.cancelled() and (error := work.exception()) is not None:
+            if isinstance(error, ControllerError):
+                text = "the change of the voters is not complete: %s"
+                self._refusals.warn(str(error), text, error)
+            else:
+                log.error("the change of the voters failed", exc_info=error)
+
+    async def _carry_out(self, voters: frozenset[int]) -> None:
+        group = self._metadata
+        before = group.membership
+        members = before.members | voters | self._known
+        fresh = voters - before.incoming
+        try:
+            if not fresh <= before.learners:
+                await group.change_membership(before.incoming, members - before.incoming)
+            if fresh:
+                await self._caught_up(fresh)
+            await self._answered(voters)
+            await group.change_membership(voters, members - voters)
+        except MembershipChangeError as error:
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, str(error)) from None
+        except RaftError as error:
+            raise ControllerError(ErrorCode.NOT_CONTROLLER, str(error), is_undecided=True) from None
+        await self._followed()
+        log.info("the voters of the controller quorum are %s", listed(voters))
+
+    async def _followed(self) -> None:
+        """Return when all shards have the members of the metadata group."""
+        if not await _until(
+            lambda: all(has_followed(self._metadata, one) for one in self._shards), CATCH_UP_MS
+        ):
+            message = (
+                "the metadata has the new voters, but not every coordinator shard: keep all nodes running"
+            )
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, message)
+
+    async def _caught_up(self, fresh: frozenset[int]) -> None:
+        """Return when these members have what the log had at the call."""
+        end = self._metadata.status().last_index
+        if not await _until(lambda: fresh <= self._having(end), CATCH_UP_MS):
+            message = f"node {listed(fresh - self._having(end))} did not receive the metadata in time: is it running?"
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, message)
+
+    async def _answered(self, voters: frozenset[int]) -> None:
+        """Return when most of these members have answered after the call."""
+        began_ms = max(member.last_contact_ms or 0 for member in self._members())
+        if not await _until(lambda: 2 * len(voters & self._heard_since(began_ms)) > len(voters), ANSWER_MS):
+            silent = voters - self._heard_since(began_ms)
+            message = (
+                f"the voters {listed(voters)} would have no majority, because node {listed(silent)} does not answer:"
+                " start it first, or remove it instead"
+            )
+            raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, message)
+
+    def _heard_since(self, time_ms: int) -> frozenset[int]:
+        """This node is one of them: it hears itself at any time."""
+        return frozenset(
+            member.node_id
+            for member in self._members()
+            if member.last_contact_ms is not None and member.last_contact_ms >= time_ms
+        )
+
+    def _having(self, index: int) -> frozenset[int]:
+        return frozenset(member.node_id for member in self._members() if member.match_index >= index)
+
+    def _members(self) -> Sequence[MemberStatus]:
+        if not self._metadata.is_leader:
+            raise ControllerError(ErrorCode.NOT_CONTROLLER, "this node is no longer the active controller")
+        return self._metadata.status().members
+
+
+def has_followed(metadata: RaftGroup, group: RaftGroup) -> bool:
+    """The group has the voters of the metadata group, for good."""
+    present = group.membership
+    return (
+        not present.is_joint
+        and group.is_membership_committed
+        and present.incoming == metadata.membership.incoming
+    )
+
+
+def follow(metadata: RaftGroup, group: RaftGroup) -> None:
+    """Give a group that is led here the members of the metadata group, one step at a time; called now and then."""
+    wanted, present = metadata.membership, group.membership
+    if not group.is_leader or wanted.is_joint or present.is_joint or wanted == present:
+        return
+    group.change_membership(wanted.incoming, wanted.learners).add_done_callback(_forget)
+
+
+async def _until(is_so: Callable[[], bool], timeout_ms: int) -> bool:
+    """Polls, because how far a member is changes with every message, without a notification."""
+    deadline = after(timeout_ms / 1000)
+    while not is_so():
+        if after(0) >= deadline:
+            return False
+        await asyncio.sleep(_LOOK_MS / 1000)
+    return True
+
+
+def listed(nodes: Iterable[int]) -> str:
+    return ", ".join(map(str, sorted(nodes)))
+
+
+def _forget(step: asyncio.Future[None]) -> None:
+    """A step that failed is tried again at the next look."""
+    if not step.cancelled() and (error := step.exception()) is not None:
+        log.debug("a Raft group does not have the new voters yet: %s", error)

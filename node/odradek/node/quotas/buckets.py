@@ -1,0 +1,248 @@
+"""What clients use of their quotas on this node. `quotas/rules` says which quotas a client has.
+
+Kafka measures a rate over windows, so a client above its quota alternates between bursts and long pauses. Here each
+quota is a token bucket, which spreads the same rate evenly. The bucket saves up the gain of all windows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Iterable, Mapping
+from functools import cached_property
+from ipaddress import ip_address
+from typing import Final, cast
+from weakref import WeakValueDictionary
+
+from odradek.common import slices
+from odradek.node.config import NodeConfig
+from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.node.metadata.tables import QuotaEntity
+from odradek.node.quotas.rules import IP, Table, address_limits, client_limits
+from odradek.node.quotas.rules import Quota as Quota
+from odradek.node.requests.api import Api
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.token_bucket import TokenBucket
+from odradek.proto.kafka.api import ApiKey
+
+CLIENTS_MAX = 50_000
+"""Of so many clients and addresses the node keeps the buckets. It forgets the one that was silent longest."""
+THROTTLE_MS_MAX: Final = 600_000
+"""The node does not notice that the peer of a throttled connection is gone."""
+ENTRY_WAIT_MS_MAX: Final = 10_000
+"""Well below the request timeout of clients."""
+_FREE_ENTRIES: Final = 8
+
+_Limits = Iterable[tuple[Quota, float, QuotaEntity]]
+
+
+class Bucket(TokenBucket):
+    """Of all clients that share a quota."""
+
+    __slots__ = ("__weakref__", "_entries", "_next_entry_ms")
+
+    def __init__(self, rate: float, now_ms: int, saved_s: float, first_s: float) -> None:
+        super().__init__(rate, now_ms, saved_s, first_s)
+        self._entries = self._next_entry_ms = 0
+
+    def throttle_ms(self, now_ms: int) -> int:
+        return min(self.wait_ms(now_ms), THROTTLE_MS_MAX)
+
+    def entry_wait_ms(self, now_ms: int, cost_ms: int) -> int:
+        """How long the first request of a connection waits. Above ENTRY_WAIT_MS_MAX it is not served.
+
+        A throttle follows its request, so a client could leave each one behind with its connection. While there is a
+        debt, first requests therefore enter at the rate of the quota, except for a few.
+        """
+        self._entries = self._entries + 1 if self.wait_ms(now_ms) else 0
+        if self._entries <= _FREE_ENTRIES:
+            self._next_entry_ms = now_ms + cost_ms
+            return 0
+        wait_ms = max(0, self._next_entry_ms - now_ms)
+        if wait_ms <= ENTRY_WAIT_MS_MAX:
+            self._next_entry_ms = now_ms + wait_ms + cost_ms
+        return wait_ms
+
+
+class Quotas:
+    def __init__(
+        self,
+        config: Callable[[], NodeConfig],
+        image: Callable[[], MetadataImage],
+        monotonic_ms: Callable[[], int],
+        is_node: Callable[[RequestContext], bool] = lambda context: context.is_node,
+    ) -> None:
+        """`is_node`: see `Access`."""
+        self._config = config
+        self._image = image
+        self.now_ms = monotonic_ms
+        self.is_node = is_node
+        self.throttled_ms: Counter[Quota] = Counter()
+        self.is_used = False
+        """Whether any quota is set."""
+        self.on_change: dict[Callable[[], None], None] = {}
+        """Called after each change of the quotas, for connections that are throttled."""
+        self._table: Table = EMPTY_IMAGE.quotas
+        self._version = 0
+        # Keys are hashes, because a client id may have 32 KB.
+        self._clients: OrderedDict[int, tuple[int, dict[Quota, Bucket]]] = OrderedDict()
+        self._shared: WeakValueDictionary[int, Bucket] = WeakValueDictionary()
+        self._host_names: dict[str, str] = {}  # by address, where the table does not have the address itself
+        self._resolving: asyncio.Task[None] | None = None
+
+    def on_image(self, _: object, image: MetadataImage) -> None:
+        if image.quotas is self._table or not (self.is_used or image.quotas):
+            return
+        self._table, self.is_used = image.quotas, bool(image.quotas)
+        self._version += 1
+        if not self.is_used:
+            self._clients.clear()
+        self.stop()
+        self._resolving = asyncio.create_task(self._resolve_hosts(image.quotas))
+        for throttled in list(self.on_change):
+            throttled()
+
+    def stop(self) -> None:
+        if self._resolving is not None:
+            self._resolving.cancel()
+            self._resolving = None
+
+    def is_exempt(self, api: Api, context: RequestContext) -> bool:
+        """Whether a request is part of a login, or from another node."""
+        if api.key in (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE):
+            return True
+        is_anonymous = api.key == ApiKey.API_VERSIONS and context.principal == "User:ANONYMOUS"
+        if is_anonymous and self._config().security_of(context.listener).uses_sasl:
+            return True
+        if context.is_of_broker(self._image()):
+            return True
+        # A controller has no incarnation id, and a broker calls controllers before it has registered its own.
+        return (
+            api.is_inter_broker
+            or api.key == ApiKey.WRITE_TXN_MARKERS
+            or context.listener in self._config().controller_listener_names
+        ) and self.is_node(context)
+
+    def buckets_of(self, context: RequestContext) -> Mapping[Quota, Bucket]:
+        if not self.is_used or context.is_node:
+            return {}
+        key = hash((context.principal, context.client_id))
+        known = self._known(key)
+        if known is not None:
+            return known
+        user = context.principal.partition(":")[2]
+        return self._remember(key, client_limits(self._table, user, context.client_id or ""))
+
+    def charge(self, context: RequestContext, quota: Quota, amount: float) -> int:
+        """For how many milliseconds the client is throttled. `amount`: bytes, or seconds for REQUEST."""
+        bucket = self.buckets_of(context).get(quota)
+        if bucket is None:
+            return 0
+        now_ms = self.now_ms()
+        bucket.take(
+            min(amount, self.request_seconds_max(bucket)) if quota is Quota.REQUEST else amount, now_ms
+        )
+        throttle_ms = bucket.throttle_ms(now_ms)
+        self.throttled_ms[quota] += throttle_ms
+        return throttle_ms
+
+    def delay_ms(self, context: RequestContext, quota: Quota) -> int:
+        """For how long the client is still throttled."""
+        bucket = self.buckets_of(context).get(quota)
+        return 0 if bucket is None else bucket.throttle_ms(self.now_ms())
+
+    def request_seconds_max(self, bucket: Bucket) -> float:
+        """As in Kafka, one request costs one window at most, so that a slow moment does not end a group membership."""
+        return bucket.rate * self.window_s
+
+    @cached_property
+    def window_s(self) -> int:
+        return _number(self._config(), "quota.window.size.seconds")
+
+    def admit(self, client_host: str) -> int:
+        """0 for a new connection within the quota of its address. Another is closed after so many milliseconds."""
+        if not self.is_used:
+            return 0
+        key, address = hash(client_host), _plain(client_host)
+        buckets = self._known(key)
+        if buckets is None:
+            name = self._host_names.get(address, address)
+            buckets = self._remember(key, address_limits(self._table, address, name))
+        if not buckets:
+            return 0
+        bucket, now_ms = buckets[Quota.CONNECTION], self.now_ms()
+        throttle_ms = bucket.wait_ms(now_ms, 1)
+        if not throttle_ms:
+            bucket.take(1, now_ms)
+        self.throttled_ms[Quota.CONNECTION] += throttle_ms
+        return throttle_ms
+
+    def _known(self, key: int) -> dict[Quota, Bucket] | None:
+        version, buckets = self._clients.get(key, (-1, None))
+        if version != self._version:
+            return None
+        self._clients.move_to_end(key)
+        return buckets
+
+    def _remember(self, key: int, limits: _Limits) -> dict[Quota, Bucket]:
+        buckets, now_ms = {}, self.now_ms()
+        for quota, value, sharers in limits:
+            rate, shared_key = value / 100 if quota is Quota.REQUEST else value, hash((quota, sharers))
+            bucket = self._shared.get(shared_key)
+            if bucket is None:
+                bucket = self._shared[shared_key] = self._new_bucket(quota, rate, now_ms)
+            bucket.available(now_ms)  # the time until now counts at the earlier rate
+            bucket.rate = rate
+            buckets[quota] = bucket
+        self._clients[key] = self._version, buckets
+        self._clients.move_to_end(key)
+        if len(self._clients) > CLIENTS_MAX:
+            self._clients.popitem(last=False)
+        return buckets
+
+    def _new_bucket(self, quota: Quota, rate: float, now_ms: int) -> Bucket:
+        config = self._config()
+        if quota is Quota.MUTATION:
+            saved_s = _number(config, "controller.quota.window.num") * _number(
+                config, "controller.quota.window.size.seconds"
+            )
+        else:
+            saved_s = _number(config, "quota.window.num") * self.window_s
+        # Bytes and time begin with one window, so that a new client id does not buy a burst.
+        is_refusing = quota in (Quota.MUTATION, Quota.CONNECTION)
+        return Bucket(rate, now_ms, saved_s, saved_s if is_refusing else self.window_s)
+
+    async def _resolve_hosts(self, table: Table) -> None:
+        names = await slices.run(slices.collect(dict(entity).get(IP) for entity in table))
+        found = {
+            address: name
+            for name in filter(None, names)
+            for address in await addresses_of(name)
+            if address != name
+        }
+        if found != self._host_names:
+            self._host_names = found
+            self._version += 1
+
+
+async def addresses_of(host: str) -> list[str]:
+    """No addresses for a name that is unknown."""
+    await asyncio.sleep(0)  # callers may have thousands
+    try:
+        return [_plain(str(ip_address(host.strip("[]"))))]
+    except ValueError:
+        pass
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(host, None)
+    except (OSError, ValueError):
+        return []
+    return [_plain(str(address[0])) for *_, address in found]
+
+
+def _plain(address: str) -> str:
+    """Without the zone, and without the prefix that an IPv4 address has on an IPv6 socket."""
+    return address.partition("%")[0].removeprefix("::ffff:")
+
+
+def _number(config: NodeConfig, name: str) -> int:
+    return cast(int, config.value(name))

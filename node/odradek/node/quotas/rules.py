@@ -1,0 +1,51 @@
+"""Which of the quotas in the metadata apply to a client, and who shares them. Pure.
+
+Source: KIP-55, KIP-612; Kafka 4.4's ClientQuotaManager.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum
+from typing import Final
+
+from odradek.node.metadata.tables import QuotaEntity, QuotaRecord
+
+USER: Final = "user"
+CLIENT_ID: Final = "client-id"
+IP: Final = "ip"
+
+Table = Mapping[QuotaEntity, QuotaRecord]
+
+
+class Quota(Enum):
+    PRODUCE = "producer_byte_rate"
+    FETCH = "consumer_byte_rate"
+    REQUEST = "request_percentage"
+    MUTATION = "controller_mutation_rate"
+    CONNECTION = "connection_creation_rate"
+
+
+def client_limits(table: Table, user: str, client_id: str) -> Iterator[tuple[Quota, float, QuotaEntity]]:
+    """The quotas of a client. Each has the entity of all clients that share it, which has no defaults."""
+    levels: list[QuotaEntity] = []
+    for name in user, None:
+        levels += [((CLIENT_ID, one), (USER, name)) for one in (client_id, None)] + [((USER, name),)]
+    levels += [((CLIENT_ID, client_id),), ((CLIENT_ID, None),)]
+    return _limits(table, levels, {USER: user, CLIENT_ID: client_id})
+
+
+def address_limits(table: Table, address: str, name: str) -> Iterator[tuple[Quota, float, QuotaEntity]]:
+    """`name` is what the table calls the address."""
+    return _limits(table, [((IP, one),) for one in (address, name, None)], {IP: address})
+
+
+def _limits(
+    table: Table, levels: Sequence[QuotaEntity], names: Mapping[str, str]
+) -> Iterator[tuple[Quota, float, QuotaEntity]]:
+    found: set[str] = set()
+    for entity in levels:
+        for limit in row.limits if (row := table.get(entity)) else ():
+            if limit.name not in found:
+                found.add(limit.name)
+                yield Quota(limit.name), limit.value, tuple((kind, names[kind]) for kind, _ in entity)

@@ -1,0 +1,266 @@
+"""Where the metadata places partitions, and what this node does about it: lead, follow, or let go. A thin shell.
+
+A delta costs what changed in it: a partition that stayed the same object is passed over. Deltas are worked through in
+order and in slices, and each step places its partition as the newest image does. Partitions that this node comes to
+follow are opened in slices too; those it leads are opened at their first use.
+
+A partition that the metadata has in another log directory than it is in is not followed before that is put right
+(`directories`).
+
+A log of a partition that is placed elsewhere is deleted: after the last image that names this node a replica, and for
+what happened while the node was away, at its first image. What is on disk of a topic that the metadata does not know
+stays, and a log line names it: the next topic of its name moves it aside.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import OrderedDict, deque
+from collections.abc import Sequence
+from itertools import compress, count
+from operator import is_not
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.log_dirs.directories import Directories
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import PartitionImage, TopicImage
+from odradek.node.partition.partition import Partition
+from odradek.node.partition.ports import ReplicationPorts
+from odradek.node.partition.replicas import Replicas
+from odradek.node.replication.follower.fetchers import Fetchers
+from odradek.node.replication.in_sync import InSync
+from odradek.node.replication.parked_followers import ParkedFollowers
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.manager.log_dirs import LogDirs
+
+log = logging.getLogger(__name__)
+
+TOPIC: Final = 2
+BROKER: Final = 4
+"""Kinds of resources that configs belong to, with the numbers of the wire."""
+
+_WAIT_WHILE_OPENING_MS: Final = 5
+_RETRY_MS: Final = 1_000
+_NAMED_MAX: Final = 20
+"""Logs that one line names."""
+
+
+class Assignments:
+    def __init__(
+        self,
+        replicas: Replicas,
+        in_sync: InSync,
+        fetchers: Fetchers,
+        logs: LogDirs,
+        directories: Directories,
+        parked_followers: ParkedFollowers,
+        ports: ReplicationPorts,
+    ) -> None:
+        self._replicas = replicas
+        self._node_id = replicas.node_id
+        self._in_sync = in_sync
+        self._fetchers = fetchers
+        self._logs = logs
+        self._parked_followers = parked_followers
+        self._directories = directories
+        self._image = ports.image
+        self._alarm = ports.new_alarm(self._on_retry)
+        self._to_open: OrderedDict[tuple[str, int], None] = OrderedDict()
+        self._failed_to_open: dict[tuple[str, int], None] = {}
+        self._misplaced: set[Partition] = set()
+        """To be followed once the metadata has it where it is."""
+        self._opening: asyncio.Future[None] | None = None
+        self._is_first = True
+        self._is_stopped = False
+        self._deltas: deque[MetadataDelta] = deque()  # not worked through yet
+        self._expected: set[int] = set()  # nodes that are about to follow more partitions of this one
+        replicas.on_outdated, replicas.on_closed = self._on_outdated, self._forget
+
+    def applied_index(self) -> int:
+        """For heartbeats. The controller must not unfence this node before the fence has reached every partition."""
+        return (self._deltas[0].before if self._is_rejoining() else self._image()).applied_index
+
+    def _is_rejoining(self) -> bool:
+        broker = self._image().brokers.get(self._node_id)
+        return bool(self._deltas) and (broker is None or broker.fenced)
+
+    def stop(self) -> None:
+        """Place and open nothing more."""
+        self._is_stopped = True
+        self._alarm.cancel()
+        self._replicas.stop()
+        if self._opening is not None:
+            self._opening.cancel()
+
+    def on_image(self, delta: MetadataDelta, image: object) -> None:
+        """Every image, in order; the first is what was there before this life of the node."""
+        is_first, self._is_first = self._is_first, False
+        deleted = list(delta.deleted_topics.values())
+        if is_first:
+            self._replicas.deletions.resume()
+        else:
+            self._replicas.on_topics_created(delta.created_ids)
+        reconfigured = self._reconfigured(delta)
+        if deleted or reconfigured:
+            self._replicas.on_topics_changed(deleted, reconfigured)
+        if self._is_stopped:
+            self._replicas.stop()
+        else:
+            self._deltas.append(delta)
+            self._replicas.updates.add(self._apply(delta, is_first=is_first))
+
+    def _apply(self, delta: MetadataDelta, *, is_first: bool) -> Steps[None]:
+        try:
+            for topic_id, topic in delta.changed_topics.items():
+                before = delta.before.topics_by_id.get(topic_id)
+                yield from self._place_topic(topic, () if before is None else before.partitions)
+            if is_first:
+                yield from self._sweep(delta)
+            if delta.changed_brokers:
+                self._in_sync.on_brokers_changed(delta.changed_brokers.keys())
+            expected, self._expected = self._expected - {self._node_id}, set()
+            self._parked_followers.expect(expected, self._alarm.monotonic_ms())
+        finally:
+            self._deltas.popleft()
+        self._begin_opening()
+
+    def on_damaged(self, topic: TopicImage, index: int) -> None:
+        """The log of a replica of this node lost a part, and a read has found it."""
+        self._place(topic.topic_id, index)
+
+    def _on_outdated(self, partition: Partition) -> None:
+        topic = self._image().topic(partition.topic)
+        if topic is not None and topic.partitions[partition.index] is not partition.place:
+            self._place(topic.topic_id, partition.index)
+
+    def _reconfigured(self, delta: MetadataDelta) -> list[str]:
+        kinds = {kind for kind, _ in delta.changed_configs}
+        if BROKER in kinds:  # every default may be another
+            return [topic.name for topic in delta.before.topics_by_id.values()]
+        return [name for kind, name in delta.changed_configs if kind == TOPIC]
+
+    def _place_topic(self, topic: TopicImage, before: Sequence[PartitionImage]) -> Steps[None]:
+        places = topic.partitions
+        # Why so: a topic may have thousands of partitions of which one has changed.
+        for index in compress(count(), map(is_not, before, places)):
+            if before[index] != places[index]:
+                self._place(topic.topic_id, index, was_here=self._node_id in before[index].replicas)
+            yield
+        for index in range(len(before), len(places)):
+            self._place(topic.topic_id, index)
+            yield
+
+    def _place(self, topic_id: bytes, index: int, *, was_here: bool = False) -> None:
+        topic = self._image().topics_by_id.get(topic_id)
+        if topic is None:
+            return
+        self._replicas.deletions.purge(topic.name, index)
+        place, partition = topic.partitions[index], self._replicas.get(topic.name, index)
+        if self._node_id not in place.replicas:
+            if partition is not None or was_here:
+                log.info("%s-%d: the replica is removed from this node", topic.name, index)
+                self._replicas.remove(topic.name, index)
+        elif partition is not None:
+            is_new = self._replicas.apply(partition, place)
+            may_be_followed = self._directories.may_be_followed(topic, index, place)
+            if place.leader != self._node_id:
+                self._follow(partition, is_new=is_new, may_be_followed=may_be_followed)
+            elif is_new:
+                self._misplaced.discard(partition)
+                self._fetchers.unfollow(partition)
+                self._expected.update(place.replicas)
+            else:
+                self._in_sync.reconsider(partition)
+        elif place.leader == self._node_id:
+            self._to_open.pop((topic.name, index), None)
+            self._expected.update(place.replicas)
+            self._directories.may_be_followed(topic, index, place)
+        elif place.leader >= 0:
+            self._open_soon((topic.name, index))
+        else:  # perhaps it could lead, if only its directory were known
+            self._directories.may_be_followed(topic, index, place)
+
+    def _follow(self, partition: Partition, *, is_new: bool, may_be_followed: bool) -> None:
+        """`is_new`: its leader, or the leader's epoch."""
+        if may_be_followed:
+            if is_new or partition in self._misplaced:
+                self._fetchers.follow(partition)
+            self._misplaced.discard(partition)
+        elif is_new or partition.log.damaged_offset >= 0:
+            self._fetchers.unfollow(partition)
+            self._misplaced.add(partition)
+
+    def on_opened(self, partition: Partition, topic: TopicImage) -> None:
+        place = topic.partitions[partition.index]
+        if not self._directories.may_be_followed(topic, partition.index, place):
+            self._misplaced.add(partition)
+        if self._deltas:
+            # It is opened as the newest image places it, so its step of a delta will find nothing new.
+            if place.leader == self._node_id:
+                self._expected.update(place.replicas)
+            else:
+                self._open_soon((partition.topic, partition.index))
+
+    def _forget(self, partition: Partition) -> None:
+        self._fetchers.unfollow(partition)
+        self._misplaced.discard(partition)
+
+    def _sweep(self, delta: MetadataDelta) -> Steps[None]:
+        """Let go of logs that were placed elsewhere while this node was away."""
+        topics = {topic.name: topic for topic in delta.changed_topics.values()}
+        unknown = []
+        for name, index in self._logs.on_disk():
+            topic = self._image().topic(name) or topics.get(name)
+            if topic is None or index >= len(topic.partitions):
+                if name not in self._logs.deleted_topics.inherited and self._logs.where(name, index):
+                    unknown.append(f"{name}-{index}")
+            elif self._node_id not in topic.partitions[index].replicas:
+                self._place(topic.topic_id, index, was_here=True)
+            yield
+        if unknown:
+            log.warning(
+                "%d logs on disk belong to no partition of the cluster, for example because their topic was deleted"
+                " while this node was down. Remove their folders to free the space: %s",
+                len(unknown),
+                ", ".join(sorted(unknown)[:_NAMED_MAX]) + (", ..." if len(unknown) > _NAMED_MAX else ""),
+            )
+
+    # -- opening what is followed
+
+    def _open_soon(self, key: tuple[str, int]) -> None:
+        self._to_open[key] = None
+        self._begin_opening()
+
+    def _begin_opening(self) -> None:
+        """A fenced node gives all its slices to the deltas, because it serves nothing before they are done."""
+        is_idle = self._opening is None or self._opening.done()
+        if self._to_open and is_idle and not self._is_rejoining():
+            self._fetchers.hurry(_WAIT_WHILE_OPENING_MS)
+            self._opening = slices.later(self._open_all())
+
+    def _open_all(self) -> Steps[None]:
+        while self._to_open:
+            key = next(iter(self._to_open))
+            yield from self._replicas.prepare(*key)
+            partition = self._replicas.find_own(*key)
+            self._to_open.pop(key, None)
+            if isinstance(partition, Partition):
+                if not partition.replica.is_leader and partition not in self._misplaced:
+                    self._fetchers.follow(partition)
+            elif partition is ErrorCode.KAFKA_STORAGE_ERROR:
+                found = self._replicas.find_log(*key)
+                if found is not None and not found.is_offline:  # what is in a failed directory stays closed
+                    self._failed_to_open[key] = None
+                    self._alarm.announce(self._alarm.monotonic_ms() + _RETRY_MS)
+            yield
+        self._fetchers.hurry(None)
+
+    def _on_retry(self, now_ms: int) -> int | None:
+        """A log that could not be loaded may be, by now (a full disk)."""
+        failed, self._failed_to_open = self._failed_to_open, {}
+        for key in failed:
+            self._open_soon(key)
+        return None

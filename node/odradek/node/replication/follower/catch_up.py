@@ -1,0 +1,239 @@
+"""What a leader's answer does to the log of a follower: append, truncate, start over. A shell around log and replica.
+
+Records come with the leader's offsets and are appended as they are. Where the histories part, the log is cut back
+(`truncation`). It starts over where the leader's log begins after this one ends, and where the leader has purged
+tombstones or markers that it may need (`storage/log/purge_point`). A cut below the high watermark loses what was
+acknowledged: that happens only after an unclean election, and is said loudly.
+
+The caller (`follower`) decides when to ask again. It ends the work at a pause if the partition has another leader.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Hashable, Iterator
+from enum import Enum
+from typing import Final
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.common.slices import Steps
+from odradek.node.partition.partition import Partition
+from odradek.node.partition.replicas import Replicas
+from odradek.node.partition.waiters import STARTED
+from odradek.node.replication.follower.truncation import truncation_offset
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import LOG_OVERHEAD, InvalidBatchError, parse_header
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.log import large_batches
+from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
+from odradek.storage.log.follower_append import set_purge_point
+from odradek.storage.log.leader_epoch_cache import EpochEndOffset
+from odradek.storage.log.purge_point import PurgePoint
+from odradek.storage.log.truncation import shed
+from odradek.storage.validation.batch_validator import LARGE_BYTES
+
+log = logging.getLogger(__name__)
+
+PIECE_BATCHES_MAX: Final = EXAMINED_BATCHES_MAX
+PIECE_BYTES_MAX: Final = EXAMINED_BYTES_MAX
+
+
+class Step(Enum):
+    """What became of an answer."""
+
+    MOVED = "moved"
+    """The position is another: tell it as soon as the log is durable up to it."""
+    STAYED = "stayed"
+    RETRY = "retry"
+    FAILED = "failed"
+    """The log is offline: nothing of it can be followed any more."""
+
+
+class CatchUp:
+    """`clock` gives wall-clock ms."""
+
+    def __init__(self, replicas: Replicas, clock: Callable[[], int]) -> None:
+        self._replicas = replicas
+        self._clock = clock
+        self._refusals = Repeats(log)
+
+    def take(
+        self,
+        partition: Partition,
+        records: Buffer | None,
+        high_watermark: int,
+        log_start_offset: int,
+        bulk: Hashable = None,
+        purge_point: PurgePoint | None = None,
+    ) -> Steps[Step]:
+        """An answer without error, from the leader whose epoch the replica knows. `bulk`: see `Backlog.add`.
+
+        `purge_point`: the leader's, if the records begin below it.
+        """
+        if records and (step := self._follow_purges(partition, purge_point, log_start_offset)):
+            return step
+        moved = False
+        for piece in _pieces(records) if records else ():
+            if moved:
+                yield
+            if len(piece) > LARGE_BYTES and _is_one_batch(piece):
+                result = yield from large_batches.append_as_follower(partition.log, piece, self._clock())
+            else:
+                result = partition.log.append_as_follower(piece, self._clock(), bulk)
+            if result.error is not ErrorCode.NONE:
+                text = "%s: the records from the leader could not be appended: %s"
+                reason = ": ".join(filter(None, (result.error.name, result.error_message)))
+                self._refusals.warn(result.error.name, text, partition, reason)
+                return self._failure(partition, has_moved=moved)
+            moved |= result.base_offset >= 0
+            partition.appended_bytes += len(piece)
+            partition.traffic.replication_bytes_in += len(piece)
+        store = partition.log
+        end = store.log_end_offset
+        if log_start_offset > store.log_start_offset and log_start_offset <= end:
+            if store.advance_log_start_offset(log_start_offset) is not ErrorCode.NONE:
+                return self._failure(partition, has_moved=moved)
+            partition.replica.on_log_start_moved()
+            self._replicas.note_change(partition, STARTED)
+            moved = True
+        if partition.replica.on_replicated(high_watermark):
+            self._replicas.advance(partition)
+        return Step.MOVED if moved else Step.STAYED
+
+    def _follow_purges(
+        self, partition: Partition, point: PurgePoint | None, log_start_offset: int
+    ) -> Step | None:
+        """Brings the log's purge point into line with the leader's. None if the records can be appended then."""
+        store = partition.log
+        own, end, step = store.purge_point, store.log_end_offset, None
+        if point == own or (point is None and own.offset <= end):
+            return None
+        if point is None:  # the rest of the copy comes from a log that has purged less
+            point = PurgePoint(end, own.time_ms)
+        elif end:
+            if end > store.log_start_offset:
+                text = (
+                    "%s: is copied again: it ends at offset %d, and the leader has purged tombstones up to %d"
+                )
+                log.warning(text, partition, end, point.offset)
+            # Not by `_shed`: compacted segments have no snapshots, so each of its cuts would replay the whole log.
+            if store.truncate_fully_to(log_start_offset) is not ErrorCode.NONE:
+                return self._failure(partition, has_moved=store.log_end_offset != end)
+            partition.replica.on_truncated(log_start_offset)
+            partition.replica.on_log_start_moved()
+            self._replicas.note_change(partition, STARTED)
+            step = Step.MOVED
+        if set_purge_point(store, point) is not ErrorCode.NONE:
+            return self._failure(partition, has_moved=store.log_end_offset != end)
+        return step
+
+    def mend(self, partition: Partition) -> None:
+        """Cut the log at its first loss; the leader has what follows. See `damaged`."""
+        store, replica = partition.log, partition.replica
+        if replica.is_counted_on:
+            return
+        before = store.log_end_offset
+        if store.mend():
+            self._say_mended(partition, before)
+
+    def mend_epochs(self, partition: Partition) -> Step:
+        """The leader does not know the last epoch of this log.
+
+        An epoch above the leader's own comes from damage, for the checksum of a batch does not cover it: that batch
+        goes, and all that follows.
+        """
+        store, leader_epoch = partition.log, partition.replica.leader_epoch
+        if store.latest_epoch <= leader_epoch:
+            return Step.RETRY
+        before = store.log_end_offset
+        if store.truncate_to(store.end_offset_for_epoch(leader_epoch).end_offset) is not ErrorCode.NONE:
+            return self._failure(partition)
+        self._say_mended(partition, before)
+        return Step.MOVED
+
+    @staticmethod
+    def _say_mended(partition: Partition, before: int) -> None:
+        end = partition.log.log_end_offset
+        log.warning(
+            "%s: damaged on disk at offset %d; the records up to %d are fetched again", partition, end, before
+        )
+        partition.replica.on_truncated(end)
+
+    def truncate(self, partition: Partition, diverging: EpochEndOffset) -> Steps[Step]:
+        """The leader's last epoch that both may share ends so."""
+        own = partition.log.end_offset_for_epoch(diverging.epoch)
+        end = partition.log.log_end_offset
+        return self.truncate_to(partition, truncation_offset(diverging, own, end))
+
+    def truncate_to(self, partition: Partition, offset: int) -> Steps[Step]:
+        """Drop everything from `offset` on."""
+        before, high_watermark = partition.log.log_end_offset, partition.replica.high_watermark
+        yield from _shed(partition, offset, fully=False)
+        if partition.log.truncate_to(offset) is not ErrorCode.NONE:
+            return self._failure(partition)
+        self._after_truncation(partition, before, high_watermark)
+        return Step.MOVED
+
+    def start_at(self, partition: Partition, offset: int) -> Steps[Step]:
+        """The leader has nothing before `offset`, and this log ends before it."""
+        yield from _shed(partition, offset, fully=True)
+        store = partition.log
+        before = store.log_end_offset
+        if store.truncate_fully_to(offset) is not ErrorCode.NONE:
+            return self._failure(partition)
+        log.warning("%s: restarts at offset %d, where the leader's log begins", partition, offset)
+        replica = partition.replica
+        if store.log_end_offset < before:
+            replica.on_truncated(store.log_end_offset)
+        replica.on_log_start_moved()
+        self._replicas.note_change(partition, STARTED)
+        return Step.MOVED
+
+    def _after_truncation(self, partition: Partition, before: int, high_watermark: int) -> None:
+        end = partition.log.log_end_offset
+        if partition.replica.on_truncated(end) or end < high_watermark:
+            log.error(
+                "%s: truncated from %d to %d, below its high watermark %d: acknowledged records are lost",
+                partition,
+                before,
+                end,
+                high_watermark,
+            )
+        else:
+            log.info("%s: truncated from %d to %d", partition, before, end)
+
+    @staticmethod
+    def _failure(partition: Partition, *, has_moved: bool = False) -> Step:
+        """A full disk and a bad batch are tried again; a log that is offline stays so."""
+        if partition.log.is_offline:
+            return Step.FAILED
+        partition.replica.on_truncated(partition.log.log_end_offset)  # what failed may have shortened the log
+        return Step.MOVED if has_moved else Step.RETRY
+
+
+def _shed(partition: Partition, offset: int, *, fully: bool) -> Steps[None]:
+    while shed(partition.log, offset, fully=fully):
+        partition.replica.on_truncated(partition.log.log_end_offset)
+        partition.replica.on_log_start_moved()
+        yield
+
+
+def _pieces(records: Buffer) -> Iterator[Buffer]:
+    """Fetched records, cut between batches into what one append takes. The log validates them."""
+    view = memoryview(records)
+    start = end = batches = 0
+    while end < len(view):
+        size = LOG_OVERHEAD + int.from_bytes(view[end + 8 : end + LOG_OVERHEAD])
+        if batches == PIECE_BATCHES_MAX or (batches and end + size - start > PIECE_BYTES_MAX):
+            yield view[start:end]
+            start, batches = end, 0
+        end += size
+        batches += 1
+    yield view[start:]
+
+
+def _is_one_batch(records: Buffer) -> bool:
+    try:
+        return parse_header(records).size == len(records)
+    except InvalidBatchError:
+        return False

@@ -1,0 +1,217 @@
+"""What to ask one source broker for: the follower's side of a fetch session (KIP-227). Pure.
+
+The partitions of one track share one session. A request mentions those whose position is new to the source
+and forgets those that must not be answered now: moved to another source, put off after an error, or throttled.
+Everything else costs nothing. A session grows by ADDED_MAX partitions a request, also after it was lost, so that the
+rounds stay short for the partitions that are in it.
+
+Does not decide what an answer means for a log (`catch_up`). The caller keeps one request under way at a time, and
+hands in a position only when all before it is durable.
+
+Invariant: an answer counts only for a partition whose position was told as it is now (`is_told`): one that came back
+from another source, or has another leader epoch, hears nothing that was asked for before.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final, NamedTuple
+
+from odradek.node.replication.follower.fetch_tracks import Track
+from odradek.node.replication.follower.truncation import Rounds
+from odradek.node.runtime.deadlines import Deadlines
+
+Key = tuple[bytes, int]
+"""Topic id and partition."""
+
+BACKOFF_MS_MIN: Final = 8
+ADDED_MAX: Final = 200
+
+
+class Followed:
+    """One partition that follows a source: from where on, as its log says. Offsets of records, leader epochs."""
+
+    __slots__ = (
+        "backoff_ms",
+        "fetch_offset",
+        "held_until_ms",
+        "high_watermark",
+        "index",
+        "is_delayed",
+        "key",
+        "last_epoch",
+        "leader_epoch",
+        "log_start_offset",
+        "rounds",
+        "topic_id",
+        "track",
+    )
+
+    def __init__(self, topic_id: bytes, index: int, track: Track = Track.MAIN) -> None:
+        self.topic_id = topic_id
+        self.index = index
+        self.key: Key = (topic_id, index)
+        self.track = track
+        """Where its next position is told."""
+        self.leader_epoch = -1
+        self.fetch_offset = 0
+        self.last_epoch = -1
+        self.log_start_offset = 0
+        self.high_watermark = -1
+        """Of the source's last answer."""
+        self.is_delayed = False
+        self.backoff_ms = BACKOFF_MS_MIN
+        self.rounds: Rounds | None = None
+        """Of a log that had to be cut."""
+        self.held_until_ms = 0
+
+
+class Ask(NamedTuple):
+    """One request: its session, the partitions whose positions it mentions, and those that it forgets."""
+
+    session_id: int
+    session_epoch: int
+    mentioned: list[Followed]
+    forgotten: list[Key]
+    max_wait_ms: int
+
+
+class FetchSchedule:
+    """The partitions that follow one source. Times are monotonic ms."""
+
+    def __init__(self, wait_ms_max: int, backoff_ms_max: int) -> None:
+        self._wait_ms_max = wait_ms_max
+        self._backoff_ms_max = backoff_ms_max
+        self._followed: dict[Key, Followed] = {}
+        # A partition that may be asked for is in one of these three.
+        self._told: dict[Followed, None] = {}
+        self._untold: dict[Followed, None] = {}
+        """In the session with another position."""
+        self._to_add: dict[Followed, None] = {}
+        self._forgotten: dict[Key, None] = {}
+        self._delayed: Deadlines[Followed] = Deadlines()
+        self._is_session_refused = False
+        self._session_id = 0
+        self._session_epoch = 0
+
+    def __len__(self) -> int:
+        return len(self._followed)
+
+    def get(self, key: Key) -> Followed | None:
+        return self._followed.get(key)
+
+    def is_told(self, followed: Followed) -> bool:
+        """Whether the source knows this very position."""
+        return followed in self._told
+
+    def add(self, followed: Followed) -> None:
+        """It follows this source from now on; asked for once it is `moved` to a position."""
+        earlier = self._followed.get(followed.key)
+        if earlier is not None:
+            self.remove(earlier)
+        self._followed[followed.key] = followed
+
+    def remove(self, followed: Followed) -> None:
+        """It follows another source, or nobody."""
+        if self._followed.get(followed.key) is followed:
+            self._withdraw(followed)
+            del self._followed[followed.key]
+
+    def moved(
+        self, followed: Followed, leader_epoch: int, fetch_offset: int, last_epoch: int, log_start_offset: int
+    ) -> None:
+        """Everything before `fetch_offset` is here and durable."""
+        if self._followed.get(followed.key) is not followed:
+            return
+        followed.leader_epoch = leader_epoch
+        followed.fetch_offset = fetch_offset
+        followed.last_epoch = last_epoch
+        followed.log_start_offset = log_start_offset
+        followed.backoff_ms = BACKOFF_MS_MIN
+        self._make_ready(followed)
+
+    def back_off(self, followed: Followed, now_ms: int) -> None:
+        """It could not be answered: ask again after a while, which grows."""
+        if self._followed.get(followed.key) is followed:
+            self.delay(followed, now_ms + followed.backoff_ms)
+            followed.backoff_ms = min(2 * followed.backoff_ms, max(self._backoff_ms_max, BACKOFF_MS_MIN))
+
+    def delay(self, followed: Followed, until_ms: int) -> None:
+        """Do not ask for it before `until_ms`."""
+        if self._followed.get(followed.key) is followed:
+            self._withdraw(followed)
+            followed.is_delayed = True
+            self._delayed.add(followed, until_ms)
+
+    def hold(self, followed: Followed) -> None:
+        """Do not ask for it before it `moved`."""
+        if self._followed.get(followed.key) is followed:
+            self._withdraw(followed)
+
+    def next_ask(self, now_ms: int, wait_ms_max: int | None = None) -> Ask | None:
+        """The next request; None while there is nothing to ask for. Taken as sent."""
+        for one in self._delayed.pop_due(now_ms):
+            self._make_ready(one)
+        # The source watches the partitions of a session until the last of them is forgotten.
+        ends_session = not self._followed and self._forgotten and self._session_epoch
+        if not (self._told or self._untold or self._to_add or ends_session):
+            return None
+        if self._session_epoch == 0:
+            self._forgotten.clear()
+            # The largest is kept, because this repeats for as long as the source is down.
+            *smaller, self._to_add = sorted((self._told, self._untold, self._to_add), key=len)
+            for some in smaller:
+                self._to_add.update(some)
+            self._told, self._untold = {}, {}
+        added = list(islice(self._to_add, None if self._is_session_refused else ADDED_MAX))
+        for one in added:
+            del self._to_add[one]
+        if not self._to_add:
+            self._to_add.clear()  # an iterator would walk over the deleted entries for each request
+        mentioned = [*self._untold, *added]
+        for one in mentioned:
+            self._told[one] = None
+            self._forgotten.pop(one.key, None)
+        self._untold.clear()
+        forgotten = list(self._forgotten)
+        self._forgotten.clear()
+        wait_ms = self._wait_ms_max if wait_ms_max is None else min(self._wait_ms_max, wait_ms_max)
+        due_ms = now_ms if self._to_add else self.next_deadline_ms()
+        if due_ms is not None:
+            wait_ms = min(wait_ms, max(0, due_ms - now_ms))
+        return Ask(self._session_id, self._session_epoch, mentioned, forgotten, wait_ms)
+
+    def next_deadline_ms(self) -> int | None:
+        """When a partition that was put off may be asked for again."""
+        return self._delayed.next_deadline_ms()
+
+    def on_answer(self, session_id: int, *, is_session_lost: bool) -> None:
+        """The request was answered; `is_session_lost`: the source does not know the session (any more)."""
+        self._is_session_refused = session_id == self._session_epoch == 0
+        if is_session_lost or session_id == 0:
+            self.start_over(keep_id=False)
+        else:
+            self._session_id = session_id
+            self._session_epoch = self._session_epoch + 1 if self._session_epoch < 2**31 - 1 else 1
+
+    def start_over(self, *, keep_id: bool = True) -> None:
+        """Nobody knows what the source took note of: mention everything, in a session of its own."""
+        if not keep_id:
+            self._session_id = 0  # otherwise the next request ends the old one
+        self._session_epoch = 0
+
+    # -- inside
+
+    def _make_ready(self, followed: Followed) -> None:
+        self._withdraw(followed)
+        (self._untold if followed.key in self._forgotten else self._to_add)[followed] = None
+
+    def _withdraw(self, followed: Followed) -> None:
+        self._untold.pop(followed, None)
+        self._to_add.pop(followed, None)
+        if followed.is_delayed:
+            followed.is_delayed = False
+            self._delayed.discard(followed)
+        if followed in self._told:
+            del self._told[followed]
+            self._forgotten[followed.key] = None

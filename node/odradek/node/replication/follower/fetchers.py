@@ -1,0 +1,92 @@
+"""Gives each partition that this node follows to the loops of its leader and its log directory (`follower`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from odradek.common import slices
+from odradek.common.slices import Steps
+from odradek.node.partition.partition import Partition
+from odradek.node.replication.follower.fetch_schedule import Followed
+from odradek.node.replication.follower.fetch_tracks import Track
+from odradek.node.replication.follower.follower import FollowerPorts, Source
+
+
+class Fetchers:
+    """The loops of all sources. Those of a source start with its first partition, and end with its last."""
+
+    def __init__(self, ports: FollowerPorts) -> None:
+        self._ports = ports
+        self._sources: dict[tuple[int, str], Source] = {}
+        """By the node that leads and the path of the log directory here."""
+        self._source_of: dict[Partition, Source] = {}
+        self._wait_ms_max: int | None = None
+        self._is_stopped = False
+
+    def __len__(self) -> int:
+        return len(self._sources)
+
+    def follow(self, partition: Partition) -> None:
+        """Follow the leader that the partition has now, if it has one."""
+        leader = partition.replica.leader
+        key = (leader, partition.log.home.path)
+        if self._source_of.get(partition) is not self._sources.get(key):
+            self.unfollow(partition)
+        if leader < 0 or self._is_stopped or partition.log.is_offline:
+            return
+        self._ports.catch_up.mend(partition)
+        if partition.log.home.error is not None:
+            return
+        source = self._sources.get(key)
+        if source is None:
+            source = self._sources[key] = Source(leader, self._ports, self._wait_ms_max)
+        self._source_of[partition] = source
+        for fetcher in source.tracks:
+            fetcher.unfollow(partition)
+        track = Track.MAIN if self._ports.node_id in partition.replica.isr else Track.LAGGING
+        source.tracks[track].follow(partition, Followed(partition.topic_id, partition.index, track))
+
+    def unfollow(self, partition: Partition) -> None:
+        source = self._source_of.pop(partition, None)
+        if source is None:
+            return
+        for fetcher in source.tracks:
+            fetcher.unfollow(partition)
+        if not len(source):
+            source.stop()
+            self._sources = {key: one for key, one in self._sources.items() if one is not source}
+
+    def hurry(self, wait_ms_max: int | None) -> None:
+        """Bound how long sources may wait, while many partitions are about to follow; None for no bound."""
+        self._wait_ms_max = wait_ms_max
+        for source in self._sources.values():
+            source.wait_ms_max = wait_ms_max
+
+    def on_throttle_changed(self) -> None:
+        """The rate or the throttled replicas may have changed."""
+        if self._source_of:
+            slices.spawn(self._end_delays())
+
+    def _end_delays(self) -> Steps[None]:
+        for partition in list(self._source_of):
+            if (source := self._source_of.get(partition)) is not None:
+                for fetcher in source.tracks:
+                    fetcher.end_delay(partition)
+            yield
+
+    def on_log_dir_failure(self, partitions: Iterable[Partition]) -> None:
+        """Stop following these partitions, whose disk has failed."""
+        if self._source_of:
+            slices.spawn(self._unfollow_each(partitions))
+
+    def _unfollow_each(self, partitions: Iterable[Partition]) -> Steps[None]:
+        for partition in partitions:
+            self.unfollow(partition)
+            yield
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        for source in self._sources.values():
+            source.stop()
+        self._sources.clear()
+        self._source_of.clear()

@@ -1,0 +1,419 @@
+"""The follower's side of replication: long-polling Fetch requests to each leader, for the partitions copied from it.
+
+A loop sends a Fetch, passes the records to the logs (`catch_up`), waits until they are on disk, and sends the next
+Fetch. So the offset that it asks for tells the leader what this node has on disk.
+
+* Each log directory has loops of its own, so a slow disk delays only the partitions on it.
+* Each track (`fetch_tracks`) has a loop of its own. A partition leaves its track only between a response and the next
+  request. Otherwise its positions could reach the leader out of order, and the high watermark would stand still.
+* When the metadata names another leader, the partition moves to the loop of that leader at once. Late answers of the
+  old leader are ignored.
+* A leader that cannot be reached is retried as long as it leads anything, and `on_source_lost` is called.
+
+Source: Kafka's ReplicaFetcherThread and AbstractFetcherThread, for the rules.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass
+from typing import Final
+
+from odradek.common import slices
+from odradek.common.rate_limited_log import Repeats
+from odradek.common.slices import Steps
+from odradek.node.net.peer import Peers
+from odradek.node.partition.partition import Partition
+from odradek.node.replication.config import ReplicationConfig
+from odradek.node.replication.follower.catch_up import CatchUp, Step
+from odradek.node.replication.follower.fetch_schedule import Ask, FetchSchedule, Followed
+from odradek.node.replication.follower.fetch_tracks import HAND_OVER_MS, NEW_LOGS_MAX, LaggingPace, Track
+from odradek.node.replication.follower.replica_fetch import (
+    EARLIEST,
+    FETCH_VERSION,
+    LATEST,
+    LIST_OFFSETS_VERSION,
+    FetchResponse,
+    ListOffsetsResponse,
+    fetch_request,
+    list_offsets_request,
+    listed_offset,
+)
+from odradek.node.replication.follower.truncation import Rounds
+from odradek.node.replication.throttle import ReplicationThrottle
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.log.leader_epoch_cache import EpochEndOffset
+from odradek.storage.log.purge_point import PurgePoint
+
+log = logging.getLogger(__name__)
+
+_RETRY_MS_MIN: Final = 20
+_BULK_FROM: Final = 32
+"""After so many logs of a response, the others let small writes overtake them in group commit."""
+_SESSION_ERRORS: Final = frozenset(
+    (
+        ErrorCode.FETCH_SESSION_ID_NOT_FOUND,
+        ErrorCode.INVALID_FETCH_SESSION_EPOCH,
+        ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR,
+    )
+)
+_OF_A_MOVE: Final = frozenset(
+    (
+        ErrorCode.NOT_LEADER_OR_FOLLOWER,
+        ErrorCode.FENCED_LEADER_EPOCH,
+        ErrorCode.UNKNOWN_LEADER_EPOCH,
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
+        ErrorCode.UNKNOWN_TOPIC_ID,
+    )
+)
+"""Expected while the two nodes have different metadata."""
+
+
+@dataclass(frozen=True, slots=True)
+class FollowerPorts:
+    """What the loops of all sources share. `on_source_lost` is called with a source that could not be reached."""
+
+    node_id: int
+    broker_epoch: Callable[[], int]
+    peers: Peers
+    memory: MemoryLimit
+    config: ReplicationConfig
+    catch_up: CatchUp
+    throttle: ReplicationThrottle
+    monotonic: Callable[[], int]
+    on_source_lost: Callable[[int], None]
+
+
+class Source:
+    """The loops for one node that leads and one log directory here."""
+
+    def __init__(self, node_id: int, ports: FollowerPorts, wait_ms_max: int | None) -> None:
+        self.node_id = node_id
+        self.wait_ms_max = wait_ms_max
+        """A smaller bound on how long the source may wait, while more partitions are about to follow it."""
+        self.refusals = Repeats(log)
+        self.main_returns_soon = asyncio.Event()
+        self.main_returns_soon.set()
+        self.tracks = [SourceFetcher(self, track, ports) for track in Track]
+
+    def __len__(self) -> int:
+        return sum(map(len, self.tracks))
+
+    def stop(self) -> None:
+        while self.tracks:
+            self.tracks.pop().stop()
+
+
+class SourceFetcher:
+    """The loop of one track of a source."""
+
+    def __init__(self, source: Source, track: Track, ports: FollowerPorts) -> None:
+        self.source_id = source.node_id
+        self._source = source
+        self._track = track
+        self._ports = ports
+        config = ports.config
+        self.schedule = FetchSchedule(config.fetch_wait_ms_max, config.backoff_ms_max)
+        self._pace = LaggingPace(config.response_bytes_max) if track is Track.LAGGING else None
+        self._partitions: dict[Followed, Partition] = {}
+        self._of: dict[Partition, Followed] = {}
+        self._unsynced: dict[Partition, None] = {}
+        self._claim = Claim(ports.memory)
+        """It never waits for room: the Produce requests that hold the memory may wait for replication."""
+        self._news = asyncio.Event()
+        self._synced = asyncio.Event()
+        self._sent_broker_epoch = -1
+        self._task = asyncio.get_running_loop().create_task(self._run())
+
+    def __len__(self) -> int:
+        return len(self._of)
+
+    def follow(self, partition: Partition, followed: Followed) -> None:
+        """From the end of its log on, once that is durable."""
+        self._of[partition] = followed
+        self._partitions[followed] = partition
+        self.schedule.add(followed)
+        partition.on_durable = self._on_durable
+        self._tell_when_durable(partition, followed)
+
+    def unfollow(self, partition: Partition) -> None:
+        followed = self._of.pop(partition, None)
+        if followed is not None:
+            del self._partitions[followed]
+            self.schedule.remove(followed)
+            partition.on_durable = None
+            self._no_longer_unsynced(partition)
+
+    def stop(self) -> None:
+        self._task.cancel()
+        del self._task  # its exception refers to this object
+        self._unsynced.clear()
+
+    def end_delay(self, partition: Partition) -> None:
+        followed = self._of.get(partition)
+        if followed is not None and followed.is_delayed:
+            self._tell_when_durable(partition, followed)
+
+    # -- durability
+
+    def _on_durable(self, partition: Partition) -> None:
+        """More of a log is durable. Once all of it is, the next Fetch may ask for what follows."""
+        if (
+            partition in self._unsynced
+            and partition.log.log_end_offset <= partition.log.offsets.acknowledgeable_end
+        ):
+            self._tell(partition, self._of[partition])
+            self._no_longer_unsynced(partition)
+
+    def _tell_when_durable(self, partition: Partition, followed: Followed) -> None:
+        if partition.log.log_end_offset <= partition.log.offsets.acknowledgeable_end:
+            self._tell(partition, followed)
+        else:
+            self.schedule.hold(followed)
+            self._unsynced[partition] = None
+
+    def _tell(self, partition: Partition, followed: Followed) -> None:
+        if followed.track is not self._track:
+            self.unfollow(partition)
+            self._source.tracks[followed.track].follow(partition, followed)
+            return
+        store = partition.log
+        self.schedule.moved(
+            followed,
+            partition.replica.leader_epoch,
+            store.log_end_offset,
+            store.latest_epoch,
+            store.log_start_offset,
+        )
+        until_ms = max(followed.held_until_ms, self._ports.throttle.ask_at_ms(partition))
+        if until_ms > self._ports.monotonic():
+            self.schedule.delay(followed, until_ms)
+        self._news.set()
+
+    def _no_longer_unsynced(self, partition: Partition) -> None:
+        self._unsynced.pop(partition, None)
+        if not self._unsynced:
+            self._synced.set()
+
+    # -- the loop
+
+    async def _run(self) -> None:
+        pause_ms = _RETRY_MS_MIN
+        while True:
+            try:
+                if self._track is not Track.MAIN:
+                    # This request may bring a partition into the ISR, and writes then wait for the main track.
+                    await self._source.main_returns_soon.wait()
+                await self._wait_for_syncs()
+                wait_ms_max = self._source.wait_ms_max
+                if self._track is Track.MAIN and any(self._source.tracks[1:]):
+                    wait_ms_max = wait_ms_max or HAND_OVER_MS
+                broker_epoch = self._ports.broker_epoch()
+                if broker_epoch != self._sent_broker_epoch:
+                    self.schedule.start_over()  # the leader notes the epoch for each partition
+                    self._sent_broker_epoch = broker_epoch
+                ask = self.schedule.next_ask(self._ports.monotonic(), wait_ms_max)
+                if ask is None:
+                    await self._wait_for_news()
+                    continue
+                if await self._ask(ask, broker_epoch):
+                    pause_ms = _RETRY_MS_MIN
+                    continue
+            except (ConnectionError, TimeoutError) as error:
+                self._source.refusals.warn(
+                    "",
+                    "replication from node %d is interrupted: %s",
+                    self.source_id,
+                    str(error) or "no answer in time",
+                )
+                self.schedule.start_over()
+                self._ports.on_source_lost(self.source_id)
+            except Exception:  # the boundary of this task: a bug must not end replication for good
+                log.exception("replication from node %d failed", self.source_id)
+                self.schedule.start_over()
+            finally:
+                self._claim.release()
+            await asyncio.sleep(pause_ms / 1000)
+            pause_ms = min(2 * pause_ms, max(self._ports.config.backoff_ms_max, _RETRY_MS_MIN))
+
+    async def _wait_for_syncs(self) -> None:
+        while self._unsynced:
+            self._synced.clear()
+            await self._synced.wait()
+
+    async def _wait_for_news(self) -> None:
+        self._news.clear()
+        due_ms = self.schedule.next_deadline_ms()
+        if due_ms is None:
+            await self._news.wait()
+            return
+        try:
+            async with asyncio.timeout(max(0, due_ms - self._ports.monotonic()) / 1000):
+                await self._news.wait()
+        except TimeoutError:
+            return
+
+    async def _fetch(self, ask: Ask, broker_epoch: int) -> FetchResponse:
+        ports, config = self._ports, self._ports.config
+        max_bytes = config.response_bytes_max if self._pace is None else self._pace.next_bytes()
+        is_long = self._track is Track.MAIN and ask.max_wait_ms > HAND_OVER_MS
+        if is_long:
+            self._source.main_returns_soon.clear()
+        try:
+            request = await slices.run(fetch_request(ask, ports.node_id, broker_epoch, config, max_bytes))
+            response = await ports.peers.request(
+                self.source_id, request, FETCH_VERSION, config.request_timeout_ms, claim=self._claim
+            )
+        finally:
+            if is_long:
+                self._source.main_returns_soon.set()
+        assert isinstance(response, FetchResponse), f"{response!r} to a fetch"
+        return response
+
+    async def _ask(self, ask: Ask, broker_epoch: int) -> bool:
+        """Send a request and handle its response. False if the source rejected the request."""
+        response = await self._fetch(ask, broker_epoch)
+        error = ErrorCode(response.error_code)
+        self.schedule.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
+        if error is not ErrorCode.NONE and error not in _SESSION_ERRORS:
+            log.warning("node %d rejected a replica fetch: %s", self.source_id, error.name)
+            return False
+        for followed in await slices.run(self._take_all(response)):
+            await self._find_range(followed)
+        return True
+
+    def _take_all(self, response: FetchResponse) -> Steps[list[Followed]]:
+        """Returns the partitions that are out of range."""
+        out_of_range = []
+        written = new_logs = 0
+        for topic in response.responses:
+            for answer in topic.partitions:
+                yield
+                followed = self.schedule.get((topic.topic_id, answer.partition_index))
+                if followed is None or not self.schedule.is_told(followed):
+                    continue  # asked for when it followed otherwise
+                partition = self._partitions[followed]
+                is_new_log = bool(answer.records) and partition.log.is_blank
+                new_logs += is_new_log
+                if answer.error_code == ErrorCode.OFFSET_OUT_OF_RANGE:
+                    out_of_range.append(followed)
+                elif answer.error_code:
+                    self._on_error(partition, followed, ErrorCode(answer.error_code))
+                elif answer.diverging_epoch.epoch >= 0:
+                    diverging = EpochEndOffset(
+                        answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset
+                    )
+                    yield from self._cut(
+                        partition, followed, self._ports.catch_up.truncate(partition, diverging)
+                    )
+                elif is_new_log and new_logs > NEW_LOGS_MAX and self._track is Track.MAIN:
+                    followed.track = Track.NEW_LOGS  # which fetches these records again
+                    self._tell_when_durable(partition, followed)
+                else:
+                    written += bool(answer.records)
+                    is_bulk = written > _BULK_FROM or self._track is not Track.MAIN
+                    yield from self._take(partition, followed, answer, is_bulk)
+        return out_of_range
+
+    def _take(
+        self, partition: Partition, followed: Followed, answer: FetchResponse.PartitionData, is_bulk: bool
+    ) -> Steps[None]:
+        records, high_watermark, bulk = answer.records, answer.high_watermark, self if is_bulk else None
+        if records:
+            self._ports.throttle.on_received(partition, len(records))
+        start, purged = (
+            answer.log_start_offset,
+            PurgePoint(*answer.purge_point) if answer.purge_point else None,
+        )
+        work = self._ports.catch_up.take(partition, records, high_watermark, start, bulk, purged)
+        step = yield from self._while_told(followed, work)
+        if step is Step.MOVED or step is Step.STAYED:
+            end = partition.log.log_end_offset
+            if self._pace is not None and followed.high_watermark >= 0:
+                self._pace.note(end - followed.fetch_offset, high_watermark - followed.high_watermark)
+            followed.high_watermark = high_watermark
+            followed.track = Track.LAGGING if end < high_watermark else Track.MAIN
+            if followed.track is not self._track:
+                step = Step.MOVED
+        self._settle(partition, followed, step)
+
+    def _while_told(self, followed: Followed, work: Steps[Step]) -> Steps[Step | None]:
+        """Change the log as long as the leader's answer counts. None if the partition left during a pause."""
+        with closing(work):
+            while self.schedule.is_told(followed):
+                try:
+                    next(work)
+                except StopIteration as end:
+                    step: Step = end.value
+                    return step
+                yield
+        return None
+
+    def _on_error(self, partition: Partition, followed: Followed, error: ErrorCode) -> None:
+        if error in _OF_A_MOVE:
+            log.debug("%s: node %d: %s", partition, self.source_id, error.name)
+        else:
+            text = "%s is not replicated from node %d: %s"
+            self._source.refusals.warn(error.name, text, partition, self.source_id, error.name)
+        self._settle(partition, followed, Step.RETRY)
+
+    def _settle(self, partition: Partition, followed: Followed, step: Step | None) -> None:
+        if step is Step.MOVED:
+            self._tell_when_durable(partition, followed)
+        elif step is Step.RETRY:
+            self.schedule.back_off(followed, self._ports.monotonic())
+        elif step is Step.FAILED:
+            self.unfollow(partition)
+
+    def _cut(self, partition: Partition, followed: Followed, work: Steps[Step]) -> Steps[None]:
+        before = partition.log.log_end_offset
+        step = yield from self._while_told(followed, work)
+        if step is Step.MOVED:
+            followed.rounds = followed.rounds or Rounds(self._ports.config.backoff_ms_max)
+            pause_ms = followed.rounds.on_cut(before, partition.log.log_end_offset)
+            followed.held_until_ms = self._ports.monotonic() + pause_ms
+        self._settle(partition, followed, step)
+
+    def _start_at(self, partition: Partition, followed: Followed, offset: int) -> Steps[None]:
+        step = yield from self._while_told(followed, self._ports.catch_up.start_at(partition, offset))
+        self._settle(partition, followed, step)
+
+    async def _find_range(self, followed: Followed) -> None:
+        """This log ends after the leader's, or before that begins. Ask for both ends to find where to go on."""
+        partition = self._partitions.get(followed)
+        if partition is None:
+            return
+        end = await self._listed(partition, LATEST)
+        start = await self._listed(partition, EARLIEST)
+        if self._of.get(partition) is not followed:
+            return  # it has another leader by now
+        own_end = partition.log.log_end_offset
+        if isinstance(end, ErrorCode) or isinstance(start, ErrorCode):
+            step = Step.RETRY
+        elif end < own_end:
+            log.warning(
+                "%s: the leader's log ends at offset %d, and the log of this replica at %d",
+                partition,
+                end,
+                own_end,
+            )
+            await slices.run(self._cut(partition, followed, self._ports.catch_up.truncate_to(partition, end)))
+            return
+        elif start > own_end:
+            await slices.run(self._start_at(partition, followed, start))
+            return
+        else:
+            step = self._ports.catch_up.mend_epochs(partition)
+        self._settle(partition, followed, step)
+
+    async def _listed(self, partition: Partition, position: int) -> int | ErrorCode:
+        ports = self._ports
+        request = list_offsets_request(partition, ports.node_id, position)
+        timeout_ms = ports.config.request_timeout_ms
+        response = await ports.peers.request(self.source_id, request, LIST_OFFSETS_VERSION, timeout_ms)
+        assert isinstance(response, ListOffsetsResponse), f"{response!r} to a ListOffsets"
+        return listed_offset(response)

@@ -1,0 +1,115 @@
+"""Brokers stand in for coordinators that clients cannot reach.
+
+The coordinator shards are Raft groups of the voters. A voter that is only a controller has no listener for clients. So
+FindCoordinator names a broker in its place, its *front*, which also lists its groups and transactions. Every broker
+passes requests on to such a coordinator, and repeats them while a new one is elected. So clients notice neither a new
+front nor a new leader of the shard.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from copy import copy
+from dataclasses import replace
+from typing import Any, Final
+
+from odradek.common.slices import Steps, run
+from odradek.node.controller.controller import Controller
+from odradek.node.coordinator.runtime import CoordinatorRuntime
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.errors import ErrorCode
+
+LISTINGS: Final = {ApiKey.LIST_GROUPS: "groups", ApiKey.LIST_TRANSACTIONS: "transaction_states"}
+"""The list in the response."""
+BATCHES: Final = {
+    ApiKey.DESCRIBE_GROUPS: ("groups", "groups"),
+    ApiKey.DELETE_GROUPS: ("groups_names", "results"),
+    ApiKey.OFFSET_FETCH: ("groups", "groups"),
+    ApiKey.DESCRIBE_TRANSACTIONS: ("transactional_ids", "transaction_states"),
+}
+"""Requests that may name keys of several shards: the list in the request, and that in the response."""
+_TIMEOUT_S: Final = 20.0
+"""Less than the request timeout of clients."""
+_LIST_TIMEOUT_S: Final = 3.0
+_SYNC_TIMEOUT_S: Final = 3600.0
+"""SyncGroup does not name the rebalance timeout for which the coordinator may park it."""
+
+
+def front_of(image: MetadataImage, leader_id: int | None) -> int | None:
+    """The broker that clients take for the coordinator of the shards that a voter leads."""
+    if leader_id is None or leader_id in image.brokers:
+        return leader_id
+    active = [broker.broker_id for broker in image.live_brokers if broker.is_active]
+    return active[leader_id % len(active)] if active else None
+
+
+class Fronts:
+    """`call` is that of `Calls`. The client's access is checked before, so the coordinator does not check it again."""
+
+    def __init__(
+        self, controller: Controller, coordinators: CoordinatorRuntime, call: Callable[..., Awaitable[Any]]
+    ) -> None:
+        self._controller = controller
+        self._coordinators = coordinators
+        self._call = call
+
+    @property
+    def are_needed(self) -> bool:
+        brokers, told = self._controller.image.brokers, self._coordinators.told_leaders
+        leaders = self._coordinators.leaders()
+        return any(told is not None if one is None else one not in brokers for one in leaders)
+
+    async def pass_on(self, context: RequestContext, request: Any, version: int) -> Any:
+        """The response of the coordinators that own the keys of the request."""
+        context, key = replace(context, is_node=True), request.INFO.key
+        if key in LISTINGS:
+            return await self._list(context, request, version)
+        waits_s = _SYNC_TIMEOUT_S if key == ApiKey.SYNC_GROUP else _TIMEOUT_S
+        if key == ApiKey.JOIN_GROUP:
+            waits_s += max(request.rebalance_timeout_ms, request.session_timeout_ms, 0) / 1000
+        deadline = asyncio.get_running_loop().time() + waits_s
+        if key not in BATCHES or len(getattr(request, BATCHES[key][0])) < 2:
+            return await self._call(context, request, deadline, version=version)
+        asked, answered = BATCHES[key]
+        parts = await run(self._by_shard(request, asked))
+        responses = await asyncio.gather(
+            *(self._call(context, one, deadline, version=version) for one in parts)
+        )
+        return _merged(responses, answered)
+
+    def _by_shard(self, request: Any, field: str) -> Steps[list[Any]]:
+        parts: dict[int, Any] = {}
+        for element in getattr(request, field):
+            shard = self._coordinators.shard(getattr(element, "group_id", element)).index
+            if shard not in parts:
+                parts[shard] = copy(request)
+                setattr(parts[shard], field, [])
+            getattr(parts[shard], field).append(element)
+            yield
+        return list(parts.values())
+
+    async def _list(self, context: RequestContext, request: Any, version: int) -> Any:
+        own, image = self._controller.node_id, self._controller.image
+        leaders = self._coordinators.leaders()
+        nodes = sorted({own} | {one for one in leaders if one is not None and front_of(image, one) == own})
+        deadline = asyncio.get_running_loop().time() + _LIST_TIMEOUT_S
+        responses = await asyncio.gather(
+            *(self._call(context, request, deadline, to=one, version=version) for one in nodes)
+        )
+        error = max(one.error_code for one in responses)
+        response = _merged(responses, LISTINGS[request.INFO.key])
+        if error in (ErrorCode.BROKER_NOT_AVAILABLE, ErrorCode.REQUEST_TIMED_OUT) or None in leaders:
+            error = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS  # clients retry it
+        response.error_code = error
+        if request.include_shards:
+            response.shards = [shard for one in responses for shard in one.shards or ()]
+        return response
+
+
+def _merged(responses: list[Any], field: str) -> Any:
+    merged = copy(responses[0])
+    setattr(merged, field, [element for one in responses for element in getattr(one, field)])
+    return merged

@@ -1,0 +1,450 @@
+"""The path of every request: find its owner, run the handler here or send the request there, retry, answer.
+
+Kafka connections, the gRPC services, Publish, Consume and the node's own requests all use it. The row of the API table
+says who owns a request and whether it may be repeated. None is repeated after its client has left, and
+`requests/request_order` stops those that were under way. A deadline is a time of the event loop, in seconds.
+
+Source: KIP-590; Kafka's ForwardingManager and NodeToControllerRequestThread, observed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from types import GeneratorType
+from typing import Any, Final
+
+from odradek.common.durations import Durations, new_durations
+from odradek.common.slices import run
+from odradek.node.config import NodeConfig
+from odradek.node.controller.controller import Controller
+from odradek.node.controller.features import DATA_VERSION
+from odradek.node.controller.operations import ControllerError, not_controller
+from odradek.node.coordinator.runtime import CoordinatorRuntime
+from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
+from odradek.node.net.controller_requests import ControllerRequests
+from odradek.node.net.peer import CLIENT_ID, PeerNotReachedError, Peers, decode_response
+from odradek.node.requests.api import (
+    Api,
+    CloseConnection,
+    EncodedResponse,
+    Owner,
+    Resource,
+    Route,
+    answer_of,
+    settled,
+)
+from odradek.node.requests.context import RequestContext, Stamp
+from odradek.node.requests.coordinator_proxy import BATCHES, LISTINGS, Fronts
+from odradek.node.requests.envelope import unwrap_response, wrap
+from odradek.node.requests.request_order import MAY_BE_LATE, RequestOrder, subjects_of
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.error_responses import error_response_steps, with_errors
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.primitives import EncodeError
+from odradek.proto.kafka.schema import Message
+
+WAIT_MS_MIN: Final = 1_000
+"""The least time for a forwarded request, longer than the election of a controller."""
+WAIT_MS_MAX: Final = 30_000
+PAUSE_MS_MIN: Final = 20
+PAUSE_MS_MAX: Final = 200
+CATCH_UP_S: Final = 1.0
+"""How long a response waits at most until this node has applied the change."""
+WATCH_S: Final = 0.2
+"""How often a request under way checks whether another node has replaced its owner."""
+_ALL_TAKE_ENVELOPES_LEVEL: Final = 4
+"""Of the data format. Below it there may be nodes that take an Envelope only as the active controller."""
+
+_MOVED: Final = {
+    Owner.CONTROLLER: (ErrorCode.NOT_CONTROLLER,),
+    Owner.COORDINATOR: (
+        ErrorCode.COORDINATOR_NOT_AVAILABLE,
+        ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
+        ErrorCode.NOT_COORDINATOR,
+    ),
+    Owner.LEADER: (ErrorCode.LEADER_NOT_AVAILABLE, ErrorCode.NOT_LEADER_OR_FOLLOWER),
+    Owner.BROKER: (ErrorCode.BROKER_NOT_AVAILABLE,),
+    Owner.ANY: (ErrorCode.BROKER_NOT_AVAILABLE,),
+}
+"""The errors while leadership moves. The first one is that of a request which has reached no owner."""
+_RESIGNED: Final = (ErrorCode.NOT_COORDINATOR, ErrorCode.NOT_LEADER_OR_FOLLOWER)
+"""An owner that resigns gives these errors also for writes that its successor may still commit."""
+_WITHOUT_CONTROLLER: Final = {
+    ErrorCode.NOT_CONTROLLER: "no active controller was found in time: a majority of the voters must be running",
+    ErrorCode.REQUEST_TIMED_OUT: "the active controller did not answer in time: check whether the change was made",
+}
+
+CarryOut = Callable[[Api, RequestContext, Any, int], Any]
+Guard = Callable[[Api, RequestContext, Any, int, CarryOut], Any]
+"""Authorizes a request, and passes the part that is allowed to its last argument."""
+
+log = logging.getLogger(__name__)
+
+
+class NoAnswerError(ConnectionError):
+    """An attempt got no response. With REQUEST_TIMED_OUT its outcome is unknown; with other errors nothing was done."""
+
+    def __init__(self, error: ErrorCode, reason: str) -> None:
+        super().__init__(reason)
+        self.error = error
+
+
+class RejectedError(NoAnswerError):
+    """The node was reached, but is not the active controller."""
+
+
+def after(seconds: float) -> float:
+    """A deadline."""
+    return asyncio.get_running_loop().time() + seconds
+
+
+class Calls:
+    def __init__(
+        self,
+        table: Iterable[Api],
+        node: object,
+        controller: Controller,
+        coordinators: CoordinatorRuntime,
+        brokers: Peers,
+        controllers: ControllerRequests | Peers,
+        catch_up: Callable[[], Awaitable[None]],
+        config: NodeConfig,
+        guard: Guard,
+    ) -> None:
+        """Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before."""
+        self._node = node
+        self._guard = guard
+        self._node_id = controller.node_id
+        self._controller = controller
+        self._coordinators = coordinators
+        self._brokers = brokers
+        self._controllers = controllers
+        self._catch_up = catch_up
+        self._is_broker = config.is_broker
+        self._has_authorizer = bool(config.value("authorizer.class.name"))
+        self.order = RequestOrder(self._node_id)
+        self._fronts = Fronts(controller, coordinators, self.call)
+        self.apis: dict[int | None, Api] = {int(api.key): api for api in table}
+        self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
+        """By API key: from the arrival of a request on a socket to its response."""
+        self.own = RequestContext(
+            CLIENT_ID,
+            "User:ANONYMOUS",
+            config.inter_broker_listener_name,
+            "localhost",
+            0,
+            "own",
+            "localhost",
+            is_node=True,
+        )
+        """The context of requests that a node makes for itself."""
+
+    def routes(self) -> dict[int, Route]:
+        """For Kafka connections. Their clients find leaders and coordinators themselves, but not the controller."""
+        return {
+            int(api.key): Route(
+                api,
+                self._forward if _is_forwarded(api) else self.here,
+                self.durations[api.key],
+                api.lane and partial(api.lane, self._node),
+            )
+            for api in self.apis.values()
+        }
+
+    async def call(
+        self,
+        context: RequestContext,
+        request: Message,
+        deadline: float,
+        *,
+        to: int | None = None,
+        version: int | None = None,
+        encoded: bool = False,
+    ) -> Any:
+        """The owner's response, or one with an error in every slot.
+
+        `to` names a broker, which is asked once. With `encoded` the result is any `Outcome`.
+        """
+        api = self.apis[request.INFO.key]
+        if api.precheck and (refusal := await api.precheck(self._node, context, request)):
+            return refusal
+        moved, pause_s, was_unknown = _MOVED[api.owner], PAUSE_MS_MIN / 1000, False
+        is_of_kafka = context.connected_ms is not None
+        # A repeated commit may be fenced although the first has succeeded. `gateway/transactions` must know that.
+        once = api.once or (api.key == ApiKey.END_TXN and not is_of_kafka)
+        while True:
+            try:
+                response = await self.attempt(
+                    context, request, deadline, to=to, version=version, encoded=encoded
+                )
+                if not isinstance(response, Message) or not await run(with_errors(response, moved)):
+                    return response
+                was_unknown |= once and bool(await run(with_errors(response, _RESIGNED)))
+            except NoAnswerError as failure:
+                error, reason = failure.error, str(failure)
+                if error is ErrorCode.UNSUPPORTED_VERSION and encoded:
+                    return CloseConnection(reason)  # as in Kafka: the client then asks for the versions again
+                was_unknown |= error is ErrorCode.REQUEST_TIMED_OUT
+                if api.owner is Owner.CONTROLLER:
+                    reason = _WITHOUT_CONTROLLER.get(error, reason)
+                response = await run(error_response_steps(request, error, reason))
+                if error not in moved and error is not ErrorCode.REQUEST_TIMED_OUT:
+                    return response
+            if to is not None or (was_unknown and once) or after(pause_s) >= deadline:
+                break
+            await asyncio.sleep(pause_s)
+            if not context.is_waiting():
+                break
+            pause_s = min(2 * pause_s, PAUSE_MS_MAX / 1000)
+        if was_unknown and api.owner is Owner.COORDINATOR and is_of_kafka:
+            # Kafka's coordinators answer so when a write times out. Some clients end at REQUEST_TIMED_OUT.
+            return await run(error_response_steps(request, ErrorCode.COORDINATOR_NOT_AVAILABLE))
+        if was_unknown and bool(await run(with_errors(response, moved))):
+            reason = f"the {api.owner.value} did not answer in time: check whether the change was made"
+            return await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT, reason))
+        return response
+
+    async def attempt(
+        self,
+        context: RequestContext,
+        request: Message,
+        deadline: float,
+        *,
+        to: int | None = None,
+        version: int | None = None,
+        encoded: bool = False,
+    ) -> Any:
+        """One attempt of `call`, for callers whose next request depends on their state. Raises NoAnswerError."""
+        api = self.apis[request.INFO.key]
+        version = _version(api, version)
+        target = self.owner(request) if to is None else to
+        unreached = _MOVED[api.owner][0]
+        if target is None:
+            if api.owner is Owner.LEADER and self._controller.image.partition(*_partition(request)) is None:
+                raise NoAnswerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "the partition does not exist")
+            raise NoAnswerError(unreached, f"no {api.owner.value} is known")
+        is_broker = target in self._controller.image.brokers
+        if api.owner is Owner.COORDINATOR and not (is_broker or context.is_node):
+            target = self._node_id  # as its front
+        is_direct = (api.owner is not Owner.CONTROLLER or to is not None) and self._is_broker and is_broker
+        is_wrapped = not api.is_inter_broker and (
+            not is_direct
+            or api.owner is Owner.CONTROLLER
+            or self._needs_client(api, context, request, version)
+        )
+        try:
+            if target == self._node_id:
+                async with asyncio.timeout_at(deadline):
+                    return await settled(self.here(context, request, version))
+            sending = self._send(target, context, request, version, deadline, is_direct, is_wrapped)
+            response = await (self._unless_replaced(sending, target, request) if to is None else sending)
+            if not is_wrapped:
+                return response
+            data = await run(unwrap_response(response))
+        except PeerNotReachedError as error:
+            raise NoAnswerError(unreached, str(error)) from None
+        except (ConnectionError, TimeoutError) as error:
+            reason = str(error) or f"node {target} did not answer in time"
+            raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, reason) from None
+        except EncodeError as error:
+            raise NoAnswerError(ErrorCode.INVALID_REQUEST, str(error)) from None
+        if response.error_code:
+            raise _rejection(api, ErrorCode(response.error_code))
+        if api.owner is Owner.CONTROLLER:
+            with contextlib.suppress(
+                TimeoutError
+            ):  # the change is made, even if this node does not see it yet
+                async with asyncio.timeout(CATCH_UP_S):
+                    await self._catch_up()
+        return EncodedResponse(data) if encoded else await run(decode_response(data, api.key, version))
+
+    def _needs_client(self, api: Api, context: RequestContext, request: Message, version: int) -> bool:
+        """Whether another broker must learn who asks. Without an Envelope it takes the request for this node's.
+
+        The ACLs need that, and so do the audit log, the host of a group member and `requests/request_order`.
+        """
+        if context is self.own:
+            return False
+        return self._has_authorizer or (
+            (
+                api.is_change
+                or api.key == ApiKey.JOIN_GROUP
+                or bool(subjects_of(api, context, request, version))
+            )
+            and self._controller.image.features.get(DATA_VERSION, 0) >= _ALL_TAKE_ENVELOPES_LEVEL
+        )
+
+    def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
+        """Check the access and the order, and run the handler on this node. Returns an `Answer`."""
+        api = self.apis[request.INFO.key]
+        return self._guard(api, context, request, _version(api, version), self._carry_out)
+
+    def admit(self, context: RequestContext, request: Message, version: int) -> bool:
+        """False if the request may have been overtaken. A handler that waits before its change asks again."""
+        return self.order.admit(context, subjects_of(self.apis[request.INFO.key], context, request, version))
+
+    def _carry_out(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
+        # After the access check, or a client without permission could get the requests of others refused.
+        if not self.order.admit(context, subjects_of(api, context, request, version)):
+            reason = "the connection was closed, and a later request has been carried out"
+            return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
+        if api.owner is Owner.CONTROLLER:
+            return self._as_controller(api, context, request, version)
+        is_of_shards = api.owner is Owner.COORDINATOR or api.key in LISTINGS
+        if (
+            is_of_shards
+            and not context.is_node
+            and self._fronts.are_needed
+            and self._is_fronted(api, request)
+        ):
+            return self._fronts.pass_on(context, request, version)
+        answer = api.handler(self._node, context, request, version)
+        return answer_of(answer) if isinstance(answer, GeneratorType) else answer
+
+    def _is_fronted(self, api: Api, request: Message) -> bool:
+        return (
+            api.key in LISTINGS
+            or api.key in BATCHES
+            or self.owner(request) not in self._controller.image.brokers
+        )
+
+    def owner(self, request: Message) -> int | None:
+        """The node that has to carry a request out; None while it is unknown."""
+        api = self.apis[request.INFO.key]
+        if api.owner is Owner.CONTROLLER:
+            return self._controller.active_controller_id
+        if api.owner is Owner.COORDINATOR and (key := _coordinator_key(api, request)) is not None:
+            return self._coordinators.leader_of(key)
+        if api.owner is Owner.LEADER:
+            return (self.marker_owner if hasattr(request, "markers") else self._leader)(*_partition(request))
+        return self._node_id
+
+    def marker_owner(self, topic: str, index: int) -> int | None:
+        """The marker for the offsets of a group goes to the leader of its shard."""
+        return (
+            self._coordinators.leaders()[index] if topic == CONSUMER_OFFSETS else self._leader(topic, index)
+        )
+
+    def _leader(self, topic: str, index: int) -> int | None:
+        partition = self._controller.image.partition(topic, index)
+        return None if partition is None or partition.leader < 0 else partition.leader
+
+    def _forward(self, context: RequestContext, request: Message, version: int) -> Any:
+        if self._controller.is_active and not self.apis[request.INFO.key].precheck:
+            return self.here(context, request, version)
+        wait_ms = min(max(getattr(request, "timeout_ms", WAIT_MS_MAX), WAIT_MS_MIN), WAIT_MS_MAX)
+        return self.call(context, request, after(wait_ms / 1000), version=version, encoded=True)
+
+    async def _as_controller(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
+        try:
+            if not self._controller.is_active:
+                raise not_controller()
+            return await api.handler(self._node, context, request, version)
+        except ControllerError as failure:
+            # NOT_CONTROLLER would have the request sent again.
+            error = ErrorCode.REQUEST_TIMED_OUT if failure.is_undecided and api.once else failure.error
+            return await run(error_response_steps(request, error, str(failure)))
+
+    async def _send(
+        self,
+        target: int,
+        context: RequestContext,
+        request: Message,
+        version: int,
+        deadline: float,
+        is_direct: bool,
+        is_wrapped: bool,
+    ) -> Any:
+        """`is_direct`: to its listener for brokers, else by a controller listener. `is_wrapped`: in an Envelope."""
+
+        def ask(message: Message, version: int) -> Awaitable[Any]:
+            timeout_ms = max(int((deadline - after(0)) * 1000), 1)
+            if is_direct:
+                return self._brokers.request(target, message, version, timeout_ms, context.client_id or "")
+            return self._controllers.request(target, message, version, timeout_ms)
+
+        async def ask_in_envelope(stamp: Stamp) -> Any:
+            envelope = await run(wrap(context, request, version, self._node_id, int(after(0) * 1000), stamp))
+            envelope.accepts_deflated = not is_direct
+            return await ask(envelope, 0)
+
+        if not is_wrapped:
+            return await ask(request, version)
+        subjects = subjects_of(self.apis[request.INFO.key], context, request, version)
+        return await self.order.pass_on(context, subjects, target, deadline, ask_in_envelope)
+
+    async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
+        """A frozen owner breaks no connection, so the request is given up when a successor is known."""
+        loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
+
+        def watch(again: Callable[..., None]) -> None:  # a closure that names itself is a reference cycle
+            nonlocal timer
+            if self.owner(request) in (target, None):
+                timer = loop.call_later(WATCH_S, again, again)
+            else:
+                limit.reschedule(loop.time())
+
+        async with asyncio.timeout(None) as limit:
+            timer = loop.call_later(WATCH_S, watch, watch)
+            try:
+                return await sending
+            finally:
+                timer.cancel()
+
+
+def _is_forwarded(api: Api) -> bool:
+    """A client's request to the controller, which travels in an Envelope."""
+    return api.owner is Owner.CONTROLLER and not api.is_inter_broker
+
+
+def _version(api: Api, version: int | None) -> int:
+    return (api.own_version or api.max_version) if version is None else version
+
+
+def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
+    """For the error of an Envelope."""
+    if api.owner is not Owner.CONTROLLER or error is MAY_BE_LATE:
+        return NoAnswerError(
+            _MOVED[api.owner][0], f"the {api.owner.value} rejected the request: {error.name}"
+        )
+    if error in _WITHOUT_CONTROLLER:
+        return RejectedError(error, "the controllers are electing a leader")
+    log.error("the active controller rejected a forwarded %s request: %s", api.key.name, error.name)
+    if error is ErrorCode.UNSUPPORTED_VERSION:
+        reason = f"the active controller runs a release that does not support this version of {api.key.name}"
+        return NoAnswerError(error, reason)
+    reason = (
+        "the active controller takes no requests from this broker: its principal needs ClusterAction on the cluster"
+        if error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED
+        else "the active controller could not read the forwarded request: if it runs an earlier release, upgrade it"
+    )
+    return NoAnswerError(ErrorCode.UNKNOWN_SERVER_ERROR, reason)
+
+
+def _first(structure: Any, *names: str) -> Any:
+    """The first field that is set. Kafka's messages have several names for the same thing."""
+    for name in names:
+        value = getattr(structure, name, None)
+        if value is not None and value != []:
+            return value[0] if isinstance(value, list) else value
+    return structure
+
+
+def _coordinator_key(api: Api, request: Message) -> str | None:
+    """None for an InitProducerId without a transactional id, which any node answers."""
+    if api.resource is not Resource.TRANSACTIONAL_ID:
+        return str(_first(_first(request, "groups", "groups_names"), "group_id"))
+    first = _first(request, "transactions", "transactional_ids")
+    key = _first(first, "transactional_id", "v3_and_below_transactional_id")
+    return key if isinstance(key, str) else None
+
+
+def _partition(request: Message) -> tuple[str, int]:
+    topic = _first(_first(request, "markers"), "topics", "topic_data")
+    partition = _first(topic, "partitions", "partition_data", "partition_indexes")
+    return _first(topic, "name", "topic"), _first(partition, "index", "partition", "partition_index")

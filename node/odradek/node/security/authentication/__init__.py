@@ -1,0 +1,4 @@
+"""Finds out who a client is: the SASL mechanisms, SCRAM users, delegation tokens and JAAS settings.
+
+Start with `authenticator`, then `sasl`.
+"""

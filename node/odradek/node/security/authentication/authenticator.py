@@ -1,0 +1,320 @@
+"""Who a client is: the SASL exchanges of Kafka connections, and the `Authorization` header of gRPC and HTTP."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+import secrets
+from base64 import b64decode
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final, NoReturn, TypeVar
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.cluster.data_format import DataFormat
+from odradek.node.config import NodeConfig
+from odradek.node.controller.controller import Controller
+from odradek.node.security.audit import Audit
+from odradek.node.security.authentication import oauth, sasl, scram
+from odradek.node.security.authentication.mechanisms import Mechanisms
+from odradek.node.security.authentication.sasl import (
+    OAUTHBEARER,
+    PLAIN,
+    Login,
+    LoginError,
+    Recent,
+    Step,
+    TryLaterError,
+)
+from odradek.node.security.authentication.scram_users import STARTING, ScramUsers
+from odradek.node.security.authentication.tokens import Tokens
+from odradek.proto.kafka.config_types import trim
+
+__all__ = ["Login", "LoginError", "Logins", "TryLaterError"]
+
+_STRETCHING_THREADS: Final = 2
+_STRETCHINGS_MAX: Final = 4096
+"""About as many as the threads finish in the time that a login may take."""
+_CATCH_UP_S: Final = 1.0
+"""Less than another node waits for its login, so that it can log why that has failed."""
+
+K = TypeVar("K")
+T = TypeVar("T")
+
+log = logging.getLogger(__name__)
+
+
+class Logins:
+    def __init__(
+        self,
+        config: Callable[[], NodeConfig],
+        controller: Controller,
+        data_format: DataFormat,
+        current: Callable[[], Awaitable[None]],
+        wall_ms: Callable[[], int],
+        audit: Audit,
+    ) -> None:
+        """Raises ConfigError."""
+        self._config = config()
+        self._current = current
+        self._catching_up = asyncio.Lock()
+        self._catch_ups_begun = self._catch_up_done = 0
+        self._wall_ms = wall_ms
+        self._audit = audit
+        self.users = ScramUsers(self._config, controller, data_format)
+        self.tokens = Tokens(self._config, controller, wall_ms)
+        self.listeners: dict[str, Mechanisms] = {}
+        self.successes: Counter[tuple[str, str]] = Counter()
+        self.failures: Counter[tuple[str, str]] = Counter()
+        """By listener and mechanism, which is empty if the client has named none that the listener offers."""
+        self._refusals = Repeats(log)
+        self._threads = ThreadPoolExecutor(_STRETCHING_THREADS, "stretch")
+        self._stretching: dict[object, asyncio.Future[Any]] = {}
+        self._tasks: list[asyncio.Task[None]] = []
+        self._token_credentials: Recent[tuple[str, str], scram.Credential] = Recent()
+        self._right_passwords: Recent[bytes, str] = Recent()
+        """The mechanism, by a keyed digest of a password and the credentials that it was checked against."""
+        self._callers: Recent[tuple[str, str, Login], bool] = Recent()
+        """The audit log has the first call of each, because every call has the header."""
+        self._digest_key = secrets.token_bytes(32)
+
+    def prepare(self, listener: str) -> None:
+        """Reads the settings of a SASL listener before it is bound. Raises ConfigError."""
+        if listener not in self.listeners:
+            bearer = self.listeners.setdefault(listener, Mechanisms(self._config, listener)).bearer
+            self.users.prepare(listener)
+            if bearer is not None and not isinstance(bearer, oauth.UnsecuredTokens):
+                self._tasks.append(asyncio.create_task(bearer.refresh()))
+
+    def start(self) -> None:
+        """The node has joined its cluster."""
+        if self.tokens.are_enabled:
+            self._tasks.append(asyncio.create_task(self.tokens.remove_expired()))
+
+    def stop(self) -> None:
+        self.users.stop()
+        for work in *self._tasks, *self._stretching.values():
+            work.cancel()
+
+    async def begin(self, listener: str, mechanism: str, message: bytes) -> Step:
+        """Takes the first message of a mechanism that the listener offers. Raises LoginError."""
+        if mechanism == PLAIN:
+            return sasl.plain(message, self.listeners[listener].passwords)
+        if mechanism != OAUTHBEARER:
+            return await self._begin_scram(listener, scram.MECHANISMS[mechanism], message)
+        authorization_id, token = oauth.parse_first(message)
+        try:
+            login = await self._by_bearer(listener, token)
+        except TryLaterError:
+            raise
+        except LoginError as error:
+            return Step(str(error).encode(), error)
+        sasl.check_identity(authorization_id, login.principal.removeprefix("User:"))
+        return Step(b"", login)
+
+    async def by_header(self, listener: str, authorization: str | None, client_host: str) -> Login:
+        """For gRPC and HTTP: `Basic ...` or `Bearer ...`. Raises LoginError after the delay of a failed login."""
+        mechanism, value = self._scheme_of(listener, authorization)
+        try:
+            mechanism, login = await self._by_scheme(listener, mechanism, value)
+        except LoginError as error:
+            await self.fail(listener, mechanism, client_host, error)
+            raise
+        if (listener, client_host, login) in self._callers:
+            self.successes[listener, mechanism] += 1
+        else:
+            self._callers.add((listener, client_host, login), True)
+            self.succeed(listener, mechanism, client_host, login)
+        return login
+
+    async def watch_header(self, listener: str, authorization: str | None) -> NoReturn:
+        """Watches a header that `by_header` has accepted, and raises LoginError when its login becomes invalid.
+
+        A stream cannot log in again. So the node checks its header again whenever a Kafka client would have to, and
+        when its delegation token changes."""
+        scheme, value = self._scheme_of(listener, authorization)
+        while True:
+            mechanism, login = await self._by_scheme(listener, scheme, value)
+            limits_ms = [self.listeners[listener].session_ms_max[mechanism]]
+            if login.expires_ms is not None:
+                limits_ms.append(login.expires_ms - self._wall_ms())
+                if limits_ms[-1] <= 0:  # as in Kafka, the allowed clock skew does not prolong a session
+                    raise LoginError("the token has expired")
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min((ms / 1000 for ms in limits_ms if ms > 0), default=None)):
+                    await (
+                        self.tokens.until_changed(_basic(value)[0]) if login.is_token else asyncio.Future()
+                    )
+
+    def _scheme_of(self, listener: str, authorization: str | None) -> tuple[str, str]:
+        """The first mechanism of the listener for the scheme of a header, or nothing, and the rest of the header."""
+        scheme, _, value = trim(authorization or "").partition(" ")
+        return self._schemes(listener).get(scheme.capitalize(), ""), trim(value)
+
+    def _schemes(self, listener: str) -> dict[str, str]:
+        names = reversed(self.listeners[listener].names)
+        return {"Bearer" if name == OAUTHBEARER else "Basic": name for name in names}
+
+    async def _by_scheme(self, listener: str, mechanism: str, value: str) -> tuple[str, Login]:
+        """And the mechanism that has the user."""
+        if mechanism == OAUTHBEARER:
+            return mechanism, await self._by_bearer(listener, value)
+        if mechanism:
+            return await self._by_password(listener, *_basic(value))
+        expected = " or ".join(self._schemes(listener))
+        raise LoginError(f"Authentication failed: expected the header authorization: {expected}")
+
+    def succeed(self, listener: str, mechanism: str, client_host: str, login: Login) -> None:
+        self.successes[listener, mechanism] += 1
+        self._audit.login(login.principal, client_host, listener, mechanism, None)
+
+    async def fail(self, listener: str, mechanism: str, client_host: str, error: LoginError) -> None:
+        """Logs a refused login, and counts one that may be a guess. Returns when the client may learn of it."""
+        is_final = not isinstance(error, TryLaterError)
+        outcome = "failed" if is_final else "must be repeated"
+        text = f"login from %s on the listener %s {outcome} (%s): %s"
+        reason = error.detail or str(error).removeprefix("Authentication failed: ")
+        self._refusals.warn(
+            f"{listener} {mechanism} {outcome}",
+            text,
+            client_host,
+            listener,
+            mechanism or "no mechanism",
+            reason,
+        )
+        if is_final or error.user:
+            self.failures[listener, mechanism] += 1
+            self._audit.login(error.user and f"User:{error.user}", client_host, listener, mechanism, reason)
+        await asyncio.sleep(self.listeners[listener].failure_delay_s)
+
+    async def _begin_scram(self, listener: str, mechanism: scram.Mechanism, message: bytes) -> Step:
+        server = scram.Server(mechanism, message)
+        user = server.user
+        if server.is_token:
+            credential, login = await self._of_token(user, mechanism)
+        else:
+            credential = self.users.credential(listener, user, mechanism)
+            claim = None if self.users.are_known else (user, mechanism, credential)
+            login = Login(f"User:{user}", provisional=claim)
+        known, was_current = self.users.find(user, mechanism), self.users.is_current
+        challenge, verify = server.challenge(credential, login, secrets.token_hex(16))
+
+        async def check(proof: bytes) -> Step:
+            try:
+                step = verify(proof)
+            except LoginError as error:
+                # Only now, because a pause before the challenge would tell which users exist.
+                if not error.user or server.is_token:
+                    raise
+                await self._catch_up(user)
+                if was_current and self.users.find(user, mechanism) == known:
+                    raise
+            else:
+                if login.provisional or server.is_token or self.users.find(user, mechanism) == known:
+                    return step
+            raise TryLaterError("the password of the user has changed during the login")
+
+        return Step(challenge, check)
+
+    async def _of_token(self, token_id: str, mechanism: scram.Mechanism) -> tuple[scram.Credential, Login]:
+        """A decoy if the token is not valid."""
+        if not self.users.is_current or self.tokens.login_of(token_id) is None:
+            await self._catch_up()
+        if (login := self.tokens.login_of(token_id)) is None:
+            return self.users.decoy(token_id, mechanism), Login(f"User:{token_id}")
+        key, password = (token_id, mechanism.name), self.tokens.password_of(token_id)
+        return await self._stretched(self._token_credentials, key, lambda: mechanism.derive(password)), login
+
+    async def _catch_up(self, user: str = "") -> None:
+        """Returns when this node has the users and tokens that others had before the call. Raises TryLaterError.
+
+        All who wait share the next question to the active controller. `user` has shown an unknown password."""
+        if not self.users.is_current:
+            raise TryLaterError(f"the password is not accepted, but {STARTING}", user=user)
+        begun_before = self._catch_ups_begun
+        try:
+            async with asyncio.timeout(_CATCH_UP_S), self._catching_up:
+                if self._catch_up_done <= begun_before:
+                    self._catch_ups_begun += 1
+                    await self._current()
+                    self._catch_up_done = self._catch_ups_begun
+        except TimeoutError:
+            raise TryLaterError(
+                "the password is not accepted, but no active controller says whether it has changed",
+                user=user,
+            ) from None
+
+    async def _by_bearer(self, listener: str, token: str) -> Login:
+        bearer = self.listeners[listener].bearer
+        assert bearer is not None, listener
+        return await bearer.check(token, self._wall_ms())
+
+    async def _by_password(self, listener: str, user: str, password: str) -> tuple[str, Login]:
+        """And the mechanism that has the user."""
+        offered = self.listeners[listener]
+        if sasl.is_password(password, offered.passwords.get(user)):
+            return PLAIN, Login(f"User:{user}")
+        if offered.scram:
+            known = self._stored_for(listener, user)
+            if found := await self._by_stored_password(listener, user, password):
+                return found
+            await self._catch_up(user)
+            if self._stored_for(listener, user) != known and (
+                found := await self._by_stored_password(listener, user, password)
+            ):
+                return found
+        raise LoginError(sasl.WRONG_PASSWORD, user=user)
+
+    def _stored_for(self, listener: str, user: str) -> object:
+        return self.tokens.login_of(user), [
+            self.users.find(user, one) for one in self.listeners[listener].scram
+        ]
+
+    async def _by_stored_password(self, listener: str, user: str, password: str) -> tuple[str, Login] | None:
+        """That of a token or of a SCRAM user."""
+        offered = self.listeners[listener].scram
+        credentials = {one: self.users.credential(listener, user, one) for one in offered}
+        login = self.tokens.login_of(user)
+        if login is not None and sasl.is_password(password, self.tokens.password_of(user)):
+            return offered[0].name, login
+        checked = repr((user, password, [(one.salt, one.server_key) for one in credentials.values()]))
+        mechanism = await self._stretched(
+            self._right_passwords,
+            hashlib.blake2b(checked.encode(), key=self._digest_key).digest(),
+            lambda: next((one.name for one, of in credentials.items() if one.matches(password, of)), ""),
+        )
+        return (mechanism, Login(f"User:{user}")) if mechanism else None
+
+    async def _stretched(self, results: Recent[K, T], key: K, stretch: Callable[[], T]) -> T:
+        """Runs on a thread, once for all who ask with the same key meanwhile. Raises TryLaterError.
+
+        `results` keeps one that is not empty, also for a client that has given up and comes again."""
+
+        def on_done(work: asyncio.Future[T]) -> None:
+            del self._stretching[key]
+            if not work.cancelled() and work.exception() is None and work.result():
+                results.add(key, work.result())
+
+        if key in results:
+            return results[key]
+        work: asyncio.Future[T] | None = self._stretching.get(key)
+        if work is None:
+            if len(self._stretching) >= _STRETCHINGS_MAX:
+                raise TryLaterError(f"{_STRETCHINGS_MAX} other passwords wait to be checked")
+            work = self._stretching[key] = asyncio.get_running_loop().run_in_executor(self._threads, stretch)
+            work.add_done_callback(on_done)
+        return await asyncio.shield(work)
+
+
+def _basic(value: str) -> tuple[str, str]:
+    """The user and the password (RFC 7617)."""
+    try:
+        user, password = b64decode(value, validate=True).decode().split(":", 1)
+    except ValueError:
+        raise LoginError(
+            "Authentication failed: expected USER:PASSWORD in UTF-8 and Base64 after Basic"
+        ) from None
+    return user, password

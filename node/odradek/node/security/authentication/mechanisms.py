@@ -1,0 +1,104 @@
+"""The SASL mechanisms of one listener, as its settings describe them."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Final
+
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.security.authentication import jaas, scram
+from odradek.node.security.authentication.oauth import UnsecuredTokens
+from odradek.node.security.authentication.sasl import OAUTHBEARER, PLAIN, SERVED
+
+if TYPE_CHECKING:
+    from odradek.node.security.authentication.jwks import SignedTokens
+
+_UNSECURED: Final = "OAuthBearerUnsecuredValidatorCallbackHandler"
+_HANDLERS: Final = (
+    "plain.internals.PlainServerCallbackHandler",
+    "scram.internals.ScramServerCallbackHandler",
+    "oauthbearer.OAuthBearerValidatorCallbackHandler",
+    "oauthbearer.secured.OAuthBearerValidatorCallbackHandler",  # before Kafka 4.0
+    f"oauthbearer.internals.unsecured.{_UNSECURED}",
+)
+_VALIDATORS: Final = ("oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator")
+_JWKS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
+
+log = logging.getLogger(__name__)
+
+
+class Mechanisms:
+    def __init__(self, config: NodeConfig, listener: str) -> None:
+        """Raises ConfigError."""
+        security = config.security_of(listener)
+        self.names = _enabled(config, listener)
+        handlers = {
+            name: jaas.kafka_class(security, "sasl.server.callback.handler.class", name, _HANDLERS)
+            for name in self.names
+        }
+        self.scram = [scram.MECHANISMS[name] for name in self.names if name in scram.MECHANISMS]
+        for mechanism in filter(scram.MECHANISMS.__contains__, self.names):
+            try:
+                jaas.entries_of(config, listener, mechanism)
+            except ConfigError as error:
+                log.warning("%s. The users of %s are those of the metadata log", error, mechanism)
+        self.passwords = _passwords(config, listener, self.names) if PLAIN in self.names else {}
+        self.bearer = _bearer(config, listener, handlers[OAUTHBEARER]) if OAUTHBEARER in self.names else None
+        self.session_ms_max = {
+            name: int(security.text("connections.max.reauth.ms", name) or 0) for name in self.names
+        }
+        """Unlimited unless it is positive."""
+        self.message_bytes_max = int(security.text("sasl.server.max.receive.size") or 0)
+        self.failure_delay_s = int(security.text("connection.failed.authentication.delay.ms") or 0) / 1000
+
+
+def _enabled(config: NodeConfig, listener: str) -> list[str]:
+    security = config.security_of(listener)
+    setting, names = security.name_of("sasl.enabled.mechanisms"), security.value("sasl.enabled.mechanisms")
+    assert isinstance(names, (list, tuple)), names
+    served = [name for name in dict.fromkeys(names) if name in SERVED]
+    if not served or not {*SERVED, "GSSAPI"}.issuperset(names):
+        raise ConfigError(
+            f"{setting} is {','.join(names) or 'empty'} for the listener {listener}: Odradek serves {', '.join(SERVED)}"
+        )
+    if "GSSAPI" in names:
+        log.warning(
+            "%s has GSSAPI, which Odradek does not serve: the listener %s offers the others",
+            setting,
+            listener,
+        )
+    return served
+
+
+def _passwords(config: NodeConfig, listener: str, enabled: list[str]) -> dict[str, str]:
+    entries = jaas.entries_of(config, listener, PLAIN)
+    if not entries:
+        missing = jaas.missing(listener, PLAIN, 'with user_NAME="PASSWORD" for each user')
+        if enabled == [PLAIN]:
+            raise missing
+        log.warning("%s. Until then PLAIN lets nobody in", missing)
+    return {
+        name.removeprefix("user_"): password
+        for entry in reversed(entries)
+        for name, password in entry.options.items()
+        if name.startswith("user_") and name != "user_"
+    }
+
+
+def _bearer(config: NodeConfig, listener: str, handler: str) -> SignedTokens | UnsecuredTokens:
+    security, entries = config.security_of(listener), jaas.entries_of(config, listener, OAUTHBEARER)
+    jaas.kafka_class(security, "sasl.oauthbearer.jwt.validator.class", OAUTHBEARER, _VALIDATORS)
+    if handler != _UNSECURED and security.text(_JWKS_URL, OAUTHBEARER):
+        from odradek.node.security.authentication.jwks import SignedTokens  # loads PyJWT and cryptography
+
+        return SignedTokens(security, entries[0].options if entries else {})
+    if handler not in ("", _UNSECURED) or not entries:
+        raise ConfigError(
+            f"OAUTHBEARER on the listener {listener} needs {_JWKS_URL}, to check the signatures of tokens"
+        )
+    log.warning(
+        "the listener %s accepts OAUTHBEARER tokens without a signature, so anybody can log in under any name: set %s",
+        listener,
+        _JWKS_URL,
+    )
+    return UnsecuredTokens(entries[0].options)

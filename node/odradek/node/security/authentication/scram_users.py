@@ -1,0 +1,284 @@
+"""The SCRAM users: those of the metadata log, and those of the settings until the log has them.
+
+The users of `odradek.scram.users` count in a cluster that has never had a user, and the active controller writes them
+to the log. Those of `odradek.scram.recovery.users` count in any case: a controller stores them before it serves.
+
+A controller that starts needs others to learn what is committed, and they must log in first. So its controller listener
+accepts the node's own login and the users that it has read from its disk. Such a login is provisional: its connection
+ends if the cluster turns out to have another password. Raft's connections can rewrite the log, so they need more: the
+node's own login, or that of a user whom another controller names as its own when this node asks it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
+from functools import cache
+from typing import Final
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.common.slices import run
+from odradek.node.cluster.data_format import DataFormat
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.controller.controller import TIMEOUT_MS, Controller, ControllerError
+from odradek.node.metadata.records import Result
+from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
+from odradek.node.requests.router import Calls, after
+from odradek.node.security.audit import Audit
+from odradek.node.security.authentication import own_login, scram
+from odradek.node.security.authentication.sasl import TryLaterError
+from odradek.node.security.authentication.scram import Credential, Mechanism
+from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest
+
+STARTING: Final = "this node is starting, and does not know the users of the cluster yet"
+_RECOVERY: Final = "odradek.scram.recovery.users"
+_RETRY_S: Final = 0.5
+
+_Given = dict[str, dict[Mechanism, Credential]]
+"""The users of a setting."""
+_Claim = tuple[str, Mechanism, Credential]
+"""A user, and the credential whose password a client has shown."""
+
+log = logging.getLogger(__name__)
+
+
+class ScramUsers:
+    def __init__(self, config: NodeConfig, controller: Controller, data_format: DataFormat) -> None:
+        """Raises ConfigError."""
+        self._config = config
+        self._controller = controller
+        self._data_format = data_format
+        self._first = _given(config, "odradek.scram.users")
+        self._recovered = _given(config, _RECOVERY)
+        if not all(one.password for of_user in self._recovered.values() for one in of_user.values()):
+            raise ConfigError(f"{_RECOVERY}: expected password, not saltedpassword")
+        if self._recovered and not config.is_controller:
+            log.warning("%s counts only on a controller, and this node is none", _RECOVERY)
+            self._recovered = {}
+        self._own: dict[str, _Given] = {}
+        """By controller listener."""
+        self._model = Credential(scram.ITERATIONS_MIN, os.urandom(24), b"", os.urandom(32))
+        self.has_read_log: Callable[[], bool] = lambda: False
+        """The image has all that this node knew to be committed when it stopped."""
+        self.is_current = False
+        self.is_unsure = asyncio.Event()
+        """Set when a login should be compared with what the other controllers say: see `on_told`."""
+        self._told: dict[str, ScramRecord] = {}
+        """The users of other controllers, until this node is current."""
+        self._has_silent_peer = self._has_reminded = False
+        self._provisional: dict[asyncio.Transport, _Claim] = {}
+        self._writing: asyncio.Task[None] | None = None
+        self._failures = Repeats(log)
+        controller.subscribe(self._on_image)
+
+    @property
+    def all(self) -> Mapping[str, ScramRecord]:
+        return _rows(self._unstored_first) or self._controller.image.scram
+
+    @property
+    def _unstored_first(self) -> _Given:
+        return {} if self._controller.image.has_had_scram_users else self._first
+
+    @property
+    def _must_remind(self) -> bool:
+        """A snapshot of an earlier release does not say that all users were deleted. A node that has started from one
+        accepts the first users until the log says so again."""
+        image = self._controller.image
+        return image.has_had_scram_users and not image.scram and not self._has_reminded
+
+    @property
+    def are_known(self) -> bool:
+        """A login that is accepted now is not provisional."""
+        return self.is_current and self._controller.image.has_had_scram_users
+
+    def prepare(self, listener: str) -> None:
+        """Raises ConfigError."""
+        config = self._config
+        if listener in config.controller_listener_names:
+            self._own[listener] = {}
+            mechanism = scram.MECHANISMS.get(str(config.value(own_login.mechanism_setting(config, listener))))
+            if mechanism and (own := own_login.name_and_password(config, listener, mechanism.name)):
+                self._own[listener][own[0]] = {mechanism: replace(mechanism.derive(own[1]), password=own[1])}
+
+    def credential(self, listener: str, user: str, mechanism: Mechanism) -> Credential:
+        """A decoy for a user who has none. Raises TryLaterError."""
+        if not self.is_current:
+            if listener not in self._own or not self.has_read_log():
+                raise TryLaterError(STARTING)
+            # It comes first, because the password of the nodes may have changed while this one was down.
+            if own := self._own[listener].get(user, {}).get(mechanism):
+                return own
+            self.is_unsure.set()
+        return self.find(user, mechanism) or self.decoy(user, mechanism)
+
+    def find(self, user: str, mechanism: Mechanism) -> Credential | None:
+        if credential := self._recovered.get(user, {}).get(mechanism):
+            return credential
+        if user in self._told and self._told[user].credentials:
+            return _credential(self._told[user], mechanism)
+        row = self._controller.image.scram.get(user)
+        if row is not None:
+            return _credential(row, mechanism)
+        # The user of another controller may have been created while this one was down.
+        first = self._first if self._is_named(user) else self._unstored_first
+        return first.get(user, {}).get(mechanism)
+
+    def own_record(self) -> bytes:
+        """For `on_told` of another controller: the user with which this node logs in to it.
+
+        The credentials are left out while the session that asks may have an old password."""
+        user = next(iter(self._own.get(self._config.controller_listener_names[0], ())), "")
+        row = self._controller.image.scram.get(user) if self.are_known else None
+        return encode_to_bytes(row or ScramRecord(user=user), 0)
+
+    def on_told(self, record: bytes) -> None:
+        """The answer of a controller that this node has called. That of an earlier release is empty."""
+        if not record:
+            self._has_silent_peer = True
+        elif not self.is_current:
+            row = decode_exactly(ScramRecord, 0, record)
+            self._told[row.user] = row
+
+    def is_of_controller(self, listener: str, claim: _Claim) -> bool:
+        """Whether a provisional login is that of a controller, as far as a node that starts can tell."""
+        user, mechanism, used = claim
+        if used is self._own[listener].get(user, {}).get(mechanism):
+            return True
+        return (self._is_named(user) or user in self._recovered) and self._holds(*claim)
+
+    def _is_named(self, user: str) -> bool:
+        return not self.is_current and (user in self._told or self._has_silent_peer)
+
+    def decoy(self, user: str, mechanism: Mechanism) -> Credential:
+        """Made from a stored credential, so that all nodes show the same salt, as they do for a real user."""
+        row = next(iter(self.all.values()), None)
+        return mechanism.decoy(user, _credential(row) or self._model if row else self._model)
+
+    def watch(self, transport: asyncio.Transport, claim: _Claim) -> None:
+        """Ends the connection of a provisional login that turns out to be wrong, also if it is Raft's by then."""
+        self._provisional = {one: of for one, of in self._provisional.items() if not one.is_closing()}
+        self._provisional[transport] = claim
+        self._review()
+
+    def on_current(self) -> None:
+        """The node has applied all metadata that was committed before it started."""
+        self.is_current, self._told = True, {}
+        self._review()
+
+    async def recover(self, calls: Calls, audit: Audit, current: Callable[[], Awaitable[None]]) -> None:
+        """Returns when the cluster has the passwords of `odradek.scram.recovery.users`."""
+        if not self._recovered:
+            return
+        for user, credentials in self._recovered.items():
+            for mechanism, credential in credentials.items():
+                request = _upsertion(user, mechanism, credential)
+                while True:
+                    response = await calls.call(calls.own, request, after(TIMEOUT_MS / 1000))
+                    if not (error := response.results[0].error_code):
+                        break
+                    reason = response.results[0].error_message or ErrorCode(error).name
+                    self._failures.warn(
+                        _RECOVERY, "the users of %s are not stored yet: %s", _RECOVERY, reason
+                    )
+                    await asyncio.sleep(_RETRY_S)
+                if "change" in audit.events:
+                    await run(audit.changes(calls.own, request, response))
+        await current()
+        text = "%s has set the password of %s, and does so at each start: remove this setting now"
+        log.warning(text, _RECOVERY, ", ".join(self._recovered))
+        self._recovered = {}
+        self._review()
+
+    async def write_first(self) -> None:
+        """Raises ControllerError."""
+        if first := [*_rows(self._unstored_first).values()]:
+            await self._data_format.require_tables()
+            await self._controller.run(
+                lambda image: Result([] if image.has_had_scram_users else [*first], None)
+            )
+
+    def stop(self) -> None:
+        self._first, self._has_reminded = {}, True
+        if self._writing is not None:
+            self._writing.cancel()
+
+    def _on_image(self, *_: object) -> None:
+        self._review()
+        is_idle = self._writing is None or self._writing.done()
+        if (self._unstored_first or self._must_remind) and self._controller.is_active and is_idle:
+            self._writing = asyncio.create_task(self._try_to_write())
+
+    def _review(self) -> None:
+        if self._provisional and self.are_known:
+            watched, self._provisional, holds = self._provisional, {}, cache(self._holds)
+            for transport, claim in watched.items():
+                if not transport.is_closing() and not holds(*claim):
+                    text = "closing a connection of %r: the cluster does not have the password of its login"
+                    self._failures.warn(f"user {claim[0]}", text, claim[0])
+                    transport.abort()
+
+    def _holds(self, user: str, mechanism: Mechanism, used: Credential) -> bool:
+        """Stretches a password of the settings, because each node gives it a salt of its own."""
+        valid = self.find(user, mechanism)
+        if valid is None or valid == used:
+            return valid is not None
+        return bool(used.password) and mechanism.matches(used.password, valid)
+
+    async def _try_to_write(self) -> None:
+        try:
+            await self.write_first()
+            if self._must_remind:
+                await self._controller.run(lambda _: Result([NO_SCRAM_USER], None))
+                self._has_reminded = True
+        except ControllerError as error:
+            self._failures.warn("", "the users of odradek.scram.users are not stored yet: %s", error)
+
+
+def stored(mechanism: Mechanism, credential: Credential) -> ScramRecord.Credential:
+    return ScramRecord.Credential(
+        mechanism=mechanism.number,
+        iterations=credential.iterations,
+        salt=credential.salt,
+        stored_key=credential.stored_key,
+        server_key=credential.server_key,
+    )
+
+
+def _upsertion(user: str, mechanism: Mechanism, credential: Credential) -> AlterUserScramCredentialsRequest:
+    upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion(
+        name=user,
+        mechanism=mechanism.number,
+        iterations=credential.iterations,
+        salt=credential.salt,
+        salted_password=mechanism.stretch(credential.password, credential.salt, credential.iterations),
+    )
+    return AlterUserScramCredentialsRequest(upsertions=[upsertion])
+
+
+def _given(config: NodeConfig, setting: str) -> _Given:
+    users: _Given = {}
+    try:
+        for (user, mechanism), credential in scram.parse_users(str(config.value(setting) or "")).items():
+            users.setdefault(user, {})[mechanism] = credential
+    except ValueError as error:
+        raise ConfigError(f"{setting}: {error}") from None
+    return users
+
+
+def _rows(users: _Given) -> dict[str, ScramRecord]:
+    return {
+        user: ScramRecord(user=user, credentials=[stored(*one) for one in credentials.items()])
+        for user, credentials in users.items()
+    }
+
+
+def _credential(row: ScramRecord, mechanism: Mechanism | None = None) -> Credential | None:
+    for one in row.credentials:
+        if mechanism is None or one.mechanism == mechanism.number:
+            return Credential(one.iterations, bytes(one.salt), bytes(one.stored_key), bytes(one.server_key))
+    return None

@@ -1,0 +1,201 @@
+"""The step in the request path that decides what a principal may do.
+
+`Calls` passes every request through `guard`, on the node that carries it out. `security/authorization/rules` says what
+each API needs, and `security/authorization/authorizer` what the ACLs permit. Code that reads the node's state for a
+client asks `refusal` or `allows`.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.common.slices import Steps
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.requests.api import Api, Operation, Owner, Resource, answer_of
+from odradek.node.requests.context import RequestContext
+from odradek.node.requests.router import CarryOut
+from odradek.node.security.audit import Audit
+from odradek.node.security.authorization.acls import CLUSTER_NAME
+from odradek.node.security.authorization.authorizer import BY_DEFAULT, EVERYTHING, Authorizer
+from odradek.node.security.authorization.check import Check, Refusal
+from odradek.node.security.authorization.rules import OPEN, rule_of
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.schema import ZERO_UUID, Message
+
+STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+_ALSO_OF_NODES: Final = (ApiKey.ADD_PARTITIONS_TO_TXN, ApiKey.WRITE_TXN_MARKERS)
+"""Some forms of these are for nodes alone, also without an authorizer."""
+_INTERNAL_NAMES: Final = {topic_id: name for name, topic_id in INTERNAL_TOPIC_IDS.items()}
+_ERRORS: Final = {
+    Resource.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    Resource.GROUP: ErrorCode.GROUP_AUTHORIZATION_FAILED,
+    Resource.CLUSTER: ErrorCode.CLUSTER_AUTHORIZATION_FAILED,
+    Resource.TRANSACTIONAL_ID: ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    Resource.DELEGATION_TOKEN: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,
+    Resource.USER: ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED,
+}
+
+log = logging.getLogger(__name__)
+
+
+class Access:
+    """Raises `ConfigError`."""
+
+    def __init__(
+        self, config: NodeConfig, image: Callable[[], MetadataImage], wall_ms: Callable[[], int]
+    ) -> None:
+        self.config = config
+        self.image = image
+        self.is_enabled = _has_authorizer(config)
+        self.authorizer = Authorizer(config, image)
+        self.audit = Audit(config, wall_ms)
+        self.denials: Counter[str] = Counter()
+        """By the name of the resource type."""
+        self._between_nodes = {config.inter_broker_listener_name, *config.controller_listener_names}
+        self._is_idle = not self.is_enabled and "change" not in self.audit.events
+        self._warnings = Repeats(log)
+
+    def on_current(self) -> None:
+        """The node has applied all metadata that was committed before it started."""
+        self.authorizer.is_current = True
+
+    def stop(self) -> None:
+        self.audit.stop()
+
+    # -- questions, which leave no trace
+
+    def operations(self, context: RequestContext, resource: Resource, name: str = CLUSTER_NAME) -> int:
+        """A bit for each `Operation` that the client may do."""
+        if not self.is_enabled or context.is_node:
+            return EVERYTHING
+        return self.authorizer.operations(context.principal, context.client_host, resource, name)
+
+    def allows(
+        self, context: RequestContext, operation: Operation, resource: Resource, name: str = CLUSTER_NAME
+    ) -> bool:
+        return bool(self.operations(context, resource, name) >> operation & 1)
+
+    def lane_allows(
+        self, context: RequestContext, operation: Operation, resource: Resource, name: str
+    ) -> bool:
+        """A lane leaves to `guard` what is denied, and what the audit log has to show."""
+        return self.allows(context, operation, resource, name) and "allowed" not in self.audit.events
+
+    def is_node(self, context: RequestContext) -> bool:
+        """Whether the client may send the requests between nodes.
+
+        While `inter.broker.listener.name` changes, nodes call each other on a listener for clients too. There it takes
+        a super user or an ACL, and without an authorizer the greeting of a broker.
+        """
+        if context.is_node:
+            return True
+        is_between_nodes = context.listener in self._between_nodes
+        if not self.is_enabled:
+            return is_between_nodes or context.is_of_broker(self.image())
+        may_act = self.allows(context, Operation.CLUSTER_ACTION, Resource.CLUSTER)
+        return may_act and (is_between_nodes or not self.operations(context, Resource.CLUSTER) & BY_DEFAULT)
+
+    def topic_name(self, name: str | None, topic_id: bytes) -> str | None:
+        """Of a topic that a request names in either way. None for an id that is unknown."""
+        if topic_id == ZERO_UUID:
+            return name or ""
+        topic = self.image().topics_by_id.get(topic_id)
+        return _INTERNAL_NAMES.get(topic_id) if topic is None else topic.name
+
+    # -- decisions, which are counted and audited
+
+    def refusal(
+        self,
+        context: RequestContext,
+        api: str,
+        operation: Operation,
+        resource: Resource,
+        name: str = CLUSTER_NAME,
+    ) -> Refusal | None:
+        """None if the client may do it. `api` names the request for the audit log."""
+        if operation is Operation.CLUSTER_ACTION:
+            is_allowed = self.is_node(context)
+        else:
+            is_allowed = self.allows(context, operation, resource, name)
+        if is_allowed:
+            if "allowed" in self.audit.events and self.is_enabled:
+                self.audit.decision("allowed", context, api, operation, resource, name)
+            return None
+        self.denials[resource.name] += 1
+        self.audit.decision("denied", context, api, operation, resource, name)
+        text = "denied %r at %s: %s needs %s on %s %.300r"
+        what = context.principal, context.client_host, api, operation.name, resource.name
+        self._warnings.warn(str(what), text, *what, name)
+        # Without the resource's name, which a client that has named a topic by its id must not learn.
+        kind = resource.name.lower().replace("_", " ")
+        message = f"Authorization failed: {context.principal} lacks {operation.name} on this {kind}"
+        return Refusal(_ERRORS[resource], message)
+
+    def topic_refusal(
+        self, context: RequestContext, api: str, operation: Operation, name: str | None, topic_id: bytes
+    ) -> Refusal | None:
+        """An unknown id is refused here, because it might be known by the time that a handler looks it up."""
+        if (name := self.topic_name(name, topic_id)) is None:
+            return Refusal(ErrorCode.UNKNOWN_TOPIC_ID, "there is no topic with this id")
+        return self.refusal(context, api, operation, Resource.TOPIC, name)
+
+    def creation_refusal(self, context: RequestContext, api: str, topic: str) -> Refusal | None:
+        operation = Operation.CREATE
+        if self.allows(context, operation, Resource.CLUSTER):
+            return self.refusal(context, api, operation, Resource.CLUSTER)
+        return self.refusal(context, api, operation, Resource.TOPIC, topic)
+
+    # -- requests
+
+    def guard(
+        self, api: Api, context: RequestContext, request: Message, version: int, carry_out: CarryOut
+    ) -> Any:
+        """The `Answer` to a request, of which `carry_out` gets the part that is allowed."""
+        if (self._is_idle and not api.is_inter_broker and api.key not in _ALSO_OF_NODES) or context.is_node:
+            return carry_out(api, context, request, version)
+        return answer_of(self._guard(Check(self, api, context, request, version), carry_out))
+
+    def _guard(self, check: Check, carry_out: CarryOut) -> Steps[Any]:
+        api, context = check.api, check.context
+        rule = rule_of(api) if self.is_enabled or api.is_inter_broker or api.key in _ALSO_OF_NODES else OPEN
+        if rule and self.is_enabled and not self._can_decide(context):
+            # An authorization error would end the client. After these it asks again.
+            error = (
+                ErrorCode.NOT_CONTROLLER if api.owner is Owner.CONTROLLER else ErrorCode.BROKER_NOT_AVAILABLE
+            )
+            reason = "this node is loading its ACLs"
+            if api.is_inter_broker:
+                reason = (
+                    f"until it has the ACLs it serves only super.users, which lacks {context.principal!r}"
+                )
+            return (yield from error_response_steps(check.request, error, reason))
+        for clause in rule:
+            yield from clause(check)
+            if check.response is not None:
+                return (yield from check.amended(check.response))
+        if (
+            api.is_change
+            and "change" in self.audit.events
+            and not getattr(check.request, "are_numbered", False)
+        ):
+            check.amendments.append(partial(self.audit.changes, context, check.request))
+        return (yield from check.amended(carry_out(api, context, check.request, check.version)))
+
+    def _can_decide(self, context: RequestContext) -> bool:
+        return self.authorizer.is_current or context.principal in self.authorizer.super_users
+
+
+def _has_authorizer(config: NodeConfig) -> bool:
+    name = config.value("authorizer.class.name")
+    if name and name != STANDARD_AUTHORIZER:
+        raise ConfigError(f"authorizer.class.name={name} is not supported: use {STANDARD_AUTHORIZER}")
+    return bool(name)

@@ -1,0 +1,144 @@
+"""What the ACLs permit a principal at an address, with the meaning of Kafka 4.4's StandardAuthorizer. Pure.
+
+A set of operations is an integer with the bit of each `Operation`, as in the authorized operations of a response.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
+from ipaddress import ip_address, ip_network
+from itertools import chain
+from typing import Any, Final
+
+from odradek.common.slices import Steps
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.metadata.acl_table import ByPrincipal
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.tables import AclPattern
+from odradek.node.requests.api import Operation as Op
+from odradek.node.requests.api import Resource
+from odradek.node.security.authorization.acls import (
+    ALL_OPERATIONS,
+    DENY,
+    LITERAL,
+    PREFIX_LENGTH_MAX,
+    PREFIXED,
+    WILDCARD,
+)
+from odradek.proto.kafka.config_types import trim
+
+EVERYTHING: Final = sum(1 << operation for operation in Op)
+BY_DEFAULT: Final = 1
+"""This bit says that `allow.everyone.if.no.acl.found` has decided."""
+CACHED_MAX: Final = 100_000
+_EVERYONE: Final = "User:*"
+_IMPLIED: Final[Mapping[int, int]] = {
+    **dict.fromkeys((Op.READ, Op.WRITE, Op.DELETE, Op.ALTER), 1 << Op.DESCRIBE),
+    Op.ALTER_CONFIGS: 1 << Op.DESCRIBE_CONFIGS,
+}
+"""What an ACL that allows an operation allows too. One that denies implies nothing."""
+
+
+class Authorizer:
+    """Raises `ConfigError`."""
+
+    def __init__(self, config: NodeConfig, image: Callable[[], MetadataImage]) -> None:
+        self.super_users = _super_users(str(config.value("super.users") or ""))
+        self.is_current = False
+        """Until the image has all ACLs that were committed before the start, only super users may do anything."""
+        self._default = EVERYTHING | BY_DEFAULT if config.value("allow.everyone.if.no.acl.found") else 0
+        self._image = image
+        self._acls: Mapping[AclPattern, ByPrincipal] = {}
+        self._cache: dict[tuple[Any, ...], Any] = {}
+        """What follows from `_acls` for a principal and a host: on a resource, by a pattern, or on any topic."""
+
+    def operations(self, principal: str, host: str, resource: Resource, name: str) -> int:
+        if principal in self.super_users:
+            return EVERYTHING
+        if not self.is_current:
+            return 0
+        if (acls := self._image().acls) is not self._acls:
+            self._acls, self._cache = acls, {}
+        key = principal, host, resource, name
+        permitted: int | None = self._cache.get(key)
+        if permitted is None:
+            permitted = self._decide(principal, host, resource.value, name)
+            if len(name) <= PREFIX_LENGTH_MAX:
+                self._remember(key, permitted)
+        return permitted
+
+    def may_write_any_topic(self, principal: str, host: str) -> Steps[bool]:
+        """Whether an ACL allows it on a pattern that no denial covers. An idempotent producer needs no more."""
+        write = 1 << Op.WRITE
+        if self.operations(principal, host, Resource.TOPIC, "") & write:  # only a wildcard or the default
+            return True
+        acls, key = self._acls, (principal, host)
+        if key in self._cache:
+            return bool(self._cache[key])
+        is_found = False
+        for (resource_type, pattern_type, name), row in zip(acls, acls.values(), strict=True):
+            if resource_type == Resource.TOPIC and _scan(principal, host, row)[0] & write:
+                # A topic whose name only begins with the prefix escapes the denial of a literal name.
+                topic = name + "\0" if pattern_type == PREFIXED else name
+                if is_found := bool(self.operations(principal, host, Resource.TOPIC, topic) & write):
+                    break
+            yield
+        if acls is self._acls:
+            self._remember(key, is_found)
+        return is_found
+
+    def _decide(self, principal: str, host: str, resource_type: int, name: str) -> int:
+        patterns = [pattern for pattern in _patterns(resource_type, name) if pattern in self._acls]
+        allowed = denied = 0
+        for pattern in patterns:
+            key = principal, host, pattern
+            if (found := self._cache.get(key)) is None:
+                self._remember(key, found := _scan(principal, host, self._acls[pattern]))
+            allowed, denied = allowed | found[0], denied | found[1]
+        return allowed & ~denied if patterns else self._default
+
+    def _remember(self, key: tuple[Any, ...], value: object) -> None:
+        if len(self._cache) >= CACHED_MAX:
+            self._cache = {}
+        self._cache[key] = value
+
+
+def _patterns(resource_type: int, name: str) -> Iterator[AclPattern]:
+    """All that apply to a resource."""
+    yield resource_type, LITERAL, name
+    yield resource_type, LITERAL, WILDCARD
+    for length in range(1, min(len(name), PREFIX_LENGTH_MAX) + 1):
+        yield resource_type, PREFIXED, name[:length]
+
+
+def _scan(principal: str, host: str, row: ByPrincipal) -> tuple[int, int]:
+    """The operations that the ACLs of one pattern allow, and those that they deny."""
+    allowed = denied = 0
+    for hosts, operation, permission_type in chain(row.get(principal, ()), row.get(_EVERYONE, ())):
+        if hosts in (WILDCARD, host) or _covers(hosts, host):
+            named = EVERYTHING if operation == ALL_OPERATIONS else 1 << operation
+            if permission_type == DENY:
+                denied |= named
+            else:
+                allowed |= named | _IMPLIED.get(operation, 0)
+    return allowed, denied
+
+
+@lru_cache(maxsize=4096)
+def _covers(pattern: str, host: str) -> bool:
+    """Compares addresses, because an IPv6 address has many spellings. Host names are never resolved."""
+    try:
+        network = ip_network(pattern, strict=False)
+        address = ip_address(host.partition("%")[0])
+    except ValueError:
+        return False
+    return (getattr(address, "ipv4_mapped", None) or address) in network
+
+
+def _super_users(text: str) -> frozenset[str]:
+    names = frozenset(filter(None, map(trim, text.split(";"))))
+    for name in sorted(names):
+        if ":" not in name:
+            raise ConfigError(f"super.users has '{name}': write principals like User:admin;User:node")
+    return names

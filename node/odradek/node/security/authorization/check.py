@@ -1,0 +1,170 @@
+"""One request on its way through a rule of `security/authorization/rules`, and the clauses that most rules consist of.
+
+A clause refuses the whole request, takes the denied elements out of it, or leaves an amendment for the response.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from copy import copy
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from odradek.common.slices import Steps, collect, run
+from odradek.node.requests.api import NOT_ASKED, Api, CloseConnection, Operation, Resource, settled
+from odradek.node.requests.context import RequestContext
+from odradek.node.security.authorization.acls import CLUSTER_NAME
+from odradek.proto.kafka.api import response_class
+from odradek.proto.kafka.error_responses import error_response_steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.schema import ZERO_UUID, Message
+
+if TYPE_CHECKING:
+    from odradek.node.security.authorization.access import Access
+
+
+class Refusal(NamedTuple):
+    error: ErrorCode
+    message: str
+
+
+class Check:
+    def __init__(self, access: Access, api: Api, context: RequestContext, request: Any, version: int) -> None:
+        self.access = access
+        self.api = api
+        self.context = context
+        self.version = version
+        self.request = request
+        """What is left for the handler. The caller's own message is never changed."""
+        self.response: Any = None
+        """Set when nothing is left."""
+        self.is_refused = False
+        """In whole or in part."""
+        self.amendments: list[Callable[[Any], Steps[None]]] = []
+        """They change the response, the last one first."""
+
+    def allows(self, operation: Operation, resource: Resource, name: str = CLUSTER_NAME) -> bool:
+        return self.access.allows(self.context, operation, resource, name)
+
+    def refusal(self, operation: Operation, resource: Resource, name: str = CLUSTER_NAME) -> Refusal | None:
+        return self.access.refusal(self.context, self.api.key.name, operation, resource, name)
+
+    def refusal_of(self, element: Any, operation: Operation, resource: Resource) -> Refusal | None:
+        """Of an element of a request: a name, or a structure that has one."""
+        if isinstance(element, str):
+            return self.refusal(operation, resource, element)
+        if resource is Resource.GROUP:
+            return self.refusal(operation, resource, element.group_id)
+        name = element.topic if hasattr(element, "topic") else element.name
+        topic_id = getattr(element, "topic_id", ZERO_UUID)
+        return self.access.topic_refusal(self.context, self.api.key.name, operation, name, topic_id)
+
+    def refuse(self, refusal: Refusal | None) -> Steps[None]:
+        """The whole request, unless `refusal` is None."""
+        if refusal is not None:
+            self.is_refused = True
+            self.response = yield from error_response_steps(self.request, *refusal)
+
+    def having(self, field: str, value: object) -> Any:
+        """A copy of the request."""
+        request = copy(self.request)
+        setattr(request, field, value)
+        return request
+
+    def split(self, asked: str, answered: str, refusal_of: Callable[[Any], Refusal | None]) -> Steps[None]:
+        """Take the refused elements out of an array of the request, and put their errors into one of the response."""
+        allowed = []
+        errors: list[Any] = []
+        for element in getattr(self.request, asked):
+            if (refusal := refusal_of(element)) is None:
+                allowed.append(element)
+                errors.append(None)
+            else:
+                failed = yield from error_response_steps(self.having(asked, [element]), *refusal)
+                errors.append(getattr(failed, answered)[0])
+            yield
+        if len(allowed) == len(errors):
+            return
+
+        def merge(response: Any) -> Steps[None]:
+            if not getattr(response, "error_code", 0):
+                setattr(response, answered, (yield from _merged(errors, getattr(response, answered))))
+
+        self.request, self.is_refused = self.having(asked, allowed), True
+        self.amendments.append(merge)
+        if not allowed:
+            self.response = response_class(self.api.key)()
+
+    def visible(self, elements: Iterable[Any], resource: Resource, name: str) -> Steps[list[Any]]:
+        """The elements of a response whose field `name` the client may describe."""
+        kept = []
+        for element in elements:
+            if self.allows(Operation.DESCRIBE, resource, getattr(element, name)):
+                kept.append(element)
+            yield
+        return kept
+
+    def authorized(self, operations: int, resource: Resource, name: str = CLUSTER_NAME) -> int:
+        """What the client has of the authorized operations that a handler has filled in."""
+        if operations == NOT_ASKED:
+            return operations
+        if not self.allows(Operation.DESCRIBE, resource, name):
+            return 0
+        return operations & self.access.operations(self.context, resource, name)
+
+    def amended(self, answer: Any) -> Steps[Any]:
+        if not self.amendments and not self.is_refused:
+            return answer
+        if not (answer is None or isinstance(answer, (Message, CloseConnection))):
+            return self._amended_later(answer)
+        amendments, self.amendments = self.amendments, []  # they refer to this object
+        if getattr(self.request, "acks", None) == 0:
+            return CloseConnection("it is not authorized, and a producer with acks=0 gets no response")
+        for amend in reversed(amendments) if isinstance(answer, Message) else ():
+            yield from amend(answer)
+        return answer
+
+    async def _amended_later(self, answer: Any) -> Any:
+        return await run(self.amended(await settled(answer)))
+
+
+def _merged(errors: list[Any], answers: list[Any]) -> Steps[list[Any]]:
+    """In the order of the request: an answer takes each place that has no error."""
+    rest = iter(answers)
+    merged = yield from collect(filter(None, (error or next(rest, None) for error in errors)))
+    return merged + list(rest)
+
+
+Clause = Callable[[Check], Steps[None]]
+
+
+def whole(operation: Operation, resource: Resource, field: str | None = None) -> Clause:
+    """The request needs the permission on the resource that `field` names, or on the cluster."""
+
+    def clause(check: Check) -> Steps[None]:
+        name = CLUSTER_NAME if field is None else getattr(check.request, field)
+        return check.refuse(check.refusal(operation, resource, name))
+
+    return clause
+
+
+def each(operation: Operation, resource: Resource, asked: str = "topics", answered: str = "topics") -> Clause:
+    """Each element of the array `asked` needs the permission."""
+    return lambda check: check.split(asked, answered, lambda one: check.refusal_of(one, operation, resource))
+
+
+def afterwards(amend: Callable[[Check, Any], Steps[None]]) -> Clause:
+    """`amend(check, response)` takes out what the client may not see."""
+
+    def clause(check: Check) -> Steps[None]:
+        check.amendments.append(lambda response: amend(check, response))
+        yield from ()
+
+    return clause
+
+
+def unless(is_exempt: Callable[[Check], bool], clause: Clause) -> Clause:
+    def either(check: Check) -> Steps[None]:
+        if not is_exempt(check):
+            yield from clause(check)
+
+    return either

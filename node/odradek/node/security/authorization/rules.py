@@ -1,0 +1,368 @@
+"""What each API needs permission for. A rule is a sequence of the clauses of `security/authorization/check`.
+
+An API whose row in `api/kafka/table` names the cluster needs no rule here. Any other API without one is refused.
+
+Source: KafkaApis and ControllerApis of Kafka 4.4.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import chain
+from typing import Any, Final
+
+from odradek.common.slices import Steps, collect
+from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
+from odradek.node.requests.api import Api, Resource
+from odradek.node.requests.api import Operation as Op
+from odradek.node.security.authorization.check import Check, Clause, Refusal, afterwards, each, unless, whole
+from odradek.proto.kafka.api import ApiKey as Key
+from odradek.proto.kafka.api import response_class
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.metadata import MetadataResponse
+from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
+from odradek.proto.kafka.schema import ZERO_UUID
+
+TOPIC, GROUP, CLUSTER, TXN_ID, TOKEN, USER, _ = Resource
+_HIDDEN: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+
+Rule = tuple[Clause, ...]
+OPEN: Final[Rule] = ()
+_NODES: Final = whole(Op.CLUSTER_ACTION, CLUSTER)
+_MEMBER: Final = whole(Op.READ, GROUP, "group_id")
+_PRODUCER: Final = whole(Op.WRITE, TXN_ID, "transactional_id")
+
+
+def rule_of(api: Api) -> Rule:
+    if api.key in _RULES:
+        return _RULES[api.key]
+    if api.resource is CLUSTER and api.operation is not None:
+        return (whole(api.operation, CLUSTER),)
+    refusal = Refusal(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"no permission covers {api.key.name}")
+    return (lambda check: check.refuse(refusal),)
+
+
+def _may(operation: Op) -> Callable[[Check], bool]:
+    return lambda check: check.allows(operation, CLUSTER)
+
+
+def _is_node(check: Check) -> bool:
+    return check.access.is_node(check.context)
+
+
+# -- records and transactions
+
+
+def _transactional_batches(check: Check) -> Steps[None]:
+    """`dataplane/produce` rejects such a batch in a request without a transactional id."""
+    for topic in () if check.request.transactional_id is None else check.request.topic_data:
+        for one in topic.partition_data:
+            if len(one.records or b"") >= HEADER_SIZE and parse_header(one.records).is_transactional:
+                return (yield from _PRODUCER(check))
+            yield
+        yield
+
+
+def _init_producer_id(check: Check) -> Steps[None]:
+    context = check.context
+    if check.request.transactional_id is not None:
+        yield from _PRODUCER(check)
+    elif check.allows(Op.IDEMPOTENT_WRITE, CLUSTER) or not (
+        yield from check.access.authorizer.may_write_any_topic(context.principal, context.client_host)
+    ):
+        yield from check.refuse(check.refusal(Op.IDEMPOTENT_WRITE, CLUSTER))
+
+
+def _add_partitions(check: Check) -> Steps[None]:
+    """From version 4 on a partition leader asks. Before, one denied topic keeps all out."""
+    yield from (_NODES if check.version >= 4 else whole(Op.WRITE, TXN_ID, "v3_and_below_transactional_id"))(
+        check
+    )
+    if check.response is not None:
+        check.response.error_code = ErrorCode.CLUSTER_AUTHORIZATION_FAILED  # only from version 4 on
+        return
+    yield from each(Op.WRITE, TOPIC, "v3_and_below_topics", "results_by_topic_v3_and_below")(check)
+    if check.is_refused:
+        yield from check.refuse(Refusal(ErrorCode.OPERATION_NOT_ATTEMPTED, ""))
+
+
+def _write_markers(check: Check) -> Steps[None]:
+    """An administrator may abort a transaction. Numbered markers are those of a coordinator."""
+    is_of_node = check.request.are_numbered or _is_node(check)
+    return (_NODES if is_of_node else whole(Op.ALTER, CLUSTER))(check)
+
+
+def _topics_of_transactions(check: Check, response: Any) -> Steps[None]:
+    for one in response.transaction_states:
+        one.topics = yield from check.visible(one.topics, TOPIC, "topic")
+        yield
+
+
+def _listed(resource: Resource, field: str, name: str) -> Clause:
+    def amend(check: Check, response: Any) -> Steps[None]:
+        setattr(response, field, (yield from check.visible(getattr(response, field), resource, name)))
+
+    return afterwards(amend)
+
+
+# -- groups
+
+
+def _find_coordinator(check: Check) -> Steps[None]:
+    """The handler rejects other types of keys."""
+    resource = {0: GROUP, 1: TXN_ID}.get(check.request.key_type)
+    if resource is not None and check.version < 4:
+        yield from whole(Op.DESCRIBE, resource, "key")(check)
+    elif resource is not None:
+        yield from each(Op.DESCRIBE, resource, "coordinator_keys", "coordinators")(check)
+
+
+def _operations_on_groups(check: Check, response: Any) -> Steps[None]:
+    for one in response.groups:
+        one.authorized_operations = check.authorized(one.authorized_operations, GROUP, one.group_id)
+        yield
+
+
+def _offset_fetch(check: Check) -> Steps[None]:
+    """Topics are checked in the response. From version 10 on, that of another node has their ids and no names."""
+    is_batched = check.version >= 8
+    clause = (
+        each(Op.DESCRIBE, GROUP, "groups", "groups") if is_batched else whole(Op.DESCRIBE, GROUP, "group_id")
+    )
+    yield from clause(check)
+    request = check.request
+    listed = set((yield from collect(one.group_id if one.topics is None else None for one in request.groups)))
+
+    def checked(topics: list[Any], is_listing: bool) -> Steps[list[Any]]:
+        kept = []
+        for topic in topics:
+            yield
+            # The coordinator may know an id that this node does not know yet.
+            name = (
+                (check.access.topic_name(None, topic.topic_id) or None) if check.version >= 10 else topic.name
+            )
+            if is_listing:
+                if name is None or not check.allows(Op.DESCRIBE, TOPIC, name):
+                    continue
+            elif name is None or check.refusal(Op.DESCRIBE, TOPIC, name):
+                error = ErrorCode.UNKNOWN_TOPIC_ID if name is None else _HIDDEN
+                topic.partitions = yield from collect(
+                    type(one)(partition_index=one.partition_index, committed_offset=-1, error_code=error)
+                    for one in topic.partitions
+                )
+            kept.append(topic)
+        return kept
+
+    def amend(response: Any) -> Steps[None]:
+        for group in response.groups if is_batched else [response]:
+            is_listing = group.group_id in listed if is_batched else request.topics is None
+            group.topics = yield from checked(group.topics, is_listing)
+            yield
+
+    check.amendments.append(amend)
+
+
+# -- topics and configs
+
+
+def _metadata(check: Check) -> Steps[None]:
+    """Names are checked before the handler may create their topics. Ids and listings are checked in the response."""
+    request, access = check.request, check.access
+    is_listing = request.topics is None or (check.version == 0 and not request.topics)
+    creates = request.allow_auto_topic_creation and access.config.auto_create_topics_enable
+    allowed, denied, hidden = [], {}, MetadataResponse.MetadataResponseTopic
+    for one in request.topics or ():
+        name = one.name if one.topic_id == ZERO_UUID else None
+        is_new = creates and name not in INTERNAL_TOPIC_IDS and access.image().topic(name or "") is None
+        if name is not None and (
+            check.refusal(Op.DESCRIBE, TOPIC, name)
+            or (is_new and access.creation_refusal(check.context, Key.METADATA.name, name))
+        ):
+            denied[name] = hidden(error_code=_HIDDEN, name=name)
+        else:
+            allowed.append(one)
+        yield
+    if denied:
+        check.request = check.having("topics", allowed)
+
+    def amend(response: Any) -> Steps[None]:
+        topics = []
+        for one in response.topics if allowed or is_listing else ():  # in version 0 no topics are all
+            if not one.name or check.allows(Op.DESCRIBE, TOPIC, one.name):
+                one.topic_authorized_operations = check.authorized(
+                    one.topic_authorized_operations, TOPIC, one.name or ""
+                )
+                topics.append(one)
+            elif not is_listing and check.refusal(Op.DESCRIBE, TOPIC, one.name):
+                name = None if check.version >= 12 else one.name
+                topics.append(hidden(error_code=_HIDDEN, name=name, topic_id=one.topic_id))
+            yield
+        response.topics = topics + list(denied.values())
+
+    check.amendments.append(amend)
+
+
+def _operations_on_cluster(check: Check, response: Any) -> Steps[None]:
+    response.cluster_authorized_operations = check.authorized(response.cluster_authorized_operations, CLUSTER)
+    yield from ()
+
+
+def _topic_partitions(check: Check) -> Steps[None]:
+    """A listing becomes a request for the visible topics, so that no cursor names another one."""
+    request = check.request
+    is_listing = not request.topics
+    if is_listing:
+        names = chain(check.access.image().topics_by_name, INTERNAL_TOPIC_IDS)
+        topics = yield from check.visible((request.TopicRequest(name=name) for name in names), TOPIC, "name")
+        check.request = check.having("topics", topics)
+        check.response = None if topics else response_class(check.api.key)()
+    else:
+        yield from each(Op.DESCRIBE, TOPIC)(check)
+
+    def amend(response: Any) -> Steps[None]:
+        if is_listing:  # a topic may have been deleted meanwhile
+            response.topics = yield from collect(one for one in response.topics if not one.error_code)
+        for one in response.topics:
+            one.topic_authorized_operations = check.authorized(
+                one.topic_authorized_operations, TOPIC, one.name
+            )
+            yield
+
+    check.amendments.append(amend)
+
+
+def _create_topics(check: Check) -> Steps[None]:
+    context, api = check.context, check.api.key.name
+    return check.split("topics", "topics", lambda one: check.access.creation_refusal(context, api, one.name))
+
+
+def _configs_of_new_topics(check: Check, response: Any) -> Steps[None]:
+    for one in response.topics:
+        if not one.error_code and not check.allows(Op.DESCRIBE_CONFIGS, TOPIC, one.name):
+            one.topic_config_error_code, one.configs = _HIDDEN, []
+            one.num_partitions = one.replication_factor = -1
+        yield
+
+
+def _delete_topics(check: Check) -> Steps[None]:
+    def refusal_of(one: Any) -> Refusal | None:
+        name = one if isinstance(one, str) else one.name
+        if name is not None and not check.allows(Op.DESCRIBE, TOPIC, name):
+            return check.refusal(Op.DELETE, TOPIC, name) or check.refusal(Op.DESCRIBE, TOPIC, name)
+        if (
+            name is not None
+            and check.access.image().topic(name) is None
+            and not check.allows(Op.DELETE, TOPIC, name)
+        ):
+            return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'")
+        return check.refusal_of(one, Op.DELETE, TOPIC)
+
+    return check.split("topics" if check.version >= 6 else "topic_names", "responses", refusal_of)
+
+
+def _configs(operation: Op, answered: str) -> Clause:
+    """The configs of brokers, loggers and client metrics belong to the cluster."""
+    named = {ResourceType.TOPIC: TOPIC, ResourceType.GROUP: GROUP}
+
+    def clause(check: Check) -> Steps[None]:
+        def refusal_of(one: Any) -> Refusal | None:
+            if one.resource_type in named:
+                return check.refusal(operation, named[one.resource_type], one.resource_name)
+            return check.refusal(operation, CLUSTER)
+
+        return check.split("resources", answered, refusal_of)
+
+    return clause
+
+
+def _is_on_broker_listener(check: Check) -> bool:
+    return check.context.listener not in check.access.config.controller_listener_names
+
+
+# -- delegation tokens
+
+
+def _create_token(check: Check) -> Steps[None]:
+    request = check.request
+    owner = f"{request.owner_principal_type}:{request.owner_principal_name}"
+    if request.owner_principal_name and owner != check.context.principal:
+        yield from check.refuse(check.refusal(Op.CREATE_TOKENS, USER, owner))
+
+
+def _visible_tokens(check: Check, response: Any) -> Steps[None]:
+    def is_visible(token: Any) -> bool:
+        owner = f"{token.principal_type}:{token.principal_name}"
+        requester = f"{token.token_requester_principal_type}:{token.token_requester_principal_name}"
+        renewers = (f"{one.principal_type}:{one.principal_name}" for one in token.renewers)
+        return (
+            check.context.principal in (owner, requester, *renewers)
+            or check.allows(Op.DESCRIBE, TOKEN, token.token_id)
+            or check.allows(Op.DESCRIBE_TOKENS, USER, owner)
+        )
+
+    marked = yield from collect(token if is_visible(token) else None for token in response.tokens)
+    response.tokens = list(filter(None, marked))
+
+
+_RULES: Final[dict[Key, Rule]] = {
+    # Records
+    Key.PRODUCE: (_transactional_batches, each(Op.WRITE, TOPIC, "topic_data", "responses")),
+    Key.FETCH: OPEN,  # `dataplane/fetch` asks at each read, because a session has partitions that no request names
+    Key.LIST_OFFSETS: (
+        unless(lambda check: check.request.replica_id >= 0 and _is_node(check), each(Op.DESCRIBE, TOPIC)),
+    ),
+    Key.OFFSET_FOR_LEADER_EPOCH: (unless(_is_node, each(Op.DESCRIBE, TOPIC)),),
+    Key.DELETE_RECORDS: (each(Op.DELETE, TOPIC),),
+    Key.DESCRIBE_PRODUCERS: (each(Op.READ, TOPIC),),
+    # Transactions
+    Key.INIT_PRODUCER_ID: (_init_producer_id,),
+    Key.ADD_PARTITIONS_TO_TXN: (_add_partitions,),
+    Key.ADD_OFFSETS_TO_TXN: (_PRODUCER, _MEMBER),
+    Key.TXN_OFFSET_COMMIT: (_PRODUCER, _MEMBER, each(Op.READ, TOPIC)),
+    Key.END_TXN: (_PRODUCER,),
+    Key.WRITE_TXN_MARKERS: (_write_markers,),
+    Key.DESCRIBE_TRANSACTIONS: (
+        afterwards(_topics_of_transactions),
+        each(Op.DESCRIBE, TXN_ID, "transactional_ids", "transaction_states"),
+    ),
+    Key.LIST_TRANSACTIONS: (_listed(TXN_ID, "transaction_states", "transactional_id"),),
+    # Groups
+    Key.FIND_COORDINATOR: (_find_coordinator,),
+    Key.JOIN_GROUP: (_MEMBER,),
+    Key.SYNC_GROUP: (_MEMBER,),
+    Key.HEARTBEAT: (_MEMBER,),
+    Key.LEAVE_GROUP: (_MEMBER,),
+    Key.CONSUMER_GROUP_HEARTBEAT: (_MEMBER,),
+    Key.SHARE_GROUP_HEARTBEAT: (_MEMBER,),
+    Key.DESCRIBE_GROUPS: (each(Op.DESCRIBE, GROUP, "groups", "groups"), afterwards(_operations_on_groups)),
+    Key.LIST_GROUPS: (unless(_may(Op.DESCRIBE), _listed(GROUP, "groups", "group_id")),),
+    Key.DELETE_GROUPS: (each(Op.DELETE, GROUP, "groups_names", "results"),),
+    Key.OFFSET_COMMIT: (_MEMBER, each(Op.READ, TOPIC)),
+    Key.OFFSET_FETCH: (_offset_fetch,),
+    Key.OFFSET_DELETE: (whole(Op.DELETE, GROUP, "group_id"), each(Op.READ, TOPIC)),
+    # Topics and configs
+    Key.METADATA: (_metadata, afterwards(_operations_on_cluster)),
+    Key.DESCRIBE_TOPIC_PARTITIONS: (_topic_partitions,),
+    Key.CREATE_TOPICS: (_create_topics, afterwards(_configs_of_new_topics)),
+    Key.DELETE_TOPICS: (unless(_may(Op.DELETE), _delete_topics),),
+    Key.CREATE_PARTITIONS: (each(Op.ALTER, TOPIC, "topics", "results"),),
+    Key.DESCRIBE_CONFIGS: (_configs(Op.DESCRIBE_CONFIGS, "results"),),
+    Key.ALTER_CONFIGS: (_configs(Op.ALTER_CONFIGS, "responses"),),
+    Key.INCREMENTAL_ALTER_CONFIGS: (_configs(Op.ALTER_CONFIGS, "responses"),),
+    # The cluster
+    Key.API_VERSIONS: OPEN,
+    Key.DESCRIBE_CLUSTER: (
+        unless(_is_on_broker_listener, whole(Op.ALTER, CLUSTER)),
+        afterwards(_operations_on_cluster),
+    ),
+    Key.GET_TELEMETRY_SUBSCRIPTIONS: OPEN,
+    Key.PUSH_TELEMETRY: OPEN,
+    # Logins. Only the owner and the renewers of a token may renew and expire it.
+    Key.SASL_HANDSHAKE: OPEN,
+    Key.SASL_AUTHENTICATE: OPEN,
+    Key.CREATE_DELEGATION_TOKEN: (_create_token,),
+    Key.RENEW_DELEGATION_TOKEN: OPEN,
+    Key.EXPIRE_DELEGATION_TOKEN: OPEN,
+    Key.DESCRIBE_DELEGATION_TOKEN: (afterwards(_visible_tokens),),
+}

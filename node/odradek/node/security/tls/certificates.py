@@ -1,0 +1,137 @@
+"""The certificates of a node's listeners, and their replacement while the node runs.
+
+A thread loads them again when a setting or a file has changed. It starts with the first listener that uses TLS.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.definitions import broker_names
+
+if TYPE_CHECKING:
+    from odradek.node.security.tls.contexts import Tls
+
+WATCH_INTERVAL_S = 1.0
+_FILES: Final = ("ssl.keystore.location", "ssl.truststore.location")
+_RETRY_S: Final = 60
+"""A certificate that was refused may have become valid."""
+
+log = logging.getLogger(__name__)
+
+
+class _Source(NamedTuple):
+    """What a `Tls` is made from."""
+
+    settings: list[object]
+    files: list[object]
+
+    @classmethod
+    def of(cls, config: NodeConfig, listener: str) -> _Source:
+        security = config.security_of(listener)
+        files: list[object] = []
+        for setting in _FILES:
+            with suppress(OSError, ValueError):  # `load` reports it
+                status = os.stat(security.text(setting))
+                files.append((status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
+        return cls([security.value(name) for name in broker_names() if name.startswith("ssl.")], files)
+
+
+class Certificates:
+    def __init__(self, config: Callable[[], NodeConfig]) -> None:
+        self._config = config
+        self.loaded: dict[str, Tls] = {}
+        """By listener name."""
+        self.failed_handshakes: dict[str, int] = {}
+        """By listener name."""
+        self._refusals = Repeats(log)
+        self._sources: dict[str, _Source] = {}
+        self._refused: dict[str, tuple[_Source, float]] = {}  # with the time of the next attempt
+        self._watched: NodeConfig | None = None  # the thread must not call `_config`
+        self._wake = threading.Event()
+        self._is_stopped = False
+
+    def of(self, listener: str) -> Tls:
+        """The current ones, cheap enough for each connection. Raises ConfigError at the first call."""
+        if listener not in self.loaded:
+            from odradek.node.security.tls.contexts import load
+
+            config = self._config()
+            self._sources[listener] = _Source.of(config, listener)
+            tls = self.loaded[listener] = load(config, listener)
+            self.failed_handshakes[listener] = 0
+            if 0 < tls.expires_ms < 1000 * time.time():
+                log.warning(
+                    "the certificate of the listener %s has expired: clients will refuse it", listener
+                )
+            if self._watched is None:
+                self._watched = config
+                threading.Thread(target=self._watch, name="certificates", daemon=True).start()
+        return self.loaded[listener]
+
+    def on_failed_handshake(self, listener: str, peer: str, reason: str) -> None:
+        self.failed_handshakes[listener] += 1
+        text = "the TLS handshake of %s on the listener %s failed: %s"
+        self._refusals.warn(f"{listener} {reason}", text, peer, listener, reason)
+
+    def on_config(self) -> None:
+        """The dynamic settings have changed."""
+        if self._watched is not None:
+            self._watched = self._config()
+            self._wake.set()
+
+    async def check(self, config: NodeConfig, names: Collection[str]) -> None:
+        """Whether the listeners can change to `config`, in which a request sets `names`. Raises ConfigError."""
+        for listener in list(self.loaded):
+            await asyncio.to_thread(self._check, config, names, listener)
+        self._wake.set()  # a request that repeats a path changes no setting
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self._wake.set()
+
+    def _check(self, config: NodeConfig, names: Collection[str], listener: str) -> None:
+        from odradek.node.security.tls.contexts import load
+        from odradek.node.security.tls.replacement import check_replacement
+
+        is_named = any(config.security_of(listener).name_of(setting) in names for setting in _FILES)
+        if is_named or _Source.of(config, listener).settings != self._sources[listener].settings:
+            check_replacement(config, self.loaded[listener], load(config, listener))
+
+    def _watch(self) -> None:
+        while not self._is_stopped:
+            self._wake.clear()
+            for listener in list(self.loaded):
+                assert self._watched is not None
+                try:
+                    self._refresh(self._watched, listener)
+                except Exception as error:
+                    is_bug = not isinstance(error, ConfigError)
+                    log.error("the listener %s keeps its certificates: %s", listener, error, exc_info=is_bug)
+            self._wake.wait(WATCH_INTERVAL_S)
+
+    def _refresh(self, config: NodeConfig, listener: str) -> None:
+        from odradek.node.security.tls.contexts import load
+        from odradek.node.security.tls.replacement import check_replacement
+
+        source, before = _Source.of(config, listener), self._sources[listener]
+        refused, retry_s = self._refused.get(listener, (None, 0))
+        if source == before or (source == refused and time.monotonic() < retry_s):
+            return
+        self._refused[listener] = source, time.monotonic() + _RETRY_S
+        new = load(config, listener)
+        # `check` has compared the names for other settings, perhaps before a restart and with another ssl.allow.*.
+        is_same = source.settings == before.settings
+        check_replacement(config, self.loaded[listener], new, compares_names=is_same)
+        del self._refused[listener]
+        self.loaded[listener], self._sources[listener] = new, source
+        log.info("the listener %s has loaded its certificates again", listener)

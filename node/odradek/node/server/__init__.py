@@ -1,0 +1,1 @@
+"""Starts and stops a node: its listeners, and joining a cluster. Start with `server`."""

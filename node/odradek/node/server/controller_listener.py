@@ -1,0 +1,163 @@
+"""The controller listeners of a node: Kafka listeners whose connections may turn into Raft's (`quorum/raft_relay`).
+
+A connection becomes Raft's by the request OpenRaftStream, after TLS and the login. On a PLAINTEXT listener it may also
+begin with HTTP/2 at once. Limits on the number of connections are for clients, and do not apply here.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sys
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Final, cast
+
+from odradek.common.durations import new_durations
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.api.kafka.handlers.cluster import is_served_by_controllers
+from odradek.node.api.kafka.replies import Lane, Reply, SessionRoute
+from odradek.node.config.listeners import cannot_listen, format_address
+from odradek.node.net.connection import Connection
+from odradek.node.net.listener import Listener
+from odradek.node.node import Services
+from odradek.node.quorum.raft_relay import RaftRelay
+from odradek.node.requests.api import Api, Owner, Route
+from odradek.node.requests.context import RequestContext
+from odradek.node.security.dialer import Dialer
+from odradek.node.server.kafka_listener import context_of, kafka_listener
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamResponse
+
+_HTTP2_FIRST_BYTE: Final = b"P"
+"""A Kafka frame that begins so would have more than a gigabyte."""
+_FIRST_BYTE_S: Final = 2
+
+log = logging.getLogger(__name__)
+
+
+class ControllerListeners:
+    """Use: `await open(routes)` before the quorum starts, `close()` after it has stopped."""
+
+    def __init__(self, node: Services, relay: RaftRelay) -> None:
+        self._node = node
+        self._relay = relay
+        self._refusals = Repeats(log)
+        self.listeners: list[Listener] = []
+
+    async def open(self, routes: Mapping[int, Route]) -> None:
+        """`routes`: all that the node has. Raises ConfigError."""
+        node, config = self._node, self._node.config
+        served = {key: route for key, route in routes.items() if is_served_by_controllers(route.api)}
+        row = Api(ApiKey.OPEN_RAFT_STREAM, 0, 0, _refuse, Owner.ANY, lane=self._lane)
+        served[row.key] = Route(row, _refuse, new_durations(), partial(self._lane, node))
+        for configured in config.controller_listeners:
+            listener = kafka_listener(node, configured.name, served)
+            listener.limits = replace(
+                listener.limits,
+                connections_max=sys.maxsize,
+                connections_per_ip_max=sys.maxsize,
+                by_address={},
+            )
+            if configured.protocol == "PLAINTEXT":
+                listener.wrap = partial(_FirstByte, partial(self._accept_http2, listener.name))
+            self.listeners.append(listener)
+            try:
+                await listener.bind(configured.host, configured.port, config.socket_listen_backlog_size)
+                await listener.accept()
+            except OSError as error:
+                raise cannot_listen(configured.address, "listeners", error) from None
+        if self.listeners:
+            dialled = config.controller_listener_names[0]
+            self._relay.dialer = Dialer(config, dialled, node.certificates)
+            self._relay.is_secured = config.security_of(dialled).protocol != "PLAINTEXT"
+            if not config.is_alone:
+                self._relay.dialer.prepare()
+
+    def close(self) -> None:
+        for listener in self.listeners:
+            listener.stop_accepting()
+            listener.abort_connections()
+
+    def _accept_http2(self, listener: str, connection: Connection) -> asyncio.BaseProtocol:
+        refusal = self._refusal(context_of(listener, connection, None))
+        return self._relay.accept(_source(connection), refusal, _HTTP2_FIRST_BYTE)
+
+    def _lane(self, node: Services, route: SessionRoute) -> Lane:
+        """A lane, because a handler does not get the connection."""
+        return partial(self._open_stream, route)
+
+    def _open_stream(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
+        connection, reply = route.connection, Reply(route, correlation_id)
+        refusal = self._refusal(route.context)
+        error = ErrorCode.CLUSTER_AUTHORIZATION_FAILED if refusal else ErrorCode.NONE
+        reply.outcome = OpenRaftStreamResponse(error_code=error, error_message=refusal or None)
+        reply.buffers = reply.encode() or ()
+        if refusal:
+            text = "a Raft connection from %s is rejected: %s"
+            self._refusals.warn(refusal, text, _source(connection), refusal)
+        else:
+            connection.write(reply.buffers)
+            connection.hand_over(self._relay.accept(_source(connection)))
+        return reply
+
+    def _refusal(self, context: RequestContext) -> str:
+        access = self._node.access
+        if access.is_node(context):
+            if access.is_enabled and context.principal not in access.authorizer.super_users:
+                text = (
+                    "a controller connects as %r, which is not in super.users: add it on all controllers. ACLs count"
+                    " only while a quorum runs, so the cluster may not come back after a stop"
+                )
+                self._refusals.warn(context.principal, text, context.principal)
+            return ""
+        return (
+            f"node {self._node.node_id} does not take {context.principal!r} for a node of the cluster:"
+            " name the principals of all nodes in super.users"
+        )
+
+
+class _FirstByte(asyncio.BufferedProtocol):
+    """Gives an accepted socket to Raft or to its Kafka connection. The latter also gets one that stays silent."""
+
+    def __init__(self, for_raft: Callable[[Connection], asyncio.BaseProtocol], kafka: Connection) -> None:
+        self._for_raft = for_raft
+        self._kafka = kafka
+        self._byte = bytearray(1)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._timer = asyncio.get_running_loop().call_later(_FIRST_BYTE_S, self._hand_over, self._kafka)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._timer.cancel()
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return memoryview(self._byte)
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._timer.cancel()
+        kafka = self._kafka
+        if self._byte == _HTTP2_FIRST_BYTE:
+            kafka.peer_host, kafka.peer_port = (self._transport.get_extra_info("peername") or ("", 0))[:2]
+            self._hand_over(self._for_raft(kafka))
+        else:
+            self._hand_over(kafka)
+            kafka.get_buffer(1)[:1] = self._byte
+            kafka.buffer_updated(1)
+
+    def _hand_over(self, protocol: asyncio.BaseProtocol) -> None:
+        if not self._transport.is_closing():
+            self._transport.set_protocol(protocol)
+            protocol.connection_made(self._transport)
+
+
+def _source(connection: Connection) -> str:
+    return format_address(connection.peer_host, connection.peer_port)
+
+
+def _refuse(*_: object) -> OpenRaftStreamResponse:
+    """For a request whose header is too long for a lane."""
+    return OpenRaftStreamResponse(error_code=ErrorCode.INVALID_REQUEST)

@@ -1,0 +1,294 @@
+"""How a controller finds its quorum by `controller.quorum.bootstrap.servers`, and stays in touch with it (KIP-853).
+
+A node without a log asks every address. If a controller there has a log, the node joins that quorum. Otherwise it
+founds one, but only when all addresses answer and all these nodes name the same founders. Raft then needs the vote of
+each, so a voter whose disk was emptied cannot found a second cluster.
+
+Such a controller registers its address in the metadata. The active controller makes it an observer, and all nodes
+learn the address. A node that hears no leader asks again, because the voters may have changed while it was away.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Final
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.node.cluster.data_format import TABLES_LEVEL
+from odradek.node.config import ConfigError
+from odradek.node.config.bootstrap import other_controllers
+from odradek.node.config.listeners import format_address
+from odradek.node.controller.features import DATA_VERSION, KRAFT_VERSION
+from odradek.node.log_dirs.identity import Identity
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import MetadataImage
+from odradek.node.metadata.tables import ControllerRecord
+from odradek.node.node import Services
+from odradek.node.ports import Address
+from odradek.node.quorum.voters import listed
+from odradek.node.requests.router import after
+from odradek.proto.kafka.codec import DecodeError
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import FindQuorumResponse
+from odradek.proto.kafka.messages.raft import AddRaftVoterRequest, UpdateRaftVoterRequest
+from odradek.raft.transport.peer_addresses import is_useless
+
+_ASK_AGAIN_S: Final = 0.2
+_LOOK_S: Final = 1.0
+_QUIET_S: Final = 2.0
+"""Nodes that start together need a moment."""
+_REQUEST_TIMEOUT_MS: Final = 15_000
+
+Answers = dict[Address, FindQuorumResponse]
+
+log = logging.getLogger(__name__)
+
+
+class DynamicQuorum:
+    """Use: `await find_quorum(identity)` between `Quorum.start` and `Quorum.open`, then `start()`, `stop()`."""
+
+    def __init__(self, node: Services) -> None:
+        config = self._config = node.config
+        self._node_id = config.node_id
+        self._quorum = node.quorum
+        self._controller = node.controller
+        self._calls = node.calls
+        self._others = other_controllers(config)
+        self._silent: dict[Address, str] = {}
+        """Addresses that did not answer last time, with the reason."""
+        self._registered: Mapping[int, ControllerRecord] | None = None
+        """None until the metadata here is that of the cluster."""
+        self._has_news = asyncio.Event()
+        self._wants_to_vote = bool(config.value("controller.quorum.auto.join.enable"))
+        self._users = node.logins.users
+        self._tasks: list[asyncio.Task[None]] = []
+        self._warnings = Repeats(log)
+
+    # -- before the groups are open
+
+    async def find_quorum(self, identity: Identity) -> bool:
+        """Gives the quorum its first voters, if it needs any. Whether this node may take part in a founding.
+
+        Raises ConfigError for the controllers of another cluster."""
+        self._quorum.directory_id = identity.metadata_directory_id
+        may_found = not identity.lost_metadata
+        if not self._quorum.is_seeking:
+            return may_found
+        quiet_until = after(_QUIET_S)
+        while True:
+            answers = await self._ask(self._others)
+            running = [answer for answer in answers.values() if answer.has_log]
+            if running:
+                best = max(running, key=lambda answer: answer.leader_id >= 0)
+                obstacle = await self._introduce(best, answers, identity.cluster_id)
+                self._quorum.first_voters = frozenset(best.voters)
+                # Shards may still be without a log. Their founding needs a vote of the node that answered.
+                may_join_founding = may_found and {self._node_id, best.node_id} <= set(best.voters)
+            else:
+                obstacle = self._agree(answers) if may_found else "no controller there has the metadata"
+                may_join_founding = True
+            if obstacle is None:
+                self._quorum.learn(self._addresses(answers))
+                return may_join_founding
+            if after(0) >= quiet_until:
+                text = "this node waits for the controllers of controller.quorum.bootstrap.servers: %s"
+                self._warnings.warn(obstacle, text, obstacle)
+            await asyncio.sleep(_ASK_AGAIN_S)
+
+    def _agree(self, answers: Answers) -> str | None:
+        """Why the nodes that answered cannot found a cluster yet."""
+        if self._silent:
+            silent = "; ".join(f"{format_address(*at)}: {why}" for at, why in self._silent.items())
+            return f"a new cluster needs all of them, and a running one needs one ({silent})"
+        nodes = {(answer.node_id, answer.directory_id) for answer in answers.values()}
+        nodes.add((self._node_id, self._quorum.directory_id))
+        founders = frozenset(node_id for node_id, _ in nodes)
+        if len(founders) < len(nodes):
+            return "two of them have the same node.id"
+        if len(founders) == 1:
+            return "only this node answers there; for a cluster of one, put that address into advertised.listeners"
+        self._quorum.first_voters = founders
+        for answer in answers.values():
+            if not answer.voters:
+                return f"node {answer.node_id} has not found all of them"
+            if set(answer.voters) != founders:
+                return (
+                    f"node {answer.node_id} founds a cluster of the nodes {listed(answer.voters)}. This node joins it"
+                    f" when that runs. To found it with the nodes {listed(founders)}, use the same setting on all"
+                )
+        return None
+
+    async def _introduce(self, found: FindQuorumResponse, answers: Answers, cluster_id: str) -> str | None:
+        """Registers with a running quorum. Returns why that failed."""
+        if cluster_id and found.cluster_id not in ("", cluster_id):
+            raise ConfigError(
+                f"controller.quorum.bootstrap.servers names controllers of cluster {found.cluster_id}, but this node"
+                f" belongs to cluster {cluster_id} by its data or by odradek.cluster.id"
+            )
+        leader = self._addresses(answers).get(found.leader_id)
+        if leader is None:  # the election may need the vote of this node
+            return None if self._node_id in found.voters else "they have no leader"
+        obstacle = await self._register(leader)
+        if obstacle is None:
+            await asyncio.sleep(_ASK_AGAIN_S)  # followers reject this node until they have its record
+        return obstacle
+
+    # -- while the node runs
+
+    def start(self) -> None:
+        if self._config.controller_listeners:
+            self._controller.subscribe(self._on_image)
+            self._tasks = [asyncio.create_task(work) for work in (self._run(), self._learn_users())]
+
+    def stop(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
+    async def _learn_users(self) -> None:
+        """With which the other controllers log in to this node while it starts
+        (`security/authentication/scram_users`)."""
+
+        async def ask(address: Address) -> None:
+            with suppress(OSError, DecodeError):
+                self._users.on_told((await self._quorum.relay.find_quorum(address)).own_user)
+
+        while await self._users.is_unsure.wait():
+            self._users.is_unsure.clear()
+            peers = map(self._quorum.address_of, self._quorum.peers.addresses.keys() - {self._node_id})
+            await asyncio.gather(*map(ask, sorted({*self._others, *filter(None, peers)})))
+            await asyncio.sleep(_ASK_AGAIN_S)
+
+    def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        before, now = self._registered, image.controllers
+        if now is before:
+            return
+        self._registered = now
+        self._has_news.set()
+        quorum = self._quorum
+        kept = quorum.metadata.membership.members - ((before or {}).keys() - now.keys())
+        addresses = {node_id: address for node_id, address in quorum.peers.learned.items() if node_id in kept}
+        for row in now.values():
+            known = quorum.peers.learned.get(row.node_id)
+            told = row.addresses.get(self._config.controller_listener_names[0]) or known
+            if told is not None:
+                addresses[row.node_id] = known if known and is_useless(told[0], known[0]) else told
+        quorum.learn(addresses, registered=frozenset(now))
+
+    async def _run(self) -> None:
+        if self._quorum.peers.known.is_dynamic:
+            await self._warn_of_other_clusters()
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_LOOK_S):
+                    await self._has_news.wait()
+            self._has_news.clear()
+            if (obstacle := await self._look()) is not None:
+                self._warnings.warn(obstacle, "this controller cannot join the quorum yet: %s", obstacle)
+
+    async def _look(self) -> str | None:
+        quorum, image = self._quorum, self._controller.image
+        registers = bool(self._config.quorum_bootstrap_servers)
+        if not quorum.hears_leader:
+            if not (registers or quorum.peers.learned or image.features.get(KRAFT_VERSION)):
+                return None
+            answers = await self._ask({*self._others, *quorum.peers.addresses.values()})
+            answers = {at: one for at, one in answers.items() if self._is_ours(one)}
+            addresses = self._addresses(answers)
+            quorum.learn({**quorum.peers.learned, **addresses})
+            leaders = [addresses[one.leader_id] for one in answers.values() if one.leader_id in addresses]
+            return await self._register(leaders[0]) if registers and leaders else None
+        # An upgraded cluster keeps its data format until a new controller comes.
+        if not registers or self._registered is None or image.features.get(DATA_VERSION, 0) < TABLES_LEVEL:
+            return None
+        row = image.controllers.get(self._node_id)
+        if row is None or (row.directory_id, row.addresses) != (
+            quorum.directory_id,
+            quorum.peers.own_addresses,
+        ):
+            return await self._register(None)
+        return await self._become_voter()
+
+    async def _become_voter(self) -> str | None:
+        """Only once after a start, so that a voter which an operator removes stays out."""
+        self._wants_to_vote &= self._node_id not in self._quorum.voters
+        if not self._wants_to_vote:
+            return None
+        request = AddRaftVoterRequest(
+            cluster_id=None,
+            timeout_ms=_REQUEST_TIMEOUT_MS,
+            voter_id=self._node_id,
+            voter_directory_id=self._quorum.directory_id,
+        )
+        response = await self._calls.call(self._calls.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
+        self._wants_to_vote = bool(response.error_code)
+        return str(response.error_message) if response.error_code else None
+
+    async def _warn_of_other_clusters(self) -> None:
+        for address, answer in (await self._ask(self._others)).items():
+            if answer.has_log and not self._is_ours(answer):
+                log.warning(
+                    "controller.quorum.bootstrap.servers names %s, where node %d belongs to another cluster than the"
+                    " data of this node. To make one cluster, start one of the two with empty directories",
+                    format_address(*address),
+                    answer.node_id,
+                )
+
+    def _is_ours(self, answer: FindQuorumResponse) -> bool:
+        """Clusters that were founded apart may have the same id, but not the same history."""
+        cluster_id, history = self._controller.image.cluster_id, self._quorum.history
+        is_same_id = not cluster_id or answer.cluster_id in ("", cluster_id)
+        return answer.has_log and is_same_id and (history.is_blank() or answer.history == history.ids)
+
+    # -- requests
+
+    async def _ask(self, addresses: Iterable[Address]) -> Answers:
+        answers: Answers = {}
+        self._silent = {}
+
+        async def ask(address: Address) -> None:
+            try:
+                answers[address] = await self._quorum.relay.find_quorum(address)
+            except OSError as error:
+                self._silent[address] = str(error) or "no answer"
+
+        await asyncio.gather(*map(ask, sorted(addresses)))
+        return answers
+
+    def _addresses(self, answers: Answers) -> dict[int, Address]:
+        """Of other controllers. What a node says of itself counts, unless only its own machine can use that."""
+        addresses = {
+            one.node_id: (one.host, one.port) for answer in answers.values() for one in answer.controllers
+        }
+        for dialled, answer in answers.items():
+            own = next(one for one in answer.controllers if one.node_id == answer.node_id)
+            addresses[own.node_id] = dialled if is_useless(own.host, dialled[0]) else (own.host, own.port)
+        addresses.pop(self._node_id, None)
+        return addresses
+
+    async def _register(self, leader: Address | None) -> str | None:
+        """Why it failed. `leader`: where to send it while Raft has no connection there."""
+        request = UpdateRaftVoterRequest(
+            cluster_id=self._controller.image.cluster_id or None,
+            voter_id=self._node_id,
+            voter_directory_id=self._quorum.directory_id,
+            listeners=[
+                UpdateRaftVoterRequest.Listener(name=name, host=host, port=port)
+                for name, (host, port) in self._quorum.peers.own_addresses.items()
+            ],
+        )
+        if leader is None:
+            response = await self._calls.call(self._calls.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
+        else:
+            try:
+                response = await self._quorum.relay.request(leader, request, 0, _REQUEST_TIMEOUT_MS)
+            except OSError as error:
+                return f"the active controller at {format_address(*leader)} does not answer: {error}"
+        code = ErrorCode(response.error_code)
+        if code is ErrorCode.DUPLICATE_VOTER:
+            return f"another running node has node.id={self._node_id}"
+        if code is ErrorCode.UNSUPPORTED_VERSION:
+            return "a node of the cluster is down or runs an earlier release"
+        return f"the active controller answers {code.name}" if code else None

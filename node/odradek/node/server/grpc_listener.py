@@ -1,0 +1,86 @@
+"""Constructs the gRPC server of this node. Wiring only.
+
+gRPC is imported only when the settings name a listener: it costs a tenth of a second and 15 MB.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.listeners import cannot_listen, format_address
+from odradek.node.metadata.image import Endpoint
+from odradek.node.net.own_host import EVERYWHERE, own_host
+from odradek.node.node import Services
+
+if TYPE_CHECKING:
+    from odradek.node.api.grpc.methods import Servicer
+    from odradek.node.api.grpc.server import GrpcServer
+
+log = logging.getLogger(__name__)
+
+
+def bind_grpc_listener(
+    config: NodeConfig,
+    services: Services,
+    between: Callable[[Servicer], Servicer] | None = None,
+) -> GrpcServer | None:
+    """The server, bound to its port but not started; None without `odradek.grpc.listener` or the broker role.
+
+    `between` gives the servicer to call in the place of one.
+
+    Raises ConfigError where it cannot listen, or cannot be secured as the settings say.
+    """
+    if config.grpc_listener is None or not config.is_broker:
+        return None
+    for name in (GRPC_LISTENER, GRPC_NODES_LISTENER):
+        if any(listener.name == name for listener in config.listeners):
+            raise ConfigError(f"listeners: {name} is reserved for odradek.grpc.listener: choose another name")
+    from odradek.node.api.grpc.server import GrpcServer
+    from odradek.node.api.grpc.services import servicers
+
+    served = servicers() if between is None else [between(servicer) for servicer in servicers()]
+    server: GrpcServer = GrpcServer(services, served, lambda: _advertised(config, server))
+    host, port = config.grpc_listener
+    try:
+        server.bind(host, port)
+    except (OSError, ConfigError) as error:
+        refusal = error
+        if isinstance(error, OSError):
+            refusal = cannot_listen(format_address(host, port), "--grpc or odradek.grpc.listener", error)
+        if config.grpc_required:
+            raise refusal from None
+        log.warning("this node starts without gRPC: %s", refusal)
+        return None
+    return server
+
+
+def grpc_endpoints(config: NodeConfig, server: GrpcServer) -> dict[str, Endpoint]:
+    """As the node registers them, by listener name. Nodes of an earlier release forward calls to GRPC_NODES."""
+    # Why that host: what `advertised.listeners` names may be for clients alone.
+    hosts = {voter.node_id: voter.host for voter in config.quorum_voters}
+    nodes = _reachable(config, server, hosts.get(config.node_id, "")), server.port
+    protocol = config.security_of(GRPC_LISTENER).protocol
+    return {
+        GRPC_LISTENER: Endpoint(*_advertised(config, server), protocol),
+        GRPC_NODES_LISTENER: Endpoint(*nodes, protocol),
+    }
+
+
+def _advertised(config: NodeConfig, server: GrpcServer) -> tuple[str, int]:
+    if config.grpc_advertised is not None:
+        host, port = config.grpc_advertised
+        return host, port or server.port
+    # A secured listener has the certificate and the users of the one that it takes after, so it needs that host.
+    security = config.security_of(GRPC_LISTENER)
+    is_copy = security.protocol != "PLAINTEXT" and security.names[-1] != GRPC_LISTENER
+    like = config.advertised_listeners.get(security.names[-1] if is_copy else config.client_listeners[0].name)
+    return _reachable(config, server, like.host if like else ""), server.port
+
+
+def _reachable(config: NodeConfig, server: GrpcServer, host: str) -> str:
+    """The host under which others reach gRPC. `host`: that of a node that listens everywhere; may be empty."""
+    return server.host if server.host not in EVERYWHERE else host or own_host(config)

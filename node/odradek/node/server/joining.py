@@ -1,0 +1,186 @@
+"""How a node becomes a member of its cluster: it learns the cluster's id, and its broker registers.
+
+A broker whose own controller is the whole cluster sends no heartbeats and needs no lease. It begins with both when
+another node joins.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+from odradek.node.cluster.lifecycle import Lifecycle, RegistrationRefusedError
+from odradek.node.cluster.registration import registration_request
+from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
+from odradek.node.coordinator.config import settings_to_register
+from odradek.node.log_dirs.identity import METADATA_FOLDER, Identity, format_uuid, join_cluster, random_uuid
+from odradek.node.log_dirs.lost_records import topics_that_may_lack_records
+from odradek.node.log_dirs.missing_logs import look_for_missing_logs
+from odradek.node.metadata.delta import MetadataDelta
+from odradek.node.metadata.image import BrokerImage, Endpoint, MetadataImage
+from odradek.node.net.listener import Listener
+from odradek.node.net.own_host import EVERYWHERE, own_host
+from odradek.node.node import Services
+from odradek.node.requests.router import after
+from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
+from odradek.storage.disk.port import Disk, make_directory
+
+FOUNDING_RETRY_S: Final = 0.02
+
+log = logging.getLogger(__name__)
+
+
+async def find_cluster(node: Services, disk: Disk, identity: Identity) -> Identity:
+    """With the id of the cluster, which the first active controller gives it. Raises ConfigError for another one's."""
+    controller = node.controller
+    founded = identity.cluster_id or format_uuid(random_uuid(node.random.randbytes))
+    while not controller.image.cluster_id:
+        if controller.is_active:
+            # Leadership may be lost before the others have agreed: then the next leader founds the cluster.
+            with contextlib.suppress(ControllerError):
+                await controller.found(founded)
+        else:
+            await asyncio.sleep(FOUNDING_RETRY_S)
+        await node.current()
+    cluster_id = controller.image.cluster_id
+    if identity.cluster_id not in ("", cluster_id):
+        raise ConfigError(
+            f"the data in {', '.join(identity.directory_ids)} belongs to cluster {identity.cluster_id}, but the"
+            f" metadata to cluster {cluster_id}"
+        )
+    join_cluster(disk, identity, cluster_id)
+    return identity._replace(cluster_id=cluster_id)
+
+
+def advertised_endpoints(config: NodeConfig, listeners: Sequence[Listener]) -> dict[str, Endpoint]:
+    endpoints: dict[str, Endpoint] = {}
+    for bound in listeners:
+        advertised = config.advertised_listeners.get(bound.name)
+        host = (advertised.host if advertised else "") or bound.host
+        if host in EVERYWHERE:
+            host = own_host(config)
+        port = (advertised.port if advertised else 0) or bound.port
+        endpoints[bound.name] = Endpoint(host, port, config.security_map.get(bound.name, "PLAINTEXT"))
+    return endpoints
+
+
+async def register_broker(
+    node: Services,
+    disk: Disk,
+    identity: Identity,
+    endpoints: Mapping[str, Endpoint],
+    lost_directories: Collection[str],
+) -> None:
+    """Afterwards the replicas follow the metadata, and `node.lifecycle` may begin. Raises ConfigError."""
+    config, topics = node.config, node.image.topics_by_id
+    if not config.is_controller:
+        _refuse_new_controllers(node)
+        identity = _with_folder_for_notes(disk, identity)
+    look_for_missing_logs(disk, identity, node.log_dirs, topics.values(), node.node_id, lost_directories)
+    broker = BrokerImage(
+        node.node_id,
+        epoch=-1,
+        incarnation_id=node.incarnation_id,
+        endpoints=endpoints,
+        rack=config.rack,
+        directories=tuple(identity.directory_ids.values()),
+        coordinator_settings=settings_to_register(config),
+    )
+    shortened = topics_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
+
+    def begin_lifecycle() -> Lifecycle:
+        node.controller.expect_others()
+        node.lease.is_alone = False
+        request = registration_request(identity.cluster_id, broker, shortened)
+        applied_index = node.replication.assignments.applied_index
+        node.lifecycle = Lifecycle(
+            config,
+            node.calls,
+            node.lease,
+            request,
+            node.obstacles,
+            applied_index,
+            node.elapsed_ms,
+            lambda: node.node_id in node.image.brokers,
+        )
+        return node.lifecycle
+
+    def watch_for_others(_: MetadataDelta, image: MetadataImage) -> None:
+        if node.lifecycle is None and _has_others(node):
+            epoch = node.broker_epoch()
+            node.lease.renew(node.elapsed_ms())  # the controller opens a whole session next
+            begin_lifecycle().resume(epoch)
+
+    if node.lease.is_alone and not _has_others(node):
+        await node.controller.start(identity.cluster_id, broker)
+        node.log_dirs.on_losses_known()
+        shortened = []
+        node.controller.subscribe(watch_for_others)
+        return
+    try:
+        await begin_lifecycle().register()
+    except RegistrationRefusedError as error:
+        raise ConfigError(str(error)) from None
+    node.log_dirs.on_losses_known()
+    await node.current()
+    node.controller.open()
+
+
+async def give_up_broker_role(node: Services) -> None:
+    """For a node that is only a controller. Clients would look for its coordinators at its former listeners."""
+    while node.node_id in node.image.brokers:
+        log.warning(
+            "this node was a broker and is unregistered: its replicas stay offline until they are reassigned"
+        )
+        request = UnregisterBrokerRequest(broker_id=node.node_id)
+        await node.calls.call(node.calls.own, request, after(TIMEOUT_MS / 1000))
+        await node.current()
+
+
+def warn_of_stranded_partitions(image: MetadataImage, former: frozenset[int]) -> None:
+    """Say what is lost from view when the nodes that the setting leaves out are switched off."""
+    only_there = [
+        f"{topic.name}-{number}"
+        for topic in image.topics_by_name.values()
+        for number, partition in enumerate(topic.partitions)
+        if former.issuperset(partition.replicas)
+    ]
+    if only_there:
+        log.warning(
+            "%d partitions, such as %s, have replicas only on nodes that controller.quorum.voters leaves out (%s):"
+            " move them before you stop these nodes",
+            len(only_there),
+            only_there[0],
+            ", ".join(map(str, sorted(former))),
+        )
+
+
+def _has_others(node: Services) -> bool:
+    others = (node.image.brokers.keys() | node.image.controllers.keys()) - {node.node_id}
+    return bool(others and node.config.controller_listeners)
+
+
+def _with_folder_for_notes(disk: Disk, identity: Identity) -> Identity:
+    """A broker without Raft logs keeps the notes of `log_dirs/missing_logs` in their folder, wherever that is."""
+    holders = (path for path in identity.directory_ids if disk.exists(f"{path}/{METADATA_FOLDER}"))
+    holder = next(holders, identity.metadata_dir)
+    make_directory(disk, f"{holder}/{METADATA_FOLDER}")
+    return identity._replace(metadata_dir=holder)
+
+
+def _refuse_new_controllers(node: Services) -> None:
+    """Controllers that have lost their disks found the cluster again, with the same id if a setting names it.
+
+    The broker would take all its partitions for those of deleted topics.
+    """
+    names = sorted({topic for topic, _ in node.log_dirs.on_disk()})
+    if names and node.node_id not in node.image.brokers and not any(map(node.image.topic, names)):
+        raise ConfigError(
+            f"{', '.join(node.config.log_dirs)} has partitions, such as those of {names[0]}, but the controllers know"
+            " neither this broker nor any of its topics: restore the data of the controllers, or give this broker"
+            " empty directories"
+        )

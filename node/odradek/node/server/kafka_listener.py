@@ -1,0 +1,53 @@
+"""Constructs a Kafka listener of this node: TLS, then the login, then the session. Wiring only."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from odradek.node.api.kafka.login import Gate
+from odradek.node.api.kafka.session import Session
+from odradek.node.net.connection import Connection, FrameHandler
+from odradek.node.net.limits import connection_limits
+from odradek.node.net.listener import Listener
+from odradek.node.node import Services
+from odradek.node.requests.api import Route
+from odradek.node.requests.context import RequestContext
+from odradek.node.security.tls import transport as tls
+
+
+def kafka_listener(node: Services, name: str, routes: Mapping[int, Route]) -> Listener:
+    """Not bound yet. Raises ConfigError."""
+    security = node.config.security_of(name)
+
+    def open_session(connection: Connection) -> FrameHandler:
+        session = partial(Session, connection, make_context=partial(context_of, name), quotas=node.quotas)
+        return Gate(node, name, connection, routes, session) if security.uses_sasl else session(routes)
+
+    limits = connection_limits(node.config, name)
+    if name in node.config.controller_listener_names:  # no quota may keep a voter out
+        listener = Listener(name, limits, open_session, node.memory)
+    else:
+        listener = Listener(name, limits, open_session, node.memory, node.quotas.admit, node.connections)
+    if security.uses_tls:
+        node.certificates.of(name)
+        listener.wrap = partial(tls.serve, node.certificates, name)
+    if security.uses_sasl:
+        node.logins.prepare(name)
+    return listener
+
+
+def context_of(listener: str, connection: Connection, client_id: str | None) -> RequestContext:
+    host, port = connection.local_address
+    return RequestContext(
+        client_id=client_id,
+        principal=connection.principal,
+        listener=listener,
+        local_host=host,
+        local_port=port,
+        connection_id=f"{host}:{port}-{connection.peer_host}:{connection.peer_port}",
+        client_host=connection.peer_host,
+        connected_ms=connection.connected_ms,
+        is_token_login=connection.is_token_login,
+        presence=connection.presence,
+    )

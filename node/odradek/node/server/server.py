@@ -1,0 +1,414 @@
+"""The node: the only place that constructs and wires, and the order in which things live and die.
+
+Start: claim the directories, open the logs and the Raft groups, wait until the metadata here is that of the cluster,
+register, accept connections, and wait until the controller unfences this node: a client that reads the announcement
+finds a node that works. Stop: have other nodes lead the partitions of this one, close connections, sync the groups and
+logs, leave the mark of a clean end.
+
+A node that is only a controller opens no logs and no listeners for clients. One that is only a broker has no Raft
+groups, and polls the controllers instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Protocol
+
+from odradek.node.api.kafka.handlers.envelope import answer_node
+from odradek.node.api.kafka.table import TABLE
+from odradek.node.config import ConfigError, Listener, NodeConfig
+from odradek.node.config.listeners import cannot_listen
+from odradek.node.log_dirs.cleaner import Cleaner
+from odradek.node.log_dirs.identity import Identity, claim_directories
+from odradek.node.log_dirs.maintenance import Maintenance
+from odradek.node.net.limits import connection_limits
+from odradek.node.net.listener import Listener as NetListener
+from odradek.node.node import Services
+from odradek.node.ports import NodePorts, system_ports
+from odradek.node.quorum.known_voters import KnownVoters, read_known_voters
+from odradek.node.quorum.quorum import Quorum
+from odradek.node.requests.api import Route
+from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.server.controller_listener import ControllerListeners
+from odradek.node.server.dynamic_quorum import DynamicQuorum
+from odradek.node.server.grpc_listener import bind_grpc_listener, grpc_endpoints
+from odradek.node.server.joining import (
+    advertised_endpoints,
+    find_cluster,
+    give_up_broker_role,
+    register_broker,
+    warn_of_stranded_partitions,
+)
+from odradek.node.server.kafka_listener import kafka_listener
+from odradek.storage.disk.port import DiskError, DiskLockedError
+from odradek.storage.log.log_dir import LogDir
+from odradek.storage.manager.log_dirs import LogDirs
+
+if TYPE_CHECKING:
+    from odradek.node.api.grpc.methods import Servicer
+    from odradek.node.api.grpc.server import GrpcServer
+    from odradek.node.api.http.server import HttpServer
+
+DRAIN_TIMEOUT_S = 5
+LEAVE_TIMEOUT_MS = 5_000
+
+log = logging.getLogger(__name__)
+
+
+class Between(Protocol):
+    """Replaces routes and servicers of a node, for the faults of `odradek.testing`. Called once for each."""
+
+    def route(self, route: Route) -> Route:
+        """The route to take in the place of this one."""
+
+    def servicer(self, servicer: Servicer) -> Servicer:
+        """The servicer to call in the place of this one."""
+
+
+class Broker:
+    """One node in this process. `start`, then `addresses`; `failed` returns when the node cannot go on."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        ports: NodePorts | None = None,
+        between: Between | None = None,
+        *,
+        force_voters: bool = False,
+        lost_directories: Collection[str] = (),
+    ) -> None:
+        """`force_voters`: go on without the stored voters that `config` leaves out, where it names this node alone.
+        `lost_directories`: ids of log directories whose only replicas may begin anew."""
+        if force_voters and not config.is_controller:
+            raise ConfigError("--force-voters is for a node with the role controller")
+        self._loop = asyncio.get_running_loop()
+        self._ports = ports or system_ports(self._loop)
+        self._disk = self._ports.open_disk(config.open_files_max)
+        self._is_forced = force_voters
+        known = read_known_voters(self._disk, config) if config.is_controller else None
+        if known is not None:
+            known = known.forced() if force_voters else known
+            config = known.apply_to(config)
+        self._config = config
+        self._failure: asyncio.Future[BaseException] = self._loop.create_future()
+        self._listeners: list[NetListener] = []
+        self._alarms: list[Alarm] = []
+        self._grpc: GrpcServer | None = None
+        self._http: HttpServer | None = None
+        self._is_joined = False
+        self._identity: Identity | None = None
+        self._lost_directories = lost_directories
+        self._log_dirs = LogDirs(
+            self._disk,
+            config.log_dirs,
+            self._loop.call_soon_threadsafe,
+            flusher=self._ports.flusher,
+            limits=self._ports.storage_limits,
+            on_log_dir_failure=self._on_log_dir_failure,
+            retention_check_interval_ms=config.log_retention_check_interval_ms,
+            producer_expiration_ms=config.producer_id_expiration_ms,
+        )
+        self._maintenance = Maintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_alarm)
+        self._log_dirs.schedule.on_deadline = self._maintenance.announce
+        self._quorum = None if known is None else self._new_quorum(known)
+        self._services = Services(config, self._log_dirs, self._ports, self._new_alarm, self._quorum, TABLE)
+        self._log_dirs.find = self._services.replicas.find_log
+        self._cleaner = Cleaner(
+            self._log_dirs,
+            self._services.replicas,
+            lambda: self._services.node_config,
+            self._services.data_format.require,
+            self._ports.wall_ms,
+            self._new_alarm,
+        )
+        self._dynamic_quorum: DynamicQuorum | None = None
+        self._controller_listeners: ControllerListeners | None = None
+        self._limited_by = config
+        self._services.controller.subscribe(self._on_image)
+        self._routes = self._services.calls.routes()
+        self.topic_name = self._services.topic_name
+        self._between = between
+        if between is not None:
+            self._routes = {key: between.route(route) for key, route in self._routes.items()}
+
+    def _new_quorum(self, known: KnownVoters) -> Quorum:
+        return Quorum(
+            self._config,
+            self._ports,
+            self._disk,
+            self._cluster_id,
+            self._fail,
+            self._on_peer_lost,
+            self._on_ask,
+            known,
+            lambda former: warn_of_stranded_partitions(self._services.image, former),
+        )
+
+    # -- life
+
+    async def start(self) -> None:
+        """Return when clients can be served. Raises ConfigError for a configuration that cannot work."""
+        try:
+            await self._start()
+        except BaseException:
+            for listener in self._listeners:
+                listener.stop_accepting()
+            self._services.replication.assignments.stop()
+            self._services.stop()
+            self._maintenance.stop()
+            self._cleaner.stop()
+            await self._stop_quorum()
+            self._log_dirs.release_locks()
+            self._close_http_listener()
+            await self._close_grpc_listener()
+            raise
+
+    async def _start(self) -> None:
+        config, services = self._config, self._services
+        identity = self._identity = self._claim_directories()
+        if config.is_broker:
+            await self._open_broker()
+        await self._open_http_listener()
+        await self._open_metadata(identity)
+        await services.current()
+        services.access.on_current()
+        services.logins.users.on_current()
+        identity = self._identity = await find_cluster(services, self._disk, identity)
+        await services.logins.users.recover(services.calls, services.access.audit, services.current)
+        if config.is_broker:
+            await self._join_as_broker(identity)
+        else:
+            await give_up_broker_role(services)
+            services.controller.open()
+        if self._quorum is not None:
+            self._quorum.on_joined()
+        self._is_joined = True
+        services.logins.start()
+
+    def _claim_directories(self) -> Identity:
+        config = self._config
+        identity = claim_directories(
+            self._disk,
+            config.log_dirs,
+            node_id=config.node_id,
+            metadata_dir=config.metadata_log_dir,
+            cluster_id=config.cluster_id,
+            unused=config.unused_log_dirs,
+            is_alone=self._quorum is not None and (self._quorum.is_alone or self._is_forced),
+            random_bytes=self._ports.random.randbytes,
+        )
+        self._services.directory_ids = identity.directory_ids
+        for path, reason in identity.failed.items():
+            log.error("log directory %s cannot be used: %s", path, reason)
+        return identity
+
+    async def _open_broker(self) -> None:
+        """Bind the listeners for clients, and open the logs."""
+        config = self._config
+        if not config.is_alone:
+            self._services.dialer.prepare()
+        for listener in config.client_listeners:
+            self._listeners.append(await self._bind(listener))
+        between = None if self._between is None else self._between.servicer
+        self._grpc = bind_grpc_listener(config, self._services, between)
+        try:
+            self._log_dirs.start(self._ports.wall_ms())
+        except DiskLockedError:
+            raise ConfigError(
+                f"the data in {', '.join(config.log_dirs)} is in use by another process"
+            ) from None
+
+    async def _open_metadata(self, identity: Identity) -> None:
+        services = self._services
+        if services.remote_quorum is not None:
+            services.remote_quorum.start(self._on_ask, self._fail)
+        if self._quorum is None:
+            return
+        if identity.lost_metadata:
+            log.warning(
+                "%s, but no directory of log.dirs and metadata.log.dir has the metadata of its cluster: this node waits"
+                " for another voter that has it",
+                identity.lost_metadata,
+            )
+        self._controller_listeners = ControllerListeners(services, self._quorum.relay)
+        await self._controller_listeners.open(self._routes)
+        await self._quorum.start(identity.metadata_dir)
+        services.logins.users.has_read_log = self._quorum.has_applied_log
+        self._dynamic_quorum = DynamicQuorum(services)
+        may_found = await self._dynamic_quorum.find_quorum(identity)
+        self._quorum.open(
+            services.controller.machine, services.coordinators.state_machines(), may_found=may_found
+        )
+        services.attach()
+        self._dynamic_quorum.start()
+
+    async def _join_as_broker(self, identity: Identity) -> None:
+        endpoints = advertised_endpoints(self._config, self._listeners)
+        if self._grpc is not None:
+            endpoints |= grpc_endpoints(self._config, self._grpc)
+        await register_broker(self._services, self._disk, identity, endpoints, self._lost_directories)
+        await self._accept()
+        if (lifecycle := self._services.lifecycle) is not None:
+            lifecycle.begin()
+            await lifecycle.serving()
+        self._maintenance.start()
+        self._cleaner.start()
+
+    async def _accept(self) -> None:
+        for bound in self._listeners:
+            try:
+                await bound.accept()
+            except OSError as error:
+                raise cannot_listen(bound.address, "--listen or listeners", error) from None
+        if self._grpc is not None:
+            await self._grpc.start()
+
+    async def stop(self) -> None:
+        """Hand over, accept nothing, answer what waits, make everything durable, close."""
+        self._is_joined = False
+        lifecycle = self._services.lifecycle
+        if (
+            lifecycle is not None
+            and lifecycle.is_serving
+            and self._config.controlled_shutdown_enable
+            and not await lifecycle.leave(LEAVE_TIMEOUT_MS)
+        ):
+            log.warning(
+                "shutting down, although other nodes did not take over all partitions of this node in time"
+            )
+        if self._quorum is not None and not self._quorum.is_alone:
+            await self._quorum.hand_over()
+        for listener in self._listeners:
+            listener.stop_accepting()
+            listener.stop_reading()
+        await self._services.consume.stop()
+        await self._close_grpc_listener()
+        self._maintenance.stop()
+        self._cleaner.stop()
+        try:
+            async with asyncio.timeout(DRAIN_TIMEOUT_S):
+                await self._services.produce.drain()
+        except TimeoutError:
+            log.warning(
+                "shutting down, although the disk did not complete all writes within %d s", DRAIN_TIMEOUT_S
+            )
+        await self._services.log_moves.stop()
+        self._services.produce.stop()
+        self._services.replication.assignments.stop()
+        self._services.stop()
+        for listener in self._listeners:
+            listener.close_connections()
+        try:
+            await self._stop_quorum()
+        except DiskError as error:
+            log.error("the Raft log could not be closed cleanly: %s", error)
+        if self._config.is_broker:
+            self._log_dirs.close()
+        self._close_http_listener()
+        for alarm in self._alarms:
+            alarm.cancel()  # an event loop that lives on would keep the node until the last of them rings
+
+    async def _stop_quorum(self) -> None:
+        if self._dynamic_quorum is not None:
+            self._dynamic_quorum.stop()
+        try:
+            if self._quorum is not None:
+                await self._quorum.stop()
+        finally:
+            if self._controller_listeners is not None:
+                self._controller_listeners.close()
+
+    def abort_connections(self) -> None:
+        """After `stop`, in a process that goes on: do not wait for peers that do not read their answers."""
+        for listener in self._listeners:
+            listener.abort_connections()
+
+    async def failed(self) -> BaseException:
+        """Return only when the node cannot go on, with the reason."""
+        return await asyncio.shield(self._failure)
+
+    @property
+    def addresses(self) -> list[str]:
+        """For clients; those of the controller listeners on a node that is only a controller."""
+        controllers = [] if self._controller_listeners is None else self._controller_listeners.listeners
+        return [listener.address for listener in self._listeners or controllers]
+
+    @property
+    def grpc_address(self) -> str | None:
+        """host:port of the gRPC listener, once started; None without one."""
+        return None if self._grpc is None else self._grpc.address
+
+    # -- parts
+
+    async def _open_http_listener(self) -> None:
+        if self._config.http_listener is None:
+            return
+        # Imported only here: h11 and prometheus-client cost 5 MB and a tenth of a second.
+        from odradek.node.api.http.server import HttpServer
+        from odradek.node.api.http.sources import Sources
+
+        sources = Sources(
+            self._services, self._cleaner, self._listeners, self._failure, lambda: self._is_joined
+        )
+        self._http = HttpServer(sources)
+        await self._http.start(*self._config.http_listener)
+
+    def _close_http_listener(self) -> None:
+        if self._http is not None:
+            self._http.stop()
+
+    async def _close_grpc_listener(self) -> None:
+        if self._grpc is not None:
+            await self._grpc.stop()
+
+    def _on_image(self, *_: object) -> None:
+        """Limits of connections may change while the node runs; those that are open stay."""
+        config = self._services.node_config
+        if config is not self._limited_by:
+            self._limited_by = config
+            self._cleaner.announce()
+            self._services.certificates.on_config()
+            try:
+                for listener in self._listeners:
+                    listener.limits = connection_limits(config, listener.name)
+            except ConfigError as error:
+                log.error("the connection limits stay unchanged: %s", error)
+
+    async def _bind(self, listener: Listener) -> NetListener:
+        config = self._config
+        bound = kafka_listener(self._services, listener.name, self._routes)
+        try:
+            await bound.bind(listener.host, listener.port, config.socket_listen_backlog_size)
+        except OSError as error:
+            raise cannot_listen(listener.address, "--listen or listeners", error) from None
+        return bound
+
+    async def _on_ask(self, frame: bytes) -> bytes:
+        """Another node asks on the controller listener."""
+        return await answer_node(self._services, frame)
+
+    def _cluster_id(self) -> str:
+        known = "" if self._identity is None else self._identity.cluster_id
+        return known or self._services.controller.image.cluster_id
+
+    def _on_peer_lost(self, node_id: int) -> None:
+        self._services.controller.on_broker_lost(node_id)
+        self._services.hurry()
+
+    def _new_alarm(self, on_due: Callable[[int], int | None]) -> Alarm:
+        self._alarms.append(Alarm(self._loop, on_due))
+        return self._alarms[-1]
+
+    # -- failures
+
+    def _on_log_dir_failure(self, home: LogDir, error: DiskError) -> None:
+        self._services.replication.on_log_dir_failure(self._log_dirs.logs_in(home))
+        self._services.hurry()
+        if all(each.error is not None for each in self._log_dirs.dirs):
+            self._fail(error)
+
+    def _fail(self, error: BaseException) -> None:
+        if not self._failure.done():
+            self._failure.set_result(error)

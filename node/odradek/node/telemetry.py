@@ -1,0 +1,171 @@
+"""Client telemetry: which metrics each client should push, and what it pushed last.
+
+Subscriptions are configs of the resource type CLIENT_METRICS. The id of a client's subscription is a checksum of its
+content, so any node accepts a push, also after a restart. Source: KIP-714.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import zlib
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator
+from typing import Any, Final, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.metadata.image import Configs, MetadataImage, ResourceType
+from odradek.node.requests.context import RequestContext
+from odradek.node.runtime.regex import compile_pattern
+from odradek.proto.kafka.config_types import split_list
+
+DEFAULT_INTERVAL_MS: Final = 300_000
+KEPT_MS_MIN: Final = 60_000
+CLIENTS_MAX: Final = 16_384
+PUSH_BYTES_MAX: Final = 4 << 20
+BYTES_MAX: Final = 64 << 20
+"""Of memory, for the samples of one client and of all. The client that pushed longest ago is dropped first."""
+
+
+class Subscription(NamedTuple):
+    subscription_id: int
+    prefixes: list[str]
+    interval_ms: int
+
+
+class Sample(NamedTuple):
+    """With names that Prometheus accepts."""
+
+    name: str
+    is_counter: bool
+    labels: dict[str, str]
+    value: float
+
+
+class _Push(NamedTuple):
+    at_ms: int
+    subscription: Subscription
+    samples: list[Sample]
+    size: int
+
+
+class ClientMetrics:
+    def __init__(self) -> None:
+        self._software: OrderedDict[str, tuple[str, str]] = OrderedDict()
+        self._pushes: OrderedDict[str, _Push] = OrderedDict()
+        self._size = 0
+        self._configs: object = None
+        self._subscriptions: list[Configs] = []
+
+    def note_software(self, context: RequestContext, name: str, version: str) -> None:
+        """Subscriptions can select by the software that a connection names in ApiVersions."""
+        self._software[context.connection_id] = name[:100], version[:100]
+        self._software.move_to_end(context.connection_id)
+        if len(self._software) > CLIENTS_MAX:
+            self._software.popitem(last=False)
+
+    def subscription(self, image: MetadataImage, context: RequestContext, instance: str) -> Subscription:
+        """The metrics of all subscriptions that match the client, at the shortest of their intervals."""
+        if image.configs is not self._configs:
+            self._configs = image.configs
+            self._subscriptions = [
+                one for (kind, _), one in image.configs.items() if kind == ResourceType.CLIENT_METRICS
+            ]
+        name, version = self._software.get(context.connection_id, ("unknown", "unknown"))
+        self.note_software(context, name, version)  # the connection is still in use
+        client = {
+            "client_id": context.client_id or "",
+            "client_instance_id": instance,
+            "client_software_name": name,
+            "client_software_version": version,
+            "client_source_address": context.client_host,
+            "client_source_port": context.connection_id.rpartition(":")[2],
+        }
+        matching = [one for one in self._subscriptions if _matches(one.get("match", ""), client)]
+        wanted = {prefix for one in matching for prefix in split_list(one.get("metrics", ""))}
+        prefixes = ["*"] if "*" in wanted else sorted(wanted)
+        intervals = (int(one.get("interval.ms", DEFAULT_INTERVAL_MS)) for one in matching)
+        interval_ms = min(intervals, default=DEFAULT_INTERVAL_MS)
+        return Subscription(
+            zlib.crc32(f"{instance}{prefixes}{interval_ms}".encode()) >> 1, prefixes, interval_ms
+        )
+
+    def is_early(self, instance: str, subscription: Subscription, now_ms: int) -> bool:
+        """A client may push after half its interval: it draws the first pause between 0.5 and 1.5 intervals."""
+        last = self._pushes.get(instance)
+        return (
+            last is not None
+            and last.subscription == subscription
+            and now_ms - last.at_ms < subscription.interval_ms // 2
+        )
+
+    def store(
+        self, client_id: str, instance: str, subscription: Subscription, payload: bytes, now_ms: int
+    ) -> Steps[None]:
+        """Replace the samples of a client. Raises ValueError for a payload that cannot be decoded."""
+        samples, size = [], 0
+        for sample in _samples(payload, tuple(prefix.removesuffix("*") for prefix in subscription.prefixes)):
+            yield
+            if sample is None:
+                continue
+            sample.labels.update(client_id=client_id, client_instance_id=instance)
+            size += len(sample.name) + sum(
+                150 + len(name) + len(value) for name, value in sample.labels.items()
+            )
+            if size > PUSH_BYTES_MAX:
+                break
+            samples.append(sample)
+        if instance in self._pushes:
+            self._size -= self._pushes.pop(instance).size
+        self._pushes[instance] = _Push(now_ms, subscription, samples, size)
+        self._size += size
+        while self._size > BYTES_MAX or len(self._pushes) > CLIENTS_MAX:
+            self._size -= self._pushes.popitem(last=False)[1].size
+
+    def current(self, now_ms: int) -> list[list[Sample]]:
+        """The samples of each client. A client is dropped after three intervals without a push."""
+        for instance, push in list(self._pushes.items()):
+            if now_ms - push.at_ms > max(3 * push.subscription.interval_ms, KEPT_MS_MIN):
+                self._size -= self._pushes.pop(instance).size
+        return [push.samples for push in self._pushes.values()]
+
+
+def _matches(selectors: str, client: dict[str, str]) -> bool:
+    """A pattern with look-around or back references matches no client."""
+    pairs = (selector.partition("=") for selector in split_list(selectors))
+    try:
+        return all(compile_pattern(text.strip()).fullmatch(client[name.strip()]) for name, _, text in pairs)
+    except ValueError:
+        return False
+
+
+def _samples(payload: bytes, prefixes: tuple[str, ...]) -> Iterator[Sample | None]:
+    """The gauges and sums in OpenTelemetry's MetricsData. Kafka's clients send no other kinds. None is a step."""
+    # Imported here, because a node without gRPC and subscriptions needs no protobuf.
+    from google.protobuf.message import DecodeError
+    from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
+
+    try:
+        data = MetricsData.FromString(payload)
+    except DecodeError as error:
+        raise ValueError(str(error)) from None
+    for resource in data.resource_metrics:
+        shared = _labels(resource.resource.attributes)
+        for metric in (metric for scope in resource.scope_metrics for metric in scope.metrics):
+            yield None
+            if not metric.name.startswith(prefixes):
+                continue
+            name, is_counter = _name(metric.name.removeprefix("org.apache.kafka.")), metric.sum.is_monotonic
+            for point in metric.sum.data_points or metric.gauge.data_points:
+                value = point.as_int or point.as_double
+                if math.isfinite(value) and (value >= 0 or not is_counter):
+                    yield Sample(name, is_counter, shared | _labels(point.attributes), value)
+
+
+def _labels(attributes: Iterable[Any]) -> dict[str, str]:
+    values = ((_name(one.key), str(value)) for one in attributes for _, value in one.value.ListFields())
+    return {name: value for name, value in values if name and value}
+
+
+def _name(text: str) -> str:
+    return re.sub(r"[^a-zA-Z0-9]", "_", text).lstrip("_0123456789")

@@ -1,0 +1,41 @@
+"""The block of producer ids that this node hands out from memory.
+
+A block is lost with the process, so no id is ever given twice (KIP-730).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+
+from odradek.node.controller.operations import TIMEOUT_MS
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.proto.kafka.messages.controller import AllocateProducerIdsRequest
+
+
+class ProducerIdBlock:
+    def __init__(self, calls: Calls, broker_id: int, broker_epoch: Callable[[], int]) -> None:
+        self._calls = calls
+        self._broker_id = broker_id
+        self._broker_epoch = broker_epoch
+        self._ids: Iterator[int] = iter(())
+        self._refill: asyncio.Task[bool] | None = None
+
+    async def take(self) -> int | None:
+        """A new id; None while the controller gives no block. All callers wait for the same request."""
+        while (producer_id := next(self._ids, None)) is None:
+            if self._refill is None or self._refill.done():
+                self._refill = asyncio.create_task(self._allocate())
+            if not await asyncio.shield(self._refill):
+                return None
+        return producer_id
+
+    async def _allocate(self) -> bool:
+        request = AllocateProducerIdsRequest(broker_id=self._broker_id, broker_epoch=self._broker_epoch())
+        try:
+            block = await self._calls.attempt(self._calls.own, request, after(TIMEOUT_MS / 1000))
+        except NoAnswerError:
+            return False
+        if not block.error_code:
+            self._ids = iter(range(block.producer_id_start, block.producer_id_start + block.producer_id_len))
+        return not block.error_code

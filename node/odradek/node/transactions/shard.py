@@ -1,0 +1,300 @@
+"""The transactional ids of one coordinator shard: the pure machine around `states`. It decides when, not what.
+
+An id has at most one record under way. Requests that arrive meanwhile are parked, and then share one record. A request
+that has to wait for markers is parked too, where Kafka answers CONCURRENT_TRANSACTIONS and the client backs off.
+
+The end of the markers is not written at once, because the producer's next request would wait for that record. A new
+leader that finds the transaction prepared sends its markers again, and the partitions ignore them.
+
+A parked AddPartitionsToTxn reserves its partitions for the next transaction, which then begins without another record.
+A reservation lasts as long as its request waits: a refusal leaves with the record that takes it back. Those that a new
+leader finds stay, because the earlier leader may have seen the markers end, and answered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from itertools import chain, starmap
+from typing import Any, Final, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.machine import Machine
+from odradek.node.coordinator.records import encode_pieces
+from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.coordinator.timers import Timers
+from odradek.node.transactions import states
+from odradek.node.transactions.records import (
+    TransactionRecord,
+    TransactionTombstone,
+    record_of,
+    transaction_of,
+)
+from odradek.node.transactions.states import (
+    BUSY,
+    NO_PARTITIONS,
+    UNKNOWN,
+    WAIT,
+    Delay,
+    Event,
+    Partitions,
+    Request,
+    State,
+    Transaction,
+)
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.schema import Message
+
+PARKED_MS_MAX: Final = 1_000
+"""Then a request that waits for markers gets CONCURRENT_TRANSACTIONS. It holds up its connection so long."""
+COMPLETE_MS: Final = 100
+"""After so long without another record, the end of the markers gets a record of its own."""
+_REFUSED_MS: Final = 100
+
+# The kinds of timers. The deadlines of one kind and id only move forward, which `Timers` does without a new entry.
+_MARKERS, _PARKED, _TIMEOUT, _COMPLETE, _EXPIRY = range(5)
+
+
+class Answer(NamedTuple):
+    outcome: ErrorCode | Delay
+    """Never WAIT."""
+    transaction: Transaction = UNKNOWN
+    is_written: bool = False
+    """A record was committed with it. Otherwise it may be that of a leader which has been replaced."""
+
+
+class _Parked(NamedTuple):
+    request: Request
+    token: Token
+    until_ms: int
+
+
+@dataclass(slots=True)
+class _Open:
+    """An ongoing transaction on this leader. Times are monotonic."""
+
+    number: int
+    since_ms: int
+    deadline_ms: int
+    connection_id: str = ""
+    """Of the last request that added to it."""
+    refused_id: str = ""
+    """Of the last EndTxn that may have been late."""
+
+
+class TransactionShard(Machine):
+    """`send_markers` hears of each prepared transaction, again after a change of leader. It calls `complete` later."""
+
+    RECORD_TYPES = (TransactionRecord, TransactionTombstone)
+
+    def __init__(self, config: GroupConfig, send_markers: Callable[[str, Transaction], None]) -> None:
+        self._config = config
+        self._send_markers = send_markers
+        self.stored: dict[str, Transaction] = {}
+        self._new_live_half()
+
+    def _new_live_half(self) -> None:
+        self._timers: Timers[tuple[int, str]] = Timers()
+        self._writing: set[str] = set()
+        self._parked: dict[str, list[_Parked]] = {}
+        self._open: dict[str, _Open] = {}
+        self._marked: dict[str, tuple[Transaction, int]] = {}  # stored as prepared; when its markers ended
+        self._inherited: dict[str, Partitions] = {}  # what earlier leaders have reserved
+
+    # The stored half
+
+    def apply(self, record: Message) -> None:
+        if isinstance(record, TransactionRecord):
+            self.stored[record.transactional_id] = transaction_of(record)
+        else:
+            assert isinstance(record, TransactionTombstone), record
+            self.stored.pop(record.transactional_id, None)
+
+    def snapshot(self) -> Iterator[bytes]:
+        return encode_pieces(starmap(record_of, self.stored.copy().items()))
+
+    def discard(self) -> Steps[None]:
+        return _emptied(self.stored)
+
+    # Leadership and time
+
+    def lead(self, clock: Callable[[], Instant]) -> Steps[Result[None]]:
+        now = clock()
+        for transactional_id in list(self.stored):
+            self._schedule(transactional_id, now)
+            if (transaction := self.stored[transactional_id]).is_prepared:
+                self._inherited[transactional_id] = transaction.next_partitions
+                self._timers.set((_MARKERS, transactional_id), now.monotonic_ms)
+            yield
+        return Result()
+
+    def resign(self) -> Iterator[None]:
+        freeing = chain(self._timers.release(), _emptied(self._open))
+        self._new_live_half()
+        return freeing
+
+    @property
+    def next_deadline_ms(self) -> int | None:
+        return self._timers.next_deadline_ms
+
+    def on_deadline(self, now: Instant) -> Result[None]:
+        out: Result[None] = Result()
+        key = self._timers.pop_due(now.monotonic_ms)
+        if key is None:
+            return out
+        kind, transactional_id = key
+        transaction = self.describe(transactional_id)
+        if kind == _MARKERS and transaction.is_prepared:
+            self._send_markers(transactional_id, transaction)
+        elif transactional_id in self._writing:
+            pass  # the end of the write sets the other timers again
+        elif kind == _PARKED:
+            self._advance(transactional_id, now, out)
+        elif kind == _TIMEOUT and transaction.state is State.ONGOING:
+            self._write(transactional_id, states.timed_out(transaction, now.wall_ms), out)
+        elif kind == _COMPLETE and transactional_id in self._marked:
+            self._write(transactional_id, transaction, out)
+        elif kind == _EXPIRY and transaction is not UNKNOWN and not transaction.partitions:
+            self._write(transactional_id, UNKNOWN, out)
+        return out
+
+    def _schedule(self, transactional_id: str, now: Instant, not_before_ms: int = 0) -> None:
+        """Set the timer of the id's state. A wall clock that is behind cannot lengthen a limit."""
+        transaction, now_ms = self.describe(transactional_id), now.monotonic_ms
+        self._timers.cancel((_EXPIRY, transactional_id))
+        if transactional_id in self._marked:
+            self._timers.set((_COMPLETE, transactional_id), now_ms + COMPLETE_MS)
+        if transaction.state is State.ONGOING:
+            known = self._opened(transactional_id, transaction, now)
+            self._timers.set((_TIMEOUT, transactional_id), max(known.deadline_ms, not_before_ms))
+            return
+        self._open.pop(transactional_id, None)
+        self._timers.cancel((_TIMEOUT, transactional_id))
+        if transaction is not UNKNOWN and not transaction.is_prepared:
+            left_ms = self._config.transactional_id_expiration_ms - max(
+                0, now.wall_ms - transaction.update_ms
+            )
+            self._timers.set((_EXPIRY, transactional_id), max(now_ms + left_ms, not_before_ms))
+
+    # Commands
+
+    def ask(self, request: Request, token: Token, now: Instant) -> Result[Answer]:
+        out: Result[Answer] = Result()
+        parked = _Parked(request, token, now.monotonic_ms + PARKED_MS_MAX)
+        self._parked.setdefault(request.transactional_id, []).append(parked)
+        self._advance(request.transactional_id, now, out)
+        return out
+
+    def complete(self, marked: tuple[str, Transaction], token: Token, now: Instant) -> Result[None]:
+        """Every partition of this prepared transaction has its marker."""
+        out: Result[None] = Result()
+        transactional_id, transaction = marked
+        if self.describe(transactional_id).has_markers_of(transaction):
+            self._marked[transactional_id] = transaction, now.wall_ms
+            self._schedule(transactional_id, now)
+            self._advance(transactional_id, now, out)
+        out.reply(token, None)
+        return out
+
+    def describe(self, transactional_id: str) -> Transaction:
+        stored, marked = self.stored.get(transactional_id, UNKNOWN), self._marked.get(transactional_id)
+        if marked is not None and stored.has_markers_of(marked[0]):
+            return states.completed(stored, marked[1])
+        return stored
+
+    def _advance(self, transactional_id: str, now: Instant, out: Result[object]) -> None:
+        """Decide the parked requests in their order."""
+        if transactional_id in self._writing or transactional_id not in self._parked:
+            return
+        before = transaction = self.describe(transactional_id)
+        if before.next_partitions:  # the requests that still wait reserve theirs again
+            transaction = before._replace(
+                next_partitions=self._inherited.get(transactional_id, NO_PARTITIONS)
+            )
+        waiting, answers = [], []
+        for parked in self._parked.pop(transactional_id):
+            after, outcome = states.decide(transaction, parked.request, now.wall_ms)
+            if outcome is states.OK and self._may_be_late(transaction, parked.request, now):
+                after, outcome = transaction, BUSY
+            elif outcome is states.OK and parked.request.event is Event.ADD:
+                self._opened(transactional_id, after, now).connection_id = parked.request.connection_id
+            if outcome is WAIT and now.monotonic_ms < parked.until_ms:
+                transaction = after
+                waiting.append(parked)
+                continue
+            if outcome is not WAIT or parked.request.event is not Event.ADD:
+                transaction = after
+            answers.append((parked.token, BUSY if outcome is WAIT else outcome, transaction))
+        if is_written := transaction != before:
+            self._write(transactional_id, transaction, out)
+        for token, outcome, seen in answers:
+            out.reply(token, Answer(outcome, seen, is_written))
+        if waiting:
+            self._parked[transactional_id] = waiting
+            self._timers.set((_PARKED, transactional_id), waiting[0].until_ms)
+
+    def _may_be_late(self, before: Transaction, request: Request, now: Instant) -> bool:
+        """An EndTxn of V1 does not say which transaction it means (KAFKA-17754).
+
+        A client closes a connection whose request has timed out, and repeats the request on a new one. So a late
+        EndTxn is the last request of a connection that is older than the open transaction and has had no part in it.
+        It is refused once. A client that still uses that connection asks again.
+        """
+        if request.event not in (Event.COMMIT_V1, Event.ABORT_V1) or before.state is not State.ONGOING:
+            return False
+        known = self._opened(request.transactional_id, before, now)
+        if request.connected_ms is None or request.connected_ms >= known.since_ms:
+            return False
+        if request.connection_id in (known.connection_id, known.refused_id):
+            return False
+        known.refused_id = request.connection_id
+        return True
+
+    def _opened(self, transactional_id: str, transaction: Transaction, now: Instant) -> _Open:
+        known = self._open.get(transactional_id)
+        if known is None or known.number != transaction.number:
+            left_ms = transaction.timeout_ms - max(0, now.wall_ms - transaction.start_ms)
+            known = _Open(transaction.number, now.monotonic_ms, now.monotonic_ms + left_ms)
+            self._open[transactional_id] = known
+        return known
+
+    # Records
+
+    def _write(self, transactional_id: str, transaction: Transaction, out: Result[object]) -> None:
+        self._writing.add(transactional_id)
+        if transaction is UNKNOWN:
+            out.records.append(TransactionTombstone(transactional_id=transactional_id))
+        else:
+            out.records.append(record_of(transactional_id, transaction))
+        out.then.append((transactional_id, self.stored.get(transactional_id, UNKNOWN)))
+
+    def on_committed(self, stored: Any, now: Instant) -> Result[None]:
+        transactional_id, before = stored
+        transaction = self.stored.get(transactional_id, UNKNOWN)
+        if not transaction.has_markers_of(before):
+            self._marked.pop(transactional_id, None)
+            self._inherited.pop(transactional_id, None)
+            if transaction.is_prepared:
+                self._send_markers(transactional_id, transaction)
+        out: Result[None] = Result()
+        self._writing.remove(transactional_id)
+        self._schedule(transactional_id, now)
+        self._advance(transactional_id, now, out)
+        return out
+
+    def on_refused(self, result: Result[object], error: ErrorCode, now: Instant) -> Result[None]:
+        """Pauses before the next write: a parked request would ask for the same record again at once."""
+        stored: Any = result.then[0]
+        transactional_id, again_ms = stored[0], now.monotonic_ms + _REFUSED_MS
+        self._writing.remove(transactional_id)
+        self._schedule(transactional_id, now, again_ms)
+        if transactional_id in self._parked:
+            self._timers.set((_PARKED, transactional_id), again_ms)
+        return Result()
+
+
+def _emptied(by_id: dict[str, Transaction] | dict[str, _Open]) -> Steps[None]:
+    while by_id:
+        by_id.popitem()
+        yield

@@ -1,0 +1,83 @@
+"""A partition or a group shard opens a transaction only after its coordinator has confirmed that a marker will follow.
+
+Otherwise a late batch could open a transaction that no coordinator knows, and read_committed consumers would stop there
+for ever. In protocol V1 the producer has registered the partition, and the coordinator verifies that. In V2 the same
+request registers it. The response has the transaction's number, and holds until the marker with that number is written.
+
+Source: KIP-890; Kafka's AddPartitionsToTxnManager for the error codes.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.transactions.states import Partitions, Producer
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.transactions import AddPartitionsToTxnRequest
+from odradek.proto.kafka.record_batch import BatchHeader
+from odradek.storage.producers.producer_entry import NO_OFFSET, ProducerEntry
+
+TIMEOUT_S: Final = 5.0
+RETRY: Final = ErrorCode.COORDINATOR_NOT_AVAILABLE
+_FINAL: Final = {
+    ErrorCode.PRODUCER_FENCED: ErrorCode.INVALID_PRODUCER_EPOCH,
+    ErrorCode.INVALID_PRODUCER_ID_MAPPING: ErrorCode.INVALID_PRODUCER_ID_MAPPING,
+    ErrorCode.TRANSACTION_ABORTABLE: ErrorCode.TRANSACTION_ABORTABLE,
+    ErrorCode.INVALID_REQUEST: ErrorCode.INVALID_REQUEST,
+}
+"""What the producer is told for these errors of the coordinator. For all others it has to retry."""
+
+
+class Verified(NamedTuple):
+    producer: Producer
+    partitions: Partitions
+    error: ErrorCode
+    number: int = -1
+
+
+async def verify(
+    calls: Calls, transactional_id: str, producer: Producer, partitions: Partitions, *, adds: bool
+) -> Verified:
+    """`adds`: protocol V2. The partitions succeed or fail together."""
+    request = AddPartitionsToTxnRequest(include_numbers=True)
+    transaction = request.AddPartitionsToTxnTransaction(
+        transactional_id=transactional_id,
+        producer_id=producer.producer_id,
+        producer_epoch=producer.epoch,
+        verify_only=not adds,
+        topics=[
+            request.AddPartitionsToTxnTopic(name=name, partitions=sorted(some))
+            for name, some in partitions.items()
+        ],
+    )
+    request.transactions = [transaction]
+    try:
+        response = await calls.attempt(calls.own, request, after(TIMEOUT_S))
+    except NoAnswerError:
+        return Verified(producer, partitions, RETRY)
+    results = (one for result in response.results_by_transaction for one in result.topic_results)
+    errors = {one.partition_error_code for topic in results for one in topic.results_by_partition}
+    if errors == {ErrorCode.NONE}:
+        return Verified(producer, partitions, ErrorCode.NONE, response.numbers[0])
+    return Verified(producer, partitions, _FINAL.get(max(errors, default=RETRY), RETRY))
+
+
+def is_open(entry: ProducerEntry | None, header: BatchHeader) -> bool:
+    """Whether the batch continues a transaction that the partition knows. Then it needs no verification."""
+    return entry is not None and entry.txn_first_offset != NO_OFFSET and entry.epoch == header.producer_epoch
+
+
+def admit(
+    entry: ProducerEntry | None, header: BatchHeader, topic: str, index: int, verified: Verified
+) -> ErrorCode:
+    """Judge a transactional batch, in the step that appends it."""
+    if is_open(entry, header):
+        return ErrorCode.NONE
+    if index not in verified.partitions.get(topic, ()):
+        return RETRY  # the partition has changed since the request arrived
+    if verified.producer != (header.producer_id, header.producer_epoch):
+        return ErrorCode.INVALID_PRODUCER_ID_MAPPING  # a request has one producer
+    if verified.error or entry is None or verified.number > entry.coordinator_epoch:
+        return verified.error
+    return RETRY  # the marker has overtaken the batch

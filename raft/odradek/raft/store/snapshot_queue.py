@@ -1,0 +1,78 @@
+"""The snapshots that wait to be written: one at a time for all groups of a host.
+
+A write that finds the disk full begins again later. No other part of the snapshot code handles a full disk.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from odradek.common.slices import Steps
+from odradek.raft.ports import ApplyError
+from odradek.storage.disk.port import DiskFullError
+
+logger = logging.getLogger(__name__)
+
+ROOM_RETRY_S: Final = 0.25
+"""How soon a full disk is tried again, at the earliest."""
+_RETRY_FACTOR: Final = 10
+"""The pause after an attempt that found the disk full, as a multiple of the time that the attempt took."""
+
+Write = Callable[[], Steps[None]]
+"""Begins to write a snapshot, from the start at each call."""
+
+
+class SnapshotQueue:
+    """`run_later(seconds, steps)` runs steps in slices until the host ends. `now` is the loop's clock in seconds.
+    `on_broken` is called for a state machine that raised."""
+
+    def __init__(
+        self,
+        path: str,
+        run_later: Callable[[float, Steps[None]], object],
+        now: Callable[[], float],
+        on_broken: Callable[[ApplyError], None],
+    ) -> None:
+        self._path = path
+        self._run_later = run_later
+        self._now = now
+        self._on_broken = on_broken
+        self._waiting: deque[Write] = deque()
+        self._current: Steps[None] | None = None
+        self._lacking_room: Write | None = None
+
+    def add(self, write: Write) -> None:
+        """Do `write` after everything that was added before."""
+        self._waiting.append(write)
+        if len(self._waiting) == 1:
+            self._begin(0)
+
+    def close(self) -> None:
+        """End the current write, which closes its file, and begin no other."""
+        if self._current is not None:
+            self._current.close()
+
+    def _begin(self, delay_s: float) -> None:
+        self._current = self._attempt(self._waiting[0])
+        self._run_later(delay_s, self._current)
+
+    def _attempt(self, write: Write) -> Steps[None]:
+        began_s = self._now()
+        try:
+            yield from write()
+        except DiskFullError as error:
+            if self._lacking_room is None:
+                self._lacking_room = write
+                logger.error("%s: snapshots wait until the disk has free space: %s", self._path, error)
+            self._waiting.rotate(-1)
+            self._begin(max(ROOM_RETRY_S, _RETRY_FACTOR * (self._now() - began_s)))
+            return
+        except ApplyError as error:
+            self._on_broken(error)
+        self._waiting.popleft()
+        if self._lacking_room is write:
+            self._lacking_room = None
+            logger.warning("%s: the disk has free space for snapshots again", self._path)
+        if self._waiting:
+            self._begin(0)

@@ -1,0 +1,349 @@
+"""The write-ahead log of a node: entries and hard states of all its groups, one fdatasync for all of them.
+ Decides what a batch holds, when a file is full, and which files are no longer needed. Does not decide what
+is committed. Invariants: everything appended between two `flush` calls is one write; writes are confirmed in
+order, and only when synced; a file is removed only when snapshots cover every entry in it and a younger file
+repeats all hard states durably; after a failure nothing is written or confirmed any more.
+"""
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from odradek.raft.core.damage import GroupRecord
+from odradek.raft.core.types import Entry, HardState
+from odradek.raft.store.wal_format import (
+    ENTRIES,
+    Part,
+    continued,
+    encode_batch,
+    end_part,
+    entries_parts,
+    hard_state_part,
+    segment_part,
+)
+from odradek.raft.store.wal_recovery import Recovery, Segment, recover
+from odradek.storage.disk.failed_sync import is_warned, leave_warning, lift_warning
+from odradek.storage.disk.flusher import Flusher, NameSync
+from odradek.storage.disk.port import Disk, DiskFullError, DiskSyncError, File, replace_file
+
+DEFAULT_SEGMENT_BYTES: Final = 4 * 1024 * 1024
+"""A start reads all files before the node serves. A file of small entries takes about 0.1 s."""
+_SUFFIX: Final = ".wal"
+
+
+OnDurable = Callable[[int], None]
+"""Hears that everything appended with a number up to this one survives a crash."""
+
+
+@dataclass(slots=True)
+class _GroupState:
+    """What the start of each file repeats."""
+
+    hard_state: HardState
+    last_index: int
+    last_term: int
+    snapshot_index: int = 0
+    shortened_in: int = 0
+    """The last batch that took entries back: until it is durable, the older ones may come back."""
+
+    def parts(self, group_id: int) -> list[Part]:
+        """In this order: a crash between the two must not leave a commit index beyond the log."""
+        end = end_part(group_id, self.last_index, self.last_term)
+        return [end, hard_state_part(group_id, self.hard_state, self.last_index)]
+
+
+_Confirmation = tuple[OnDurable, int]
+
+
+class Wal:
+    """Use: `open`, `take_group` for each group, then `append` and `flush`. All calls on the loop's thread."""
+
+    def __init__(self, disk: Disk, path: str, node_id: int, flusher: Flusher, segment_bytes: int) -> None:
+        self._disk = disk
+        self._path = path
+        self._node_id = node_id
+        self._flusher = flusher
+        self._names = NameSync(disk, path, is_directory=True, must_exist=True)
+        self._segment_bytes = segment_bytes
+        self._segments: deque[Segment] = deque()
+        self._file: File | None = None
+        # The file before the newest one, while that is not durable yet.
+        self._full: File | None = None
+        self._states: dict[int, _GroupState] = {}
+        self._records: dict[int, GroupRecord] = {}
+        self._unknown_loss = False
+        self._batch = 0
+        self._durable_batch = 0
+        # The batch that opened the newest file: older files stay until it is durable.
+        self._opening_batch = 0
+        self._parts: list[Part] = []
+        self._confirmations: list[_Confirmation] = []
+        self._removing = False
+        self.corrupt_frames = 0
+
+    # -- start and end
+
+    def open(self) -> None:
+        """Read what is there, cut a torn tail, and make the rest durable. Raises DiskError,
+        WalFormatError."""
+        disk = self._disk
+        disk.makedirs(self._path)
+        numbers = sorted(
+            int(name[: -len(_SUFFIX)]) for name in disk.listdir(self._path) if name.endswith(_SUFFIX)
+        )
+        contents = {number: disk.read(self._name(number)) for number in numbers}
+        recovery = recover(self._node_id, list(contents.items()))
+        kept = {segment.number for segment in recovery.segments}
+        for number in reversed(
+            numbers
+        ):  # a power cut must not leave a gap before a file that was never durable
+            if number not in kept:
+                disk.remove(self._name(number))
+        self._adopt(recovery)
+        if is_warned(disk, self._path):
+            for segment in recovery.segments:
+                replace_file(disk, self._name(segment.number), contents[segment.number][: segment.size])
+            lift_warning(disk, self._path)
+        for segment in recovery.segments:
+            file = disk.open(self._name(segment.number))
+            if file.size > segment.size:
+                file.truncate(segment.size)
+            # Why: a process that died without a power cut leaves writes that look durable and are not yet.
+            file.sync()
+            if segment is recovery.segments[-1]:
+                self._file = file
+            else:
+                file.close()
+        if self._file is None:
+            self._open_segment(max(numbers, default=0) + 1, ())
+            self._file_sync_now()
+        disk.sync_dir(self._path)
+
+    def _adopt(self, recovery: Recovery) -> None:
+        self._records = recovery.groups
+        self._unknown_loss = recovery.unknown_loss
+        self.corrupt_frames = recovery.corrupt_frames
+        self._segments.extend(recovery.segments)
+        self._batch = self._durable_batch = self._opening_batch = recovery.last_batch
+        for group_id, record in recovery.groups.items():
+            self._states[group_id] = _GroupState(record.hard_state, record.last_index, record.last_term)
+
+    def _file_sync_now(self) -> None:
+        assert self._file is not None
+        self._file.sync()
+        self._durable_batch = self._batch
+
+    def take_group(self, group_id: int) -> GroupRecord:
+        """What the log held of a group when it was opened; handed out once, then forgotten."""
+        record = self._records.pop(group_id, None)
+        if record is None:
+            record = GroupRecord(hard_state_lost=self._unknown_loss)
+        self._states.setdefault(group_id, _GroupState(record.hard_state, record.last_index, record.last_term))
+        return record
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether no group ever had an entry here, as far as is known."""
+        return not self._unknown_loss and not any(state.last_index for state in self._states.values())
+
+    def close(self) -> None:
+        """Write what is pending, and note every group's state, so that later damage to the last writes shows.
+        Raises DiskError."""
+        if self._file is None:
+            return
+        self._parts.extend(self._state_parts())
+        self.flush()
+        self._flusher.close()
+        self._close_files()
+
+    def halt(self, error: Exception) -> None:
+        """Give up after a failure: nothing is written any more. What a failed sync left, the next process must not
+        trust."""
+        if isinstance(error, DiskSyncError):
+            leave_warning(self._disk, self._path)
+        self._parts.clear()
+        self._confirmations.clear()
+        self._close_files()
+
+    def _close_files(self) -> None:
+        for file in (self._full, self._file):
+            if file is not None:
+                file.close()
+        self._full = self._file = None
+
+    # -- writing
+
+    def append(
+        self,
+        on_durable: OnDurable,
+        number: int,
+        group_id: int,
+        hard_state: HardState | None,
+        first_index: int,
+        prev_term: int,
+        entries: Sequence[Entry],
+        commit: int,
+    ) -> None:
+        """Queue one write; `on_durable(number)` confirms it. `entries` replace everything from
+        `first_index`."""
+        state = self._states[group_id]
+        if entries:
+            # Entries before the hard state: a crash between the two must not leave a commit index beyond the
+            # log.
+            self._parts += entries_parts(group_id, first_index, prev_term, entries, commit)
+            if first_index <= state.last_index:
+                state.shortened_in = self._batch + 1
+            state.last_index, state.last_term = first_index + len(entries) - 1, entries[-1].term
+        if commit > state.hard_state.commit:
+            state.hard_state = state.hard_state._replace(commit=commit)
+        if hard_state is not None:
+            state.hard_state = hard_state
+            self._parts += state.parts(group_id)
+        self._confirmations.append((on_durable, number))
+
+    def note_reset(self, group_id: int, index: int, term: int) -> None:
+        """The group's log ends at `index` now, with an entry of `term`: a snapshot replaced it, or the rest is given
+        up."""
+        state = self._states[group_id]
+        state.last_index, state.last_term, state.shortened_in = index, term, self._batch + 1
+        self._parts.append(end_part(group_id, index, term))
+
+    def flush(self) -> None:
+        """Write what is queued, as one batch, and ask for the sync. Raises DiskError.
+
+        After a DiskFullError nothing was written, everything is queued as before, and a later call may succeed.
+        """
+        if not self._parts or self._file is None:
+            return
+        if self._file.size >= self._segment_bytes:
+            self._roll(self._parts)
+        else:
+            self._write(self._parts)
+        self._parts = []
+        confirmations, self._confirmations = self._confirmations, []
+        batch = self._batch
+        self._flusher.sync_then(self._file, lambda: self._on_synced(batch, confirmations))
+
+    def _write(self, parts: Sequence[Part]) -> None:
+        assert self._file is not None
+        segment = self._segments[-1]
+        segment.size = self._file.append(encode_batch(parts, self._batch + 1, self._durable_batch))
+        self._batch += 1
+        for part in parts:
+            if part.last_index > segment.last_indexes.get(part.group_id, 0) and part.kind == ENTRIES:
+                segment.last_indexes[part.group_id] = part.last_index
+
+    def _on_synced(self, batch: int, confirmations: list[_Confirmation]) -> None:
+        if self._file is None:
+            return
+        self._durable_batch = batch
+        for on_durable, number in confirmations:
+            on_durable(number)
+        if self._full is not None and batch >= self._opening_batch:
+            self._end_full()
+        if len(self._segments) > 1:
+            self._remove_covered()
+
+    # -- files
+
+    def _name(self, number: int) -> str:
+        return f"{self._path}/{number:020d}{_SUFFIX}"
+
+    def _state_parts(self) -> list[Part]:
+        return [part for group_id, state in self._states.items() for part in state.parts(group_id)]
+
+    def _open_segment(self, number: int, parts: Sequence[Part]) -> None:
+        """Start a file with the states of all groups; synced by whoever calls.
+
+        Why in one batch with `parts`, and after them: the states speak of entries that may be in `parts`.
+        """
+        self._file = self._disk.open(self._name(number), create=True)
+        self._segments.append(Segment(number, 0))
+        self._write([segment_part(self._node_id, number), *parts, *self._state_parts()])
+        self._opening_batch = self._batch
+
+    def _roll(self, parts: Sequence[Part]) -> None:
+        full = self._file
+        assert full is not None
+        number = self._segments[-1].number + 1
+        try:
+            self._open_segment(number, parts)
+        except DiskFullError:
+            opened, self._file = self._file, full
+            if opened is not None and opened is not full:
+                opened.close()
+            if self._segments[-1].number == number:
+                self._segments.pop()
+            self._disk.remove(self._name(number))
+            raise
+        self._flusher.sync_then(full, _nothing if self._full is None else self._full.close)
+        self._flusher.sync_then(self._names, _nothing)
+        self._full = full
+
+    def _end_full(self) -> None:
+        """The newest file is durable: note that in the one before, so that its loss would show."""
+        full, self._full = self._full, None
+        assert full is not None
+        with suppress(DiskFullError):
+            full.append([continued(self._opening_batch)])
+        self._flusher.sync_then(full, full.close)
+
+    def note_snapshot(self, group_id: int, index: int) -> None:
+        """A durable snapshot covers the group up to `index`: older entries are not needed any more."""
+        state = self._states[group_id]
+        state.snapshot_index = max(state.snapshot_index, index)
+        self._remove_covered()
+
+    def _remove_covered(self) -> None:
+        """Remove the oldest file if nothing needs it, and look again when that is durable. Raises DiskError.
+
+        Why one by one: removals that reach the disk out of order would look like a lost file.
+        """
+        if self._removing or len(self._segments) < 2 or self._durable_batch < self._opening_batch:
+            return
+        if self._blocking(self._segments[0]):
+            return
+        self._removing = True
+        self._disk.remove(self._name(self._segments.popleft().number))
+        self._flusher.sync_then(self._names, self._on_removed)
+
+    def _on_removed(self) -> None:
+        self._removing = False
+        if self._file is not None:
+            self._remove_covered()
+
+    def _blocking(self, segment: Segment) -> list[int]:
+        """The groups whose entries in this file are still needed."""
+        return [
+            group_id for group_id, index in segment.last_indexes.items() if self._is_needed(group_id, index)
+        ]
+
+    def _is_needed(self, group_id: int, index: int) -> bool:
+        state = self._states[group_id]
+        if state.shortened_in <= self._durable_batch:
+            index = min(index, state.last_index)
+        return index > state.snapshot_index
+
+    @property
+    def size_bytes(self) -> int:
+        return sum(segment.size for segment in self._segments)
+
+    @property
+    def durable_batch(self) -> int:
+        """The newest batch of which a sync has ended."""
+        return self._durable_batch
+
+    @property
+    def is_synced(self) -> bool:
+        """No sync is under way for anything written."""
+        return self._durable_batch == self._batch
+
+    def groups_to_snapshot(self, files_max: int) -> list[int]:
+        """Groups whose entries hold the oldest file, once there are more than `files_max` files."""
+        return self._blocking(self._segments[0]) if len(self._segments) > files_max else []
+
+
+def _nothing() -> None:
+    """The sync is done; no caller waits for it alone."""

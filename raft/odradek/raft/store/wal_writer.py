@@ -1,0 +1,108 @@
+"""When the write-ahead log is written, and whether the disk takes it.
+
+Decides when a write that found no room is tried again, and from when on this node's disk counts as one that takes no
+entries: when a second attempt finds it full, or when no sync ends for `SYNC_MS_MAX`, as with log directories. The
+groups are told, so that other nodes lead meanwhile. Nothing is lost: what could not be written stays queued, and what
+was written is synced when the disk goes on. The log has one line for the beginning and one for the end.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from odradek.raft.store.snapshot_queue import ROOM_RETRY_S
+from odradek.raft.store.wal import Wal
+from odradek.storage.disk.port import DiskFullError
+from odradek.storage.disk.writability import SYNC_MS_MAX
+
+logger = logging.getLogger(__name__)
+
+_SYNC_S_MAX: Final = SYNC_MS_MAX // 1000
+"""Looked at once a second, so that a process that was stopped meanwhile does not take its disk for one that hangs."""
+
+
+class WalWriter:
+    """`call_later(seconds, callback)` sets a timer of the event loop; `on_writable` hears when the answer to
+    `is_writable` changes."""
+
+    def __init__(
+        self,
+        path: str,
+        wal: Wal,
+        call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
+        on_writable: Callable[[bool], None],
+    ) -> None:
+        self._path = path
+        self._wal = wal
+        self._call_later = call_later
+        self._on_writable = on_writable
+        self._is_full = False
+        self._stays_full = False
+        self._is_hanging = False
+        self._is_watched = False
+        self._synced = 0
+        self._seconds_without_sync = 0
+        self._attempt: asyncio.TimerHandle | None = None
+        self._look: asyncio.TimerHandle | None = None
+
+    def close(self) -> None:
+        """Leave no timer behind, which would keep the host in memory until it fires."""
+        for timer in (self._attempt, self._look):
+            if timer is not None:
+                timer.cancel()
+
+    @property
+    def is_writable(self) -> bool:
+        return not (self._stays_full or self._is_hanging)
+
+    def flush(self) -> None:
+        """Write what all groups have queued, in one write; while the disk is full that happens at the next attempt.
+        Raises DiskError."""
+        if not self._is_full:
+            self._write()
+
+    def _write(self) -> None:
+        try:
+            self._wal.flush()
+        except DiskFullError as error:
+            if self._is_full:
+                self._change(True, self._is_hanging)
+            else:
+                self._is_full = True
+                logger.error("%s: the disk of the Raft log is full: %s", self._path, error)
+            self._attempt = self._call_later(ROOM_RETRY_S, self._write)
+            return
+        if self._is_full:
+            self._is_full = False
+            logger.warning("%s: the disk of the Raft log has free space again", self._path)
+            self._change(False, self._is_hanging)
+        if not self._is_watched and not self._wal.is_synced:
+            self._is_watched = True
+            self._look = self._call_later(1, self._watch)
+
+    def _watch(self) -> None:
+        """Once a second while a sync is under way."""
+        wal, synced = self._wal, self._synced
+        self._synced = wal.durable_batch
+        if wal.is_synced or wal.durable_batch != synced:
+            self._seconds_without_sync = 0
+            if self._is_hanging:
+                logger.warning("%s: the disk of the Raft log responds again", self._path)
+                self._change(self._stays_full, False)
+        else:
+            self._seconds_without_sync += 1
+            if self._seconds_without_sync == _SYNC_S_MAX:
+                logger.error(
+                    "%s: the disk of the Raft log hangs: no sync has ended for %d s", self._path, _SYNC_S_MAX
+                )
+                self._change(self._stays_full, True)
+        self._is_watched = not wal.is_synced
+        if self._is_watched:
+            self._look = self._call_later(1, self._watch)
+
+    def _change(self, stays_full: bool, is_hanging: bool) -> None:
+        before = self.is_writable
+        self._stays_full, self._is_hanging = stays_full, is_hanging
+        if self.is_writable != before:
+            self._on_writable(self.is_writable)

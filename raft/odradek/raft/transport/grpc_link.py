@@ -1,0 +1,413 @@
+"""The way from this node to one peer: dials, greets, and writes what waits, again and again. Requests take the
+connection of the stream, so that one that breaks is noticed by both at once.
+
+Decides when to dial (at once, then with growing pauses; at once again when the peer shows that it lives) and what one
+write carries (everything that waits, up to a limit, so that a busy stream makes larger writes and not more of them).
+Does not decide where (`peer_addresses`), what is lost (`outbox`) or who is welcome (`greeting`, at the other side).
+Invariants: one stream at a time; every `on_link_up` is followed by one `on_link_down`; what waited when a stream broke
+is never written to the next one, because the peer may be another process.
+
+Every attempt has a channel of its own: gRPC's channels share one back-off per address within the process, and cannot
+be told to stop waiting.
+"""
+
+import asyncio
+import logging
+import re
+from contextlib import nullcontext, suppress
+from typing import TYPE_CHECKING, Any, Final
+
+import grpc
+import grpc.aio
+
+from odradek.common.rate_limited_log import Repeats
+from odradek.raft.core.messages import Message
+from odradek.raft.ports import CannotBeAskedError, NotAskedError
+from odradek.raft.transport.handshake import Address, Welcome, given_up
+from odradek.raft.transport.limits import BATCHES_PER_RECEIPT, WANTS_RECEIPTS, TransportLimits
+from odradek.raft.transport.message_codec import (
+    Batch,
+    MalformedBatchError,
+    decode_answer,
+    decode_welcome,
+    encode_ask,
+    encode_batch,
+    encode_hello,
+    weigh,
+)
+from odradek.raft.transport.outbox import Outbox
+from odradek.raft.transport.peer_addresses import PeerAddresses
+
+if TYPE_CHECKING:
+    from odradek.raft.transport.grpc_transport import GrpcTransport
+
+logger = logging.getLogger(__name__)
+
+METHOD: Final = "/odradek.proto.v1.RaftTransportService/Exchange"
+ASK_METHOD: Final = "/odradek.proto.v1.RaftTransportService/Ask"
+UNREACHABLE_AFTER_FAILURES: Final = 8
+"""Failed dials in a row after which an operator hears of it (about 5 s): nodes are not started in one moment."""
+
+
+class _LinkBrokenError(Exception):
+    """The stream ended, or never came to be. `is_refusal`: the peer refuses this node. `is_given_up`: for good."""
+
+    def __init__(self, reason: str, is_refusal: bool = False, is_given_up: bool = False) -> None:
+        super().__init__(reason)
+        self.is_refusal = is_refusal
+        self.is_given_up = is_given_up
+
+
+class PeerLink:
+    """Use: `start()`, `send(batch)`, `await ask(frame, timeout_ms)`, `await stop()`."""
+
+    def __init__(
+        self, peer: int, addresses: PeerAddresses, owner: "GrpcTransport", limits: TransportLimits
+    ) -> None:
+        self.peer = peer
+        self.addresses = addresses
+        self._channel: grpc.aio.Channel | None = None
+        """While the stream is up."""
+        self._last_failure = "it has not answered yet"
+        self._owner = owner
+        self._limits = limits
+        self._outbox: Outbox[tuple[int, Message]] = Outbox(limits.queue_bytes_max, limits.queue_messages_max)
+        self._lost_before = 0
+        self._loop = asyncio.get_running_loop()
+        self._work = asyncio.Event()
+        self._hurry = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        self._conversation: asyncio.Task[_LinkBrokenError] | None = None
+        self._was_up = False
+        self._last_refusal = ""
+        self._refusals = Repeats(logger)
+
+    @property
+    def address(self) -> Address:
+        """Where the peer answers, or is dialled."""
+        return self.addresses.current
+
+    @property
+    def is_up(self) -> bool:
+        """The peer hears this node."""
+        return self._channel is not None
+
+    @property
+    def lost_messages(self) -> int:
+        """Thrown away since the start, because the peer was away or did not keep up."""
+        return self._outbox.lost
+
+    def start(self) -> None:
+        assert self._task is None, f"the link to node {self.peer} runs already"
+        self._task = self._loop.create_task(self._run(), name=f"raft-link-{self.peer}")
+
+    def take_down(self) -> None:
+        """What is sent from now on has no way; tells the owner if that is news."""
+        if self.is_up:
+            self._channel = None
+            self._outbox.clear()
+            self._owner.on_link_down(self.peer)
+
+    async def stop(self) -> None:
+        """Take down, and end."""
+        self.take_down()
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])
+
+    def send(self, batch: Batch) -> None:
+        """Queue; what does not fit is lost, oldest first."""
+        outbox, now_ms = self._outbox, self._now_ms()
+        lost = outbox.lost
+        for item in batch:
+            weight = weigh(item[1])
+            if weight > self._limits.message_bytes_max:
+                logger.error(
+                    "a Raft message of %d bytes for node %d exceeds the limit of %d bytes and is dropped",
+                    weight,
+                    self.peer,
+                    self._limits.message_bytes_max,
+                )
+                continue
+            outbox.put(item, weight, now_ms)
+        if self.is_up and outbox.lost > lost == self._lost_before:
+            # Once until the queue is empty again.
+            logger.warning("node %d is too slow: the oldest Raft messages for it are dropped", self.peer)
+        self._work.set()
+
+    async def ask(self, frame: bytes, timeout_ms: int) -> bytes:
+        """See `GrpcTransport.ask`."""
+        host, port = self.address
+        channel = self._channel
+        if channel is None:
+            raise NotAskedError(f"node {self.peer} is not reachable at {host}:{port}: {self._last_failure}")
+        method: Any = channel.unary_unary(ASK_METHOD)
+        call = method(encode_ask(self._owner.hello_to(self.peer), frame), timeout=timeout_ms / 1000)
+        answer = self._loop.create_task(_outcome(call))
+        try:
+            # Why not awaited itself: gRPC cancels the call when the channel is closed, which is no reason to end the
+            # task that asks.
+            await asyncio.wait([answer])
+            if answer.cancelled():
+                raise ConnectionResetError(f"the connection to node {self.peer} at {host}:{port} broke")
+            return decode_answer(answer.result())
+        except grpc.aio.AioRpcError as error:
+            raise _failure_of(error, f"node {self.peer} at {host}:{port}") from None
+        except MalformedBatchError as error:
+            raise ConnectionResetError(f"node {self.peer} at {host}:{port}: {error}") from None
+        finally:
+            answer.cancel()
+
+    def hurry(self) -> None:
+        """The peer lives: dial now instead of later."""
+        self._hurry.set()
+
+    def on_told(self, address: Address) -> None:
+        """The peer lives, and says that it listens there."""
+        if self.addresses.on_told(address, is_connected=self.is_up):
+            self._dial_anew()
+
+    def redial(self) -> None:
+        """End the stream, and see who answers now."""
+        self.addresses.start_over()
+        self._dial_anew()
+
+    def _dial_anew(self) -> None:
+        self._hurry.set()
+        if self._conversation is not None:
+            self._conversation.cancel()
+
+    # -- the loop of attempts
+
+    async def _run(self) -> None:
+        failures = 0
+        while True:
+            self._hurry.clear()
+            self._was_up = False
+            conversation = self._loop.create_task(self._attempt())
+            self._conversation = conversation
+            try:
+                await asyncio.wait([conversation])
+            finally:
+                self._conversation = None
+                if not conversation.done():  # this link is being stopped
+                    conversation.cancel()
+                    await asyncio.wait([conversation])
+            # Cancelled but not stopped: `redial`.
+            is_redialled = conversation.cancelled()
+            broken = (
+                _LinkBrokenError("it is being connected again") if is_redialled else conversation.result()
+            )
+            failures = 1 if self._was_up else failures + 1
+            self._last_failure = str(broken)
+            if not self._was_up and not is_redialled:
+                self._log_failure(broken, failures)
+                self.addresses.on_failure()
+            if broken.is_given_up:
+                self._owner.on_given_up(str(broken))
+            # Configurations change slowly.
+            is_slow = broken.is_refusal and not self._was_up
+            await self._pause(self._limits.retry_max_ms if is_slow else self._limits.retry_ms(failures))
+
+    async def _pause(self, pause_ms: int) -> None:
+        try:
+            async with asyncio.timeout(pause_ms / 1000):
+                await self._hurry.wait()
+        except TimeoutError:
+            return
+
+    def _log_failure(self, broken: _LinkBrokenError, failures: int) -> None:
+        host, port = self.address
+        if self.address != self.addresses.configured:
+            return  # another try, of which the operator need not know
+        if broken.is_refusal:
+            if str(broken) != self._last_refusal:
+                logger.error(
+                    "node %d at %s:%d rejects the connection of this node: %s", self.peer, host, port, broken
+                )
+            self._last_refusal = str(broken)
+        elif failures >= UNREACHABLE_AFTER_FAILURES:
+            self._refusals.warn(
+                "",
+                "node %d is not reachable at %s:%d, its address in the metadata or in controller.quorum.voters: %s",
+                self.peer,
+                host,
+                port,
+                broken,
+            )
+
+    # -- one stream
+
+    async def _attempt(self) -> _LinkBrokenError:
+        """The boundary of the task: a bug costs this stream, and the next one is tried. The reason is returned and not
+        raised, because nobody looks at it when the link is stopped in that moment."""
+        try:
+            relay = self._owner.relay
+            async with relay.proxy_to(self.address) if relay else nullcontext() as proxy:
+                return await self._converse(proxy)
+        except _LinkBrokenError as broken:
+            return broken
+        except OSError as error:
+            reason = "connection refused" if isinstance(error, ConnectionRefusedError) else str(error)
+            return _LinkBrokenError(reason or "no answer", is_refusal=isinstance(error, PermissionError))
+        except Exception as error:
+            logger.exception("the connection to node %d failed", self.peer)
+            return _LinkBrokenError(repr(error))
+
+    async def _converse(self, proxy: tuple[str, str] | None) -> _LinkBrokenError:
+        """Returns why a stream that was up ended; raises _LinkBrokenError when there was none."""
+        way: list[tuple[str, Any]]
+        if proxy is None:  # a proxy for the world is none for the neighbours
+            target, way = _target(self.address), [("grpc.enable_http_proxy", 0)]
+        else:
+            target, way = f"dns:///{proxy[1]}", [("grpc.http_proxy", proxy[0])]
+        channel = grpc.aio.insecure_channel(target, options=_options(self._limits) + way)
+        try:
+            call: Any = channel.stream_stream(METHOD)(metadata=(WANTS_RECEIPTS,))
+            welcome = await self._greet(call)
+            try:
+                self._begin(channel, welcome)
+                broken = await self._write_all(call)
+                logger.info("the connection to node %d broke: %s", self.peer, broken)
+                return broken
+            finally:
+                self.take_down()
+        finally:
+            await channel.close()
+
+    async def _greet(self, call: Any) -> Welcome:
+        hello = self._owner.hello_to(self.peer)
+        try:
+            async with asyncio.timeout(self._limits.greeting_timeout_ms / 1000):
+                await call.write(encode_hello(hello))
+                answer = await call.read()
+            if answer is grpc.aio.EOF:
+                raise _LinkBrokenError("it closed the connection without an answer")
+            welcome = decode_welcome(answer)
+        except TimeoutError:
+            raise _LinkBrokenError(f"no answer in {self._limits.greeting_timeout_ms} ms") from None
+        except (grpc.aio.AioRpcError, asyncio.InvalidStateError, MalformedBatchError) as error:
+            raise await _reason(call, error) from error
+        if welcome.node_id != self.peer:
+            raise _LinkBrokenError(f"node {welcome.node_id} answers there", is_refusal=True)
+        if welcome.history != hello.history and not hello.is_blank:
+            # An earlier release, which does not know histories.
+            raise _LinkBrokenError(given_up(self.peer), is_refusal=True)
+        return welcome
+
+    def _begin(self, channel: grpc.aio.Channel, welcome: Welcome) -> None:
+        self._channel = channel
+        self._was_up = True
+        self.addresses.on_answer()
+        self._last_refusal = ""
+        self._outbox.drop_older(self._now_ms() - self._limits.queue_age_ms_max)
+        self._lost_before = self._outbox.lost
+        logger.info("connected to node %d at %s:%d", self.peer, *self.address)
+        if self.address != self.addresses.configured:
+            logger.warning(
+                "node %d is not at %s:%d, its address in controller.quorum.voters, but at %s:%d: correct the setting",
+                self.peer,
+                *self.addresses.configured,
+                *self.address,
+            )
+        self._owner.on_link_up(welcome)
+
+    async def _write_all(self, call: Any) -> _LinkBrokenError:
+        """Until the stream breaks.
+
+        The peer needs several turns of its event loop for each batch, and gRPC's flow control counts only bytes. So at
+        most two receipts are outstanding, and a busy peer gets fewer and larger batches.
+        """
+        call.add_done_callback(lambda _: self._work.set())
+        outbox, work, write_bytes_max = self._outbox, self._work, self._limits.write_bytes_max
+        written = receipts = 0
+
+        async def count_receipts() -> None:
+            nonlocal receipts
+            with suppress(grpc.aio.AioRpcError):  # the writer reports it
+                while await call.read() is not grpc.aio.EOF:
+                    receipts += 1
+                    work.set()
+
+        counting = self._loop.create_task(count_receipts())
+        try:
+            while not call.done():
+                may_write = not receipts or written < (receipts + 1) * BATCHES_PER_RECEIPT
+                if may_write and (batch := outbox.take(write_bytes_max)):
+                    written += 1
+                    await call.write(encode_batch(batch))
+                    continue
+                if not outbox:
+                    self._lost_before = outbox.lost
+                work.clear()
+                await work.wait()
+        except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:
+            return await _reason(call, error)
+        finally:
+            counting.cancel()
+        return await _reason(call, None)
+
+    def _now_ms(self) -> int:
+        return int(self._loop.time() * 1000)
+
+
+#: What the gRPC library says of a connection, and what that means. All other texts are sentences of the peer.
+_LIBRARY_TEXTS: Final = (
+    ("Connection refused", "connection refused"),
+    ("DNS resolution failed", "the name of its host cannot be resolved"),
+    ("imed out|Timeout", "no answer"),
+    ("Cancelling all calls", "it is shutting down"),
+    (
+        "Stream removed|Socket closed|from Core|GOAWAY|Connection reset|Broken pipe|all addresses",
+        "the connection broke",
+    ),
+)
+
+
+def _plain(details: str) -> str:
+    return next((words for pattern, words in _LIBRARY_TEXTS if re.search(pattern, details)), details)
+
+
+async def _reason(call: Any, error: BaseException | None) -> _LinkBrokenError:
+    """Why the call ended, in words."""
+    if not call.done():
+        return _LinkBrokenError(str(error))
+    code: grpc.StatusCode = await call.code()
+    details = _plain(await call.details() or code.name)
+    is_given_up = code is grpc.StatusCode.DATA_LOSS
+    return _LinkBrokenError(details, is_given_up or code is grpc.StatusCode.FAILED_PRECONDITION, is_given_up)
+
+
+async def _outcome(call: Any) -> bytes:
+    answer: bytes = await call
+    return answer
+
+
+def _failure_of(error: grpc.aio.AioRpcError, peer: str) -> Exception:
+    """The exception for a request that failed; see `GrpcTransport.ask`."""
+    text = f"{peer}: {_plain(error.details() or error.code().name)}"
+    if error.code() is grpc.StatusCode.UNIMPLEMENTED:
+        return CannotBeAskedError(text)
+    if error.code() in (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.INVALID_ARGUMENT):
+        return NotAskedError(text)
+    if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+        return TimeoutError(f"{peer} did not answer in time")
+    return ConnectionResetError(text)
+
+
+def _target(address: Address) -> str:
+    host, port = address
+    return f"dns:///[{host}]:{port}" if ":" in host else f"dns:///{host}:{port}"
+
+
+def _options(limits: TransportLimits) -> list[tuple[str, Any]]:
+    return [
+        ("grpc.max_send_message_length", limits.message_bytes_max),
+        ("grpc.max_receive_message_length", limits.message_bytes_max),
+        ("grpc.keepalive_time_ms", limits.keepalive_ms),
+        ("grpc.keepalive_timeout_ms", limits.keepalive_timeout_ms),
+        ("grpc.http2.ping_timeout_ms", limits.keepalive_timeout_ms),
+        ("grpc.http2.max_pings_without_data", 0),
+        ("grpc.enable_retries", 0),
+        ("grpc.use_local_subchannel_pool", 1),  # see the module's docstring
+    ]

@@ -1,0 +1,301 @@
+"""Raft messages as protobuf: the codec is derived from the classes of `core.messages` and from the schema.
+
+Decides nothing about transport. For each class there is one protobuf message of the same name with the same fields,
+except `sender` and `to`, which belong to the stream and so cannot be forged; a class without its counterpart, or with
+other fields, fails the import. Tuples and sets are repeated fields, structures are nested messages, `None` is absence.
+
+What is derived is the text of straight-line functions, compiled once at import: closures over the fields took two to
+five times as long. Measured: 2 to 3 us of CPU to write an entry or a heartbeat, 2 to 5 us to read one.
+
+Two batches of one sender, encoded and put one after the other, are the encoding of both (protobuf merges them).
+Source: `proto/odradek/proto/v1/raft.proto`.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import fields, is_dataclass
+from types import NoneType, UnionType
+from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
+
+from google.protobuf.message import DecodeError
+
+from odradek.proto.v1 import raft_pb2
+from odradek.raft.core.messages import Message
+from odradek.raft.transport.handshake import Hello, Welcome
+
+Batch = Sequence[tuple[int, Message]]
+"""Messages with the number of their group."""
+
+MESSAGE_BYTES_MAX: Final = 128
+"""No message takes more on the wire, beside what `weigh` counts for the values it carries."""
+_ITEM_BYTES_MAX: Final = 48
+"""The same for an item of a repeated field, and for a nested structure."""
+_ENVELOPE: Final = ("sender", "to")
+_PLAIN: Final = (int, bool, str, bytes)
+
+
+class MalformedBatchError(ValueError):
+    """The bytes are not what belongs at this place of a stream."""
+
+
+class _Kind(NamedTuple):
+    """One class of messages, and its place in the envelope."""
+
+    place: str
+    write: Callable[[Message, Any], None]
+    """Into the protobuf message."""
+    read: Callable[[int, int, Any], Message]
+    """Sender, receiver and protobuf message."""
+    weigh: Callable[[Message], int]
+
+
+def encode_batch(batch: Batch) -> bytes:
+    """The ExchangeRequest that carries `batch`."""
+    request = raft_pb2.ExchangeRequest()
+    add = request.batch.messages.add
+    for group_id, message in batch:
+        kind = _KINDS[type(message)]
+        kind.write(message, getattr(add(group_id=group_id), kind.place))
+    return request.SerializeToString()
+
+
+def decode_batch(data: bytes, sender: int, to: int) -> list[tuple[int, Message]]:
+    """The messages in an ExchangeRequest from node `sender`. Kinds that a newer sender knows are left out.
+
+    Raises MalformedBatchError.
+    """
+    try:
+        request = raft_pb2.ExchangeRequest.FromString(data)
+    except DecodeError as error:
+        raise MalformedBatchError(str(error)) from error
+    if not request.HasField("batch"):
+        raise MalformedBatchError("a batch was expected")
+    batch = []
+    try:
+        for item in request.batch.messages:
+            place = item.WhichOneof("kind")
+            if place is not None:
+                batch.append((item.group_id, _BY_PLACE[place].read(sender, to, getattr(item, place))))
+    except ValueError as error:  # a class refuses its values
+        raise MalformedBatchError(str(error)) from error
+    return batch
+
+
+def weigh(message: Message) -> int:
+    """A bound for the bytes that `message` takes in a batch."""
+    return MESSAGE_BYTES_MAX + _KINDS[type(message)].weigh(message)
+
+
+def encode_hello(hello: Hello) -> bytes:
+    """The first ExchangeRequest of a stream."""
+    return raft_pb2.ExchangeRequest(hello=_hello_message(hello)).SerializeToString()
+
+
+def decode_hello(data: bytes) -> Hello:
+    """Raises MalformedBatchError."""
+    try:
+        request = raft_pb2.ExchangeRequest.FromString(data)
+    except DecodeError as error:
+        raise MalformedBatchError(str(error)) from error
+    if not request.HasField("hello"):
+        raise MalformedBatchError("a hello was expected")
+    return _hello(request.hello)
+
+
+def encode_ask(hello: Hello, frame: bytes) -> bytes:
+    """The AskRequest that carries `frame`."""
+    return raft_pb2.AskRequest(hello=_hello_message(hello), frame=frame).SerializeToString()
+
+
+def decode_ask(data: bytes) -> tuple[Hello, bytes]:
+    """Who asks, and the frame. Raises MalformedBatchError."""
+    try:
+        request = raft_pb2.AskRequest.FromString(data)
+    except DecodeError as error:
+        raise MalformedBatchError(str(error)) from error
+    return _hello(request.hello), request.frame
+
+
+def encode_answer(frame: bytes) -> bytes:
+    """The AskResponse that carries `frame`."""
+    return raft_pb2.AskResponse(frame=frame).SerializeToString()
+
+
+def decode_answer(data: bytes) -> bytes:
+    """The frame. Raises MalformedBatchError."""
+    try:
+        return raft_pb2.AskResponse.FromString(data).frame
+    except DecodeError as error:
+        raise MalformedBatchError(str(error)) from error
+
+
+def _hello_message(hello: Hello) -> raft_pb2.Hello:
+    return raft_pb2.Hello(**{field.name: getattr(hello, field.name) for field in fields(hello)})
+
+
+def _hello(message: raft_pb2.Hello) -> Hello:
+    return Hello(**{field.name: getattr(message, field.name) for field in fields(Hello)})
+
+
+def encode_welcome(welcome: Welcome) -> bytes:
+    """The first and only ExchangeResponse of a stream."""
+    body = raft_pb2.Welcome(**{field.name: getattr(welcome, field.name) for field in fields(welcome)})
+    return raft_pb2.ExchangeResponse(welcome=body).SerializeToString()
+
+
+def decode_welcome(data: bytes) -> Welcome:
+    """Raises MalformedBatchError."""
+    try:
+        response = raft_pb2.ExchangeResponse.FromString(data)
+    except DecodeError as error:
+        raise MalformedBatchError(str(error)) from error
+    if not response.HasField("welcome"):
+        raise MalformedBatchError("a welcome was expected")
+    return Welcome(**{field.name: getattr(response.welcome, field.name) for field in fields(Welcome)})
+
+
+# -- the codec, derived once at import
+
+
+def _derive_kinds(classes: Sequence[type]) -> dict[type, _Kind]:
+    """Raises TypeError when classes and schema disagree."""
+    places = {field.name for field in raft_pb2.RaftMessage.DESCRIPTOR.oneofs_by_name["kind"].fields}
+    kinds = {cls: _derive_kind(cls) for cls in classes}
+    if places != {kind.place for kind in kinds.values()}:
+        raise TypeError(
+            f"classes {sorted(kind.place for kind in kinds.values())}, but schema {sorted(places)}"
+        )
+    return kinds
+
+
+def _derive_kind(cls: type) -> _Kind:
+    source = _Source()
+    lines = source.writing(cls, "value", "body", _ENVELOPE) or ["pass"]
+    values = source.reading(cls, "body", _ENVELOPE)
+    text = "\n".join(
+        [
+            "def write(value, body):",
+            *(f"    {line}" for line in lines),
+            "def read(sender, to, body):",
+            f"    return {source.named(cls)}({', '.join([*_ENVELOPE, *values])})",
+            "def weigh(value):",
+            f"    return {' + '.join(source.weighing(cls, 'value', _ENVELOPE)) or '0'}",
+        ]
+    )
+    made: dict[str, Any] = dict(source.names)
+    exec(compile(text, f"<codec of {cls.__name__}>", "exec"), made)
+    place = re.sub(r"(?<!^)(?=[A-Z])", "_", cls.__name__).lower()
+    return _Kind(place, made["write"], made["read"], made["weigh"])
+
+
+class _Source:
+    """The text of one class's functions. `names` are the classes that the text mentions; every nested loop has a
+    variable of its own."""
+
+    def __init__(self) -> None:
+        self.names: dict[str, type] = {}
+        self._variables = 0
+
+    def named(self, cls: type) -> str:
+        assert self.names.setdefault(cls.__name__, cls) is cls, f"two classes are named {cls.__name__}"
+        return cls.__name__
+
+    def writing(self, cls: type, value: str, body: str, omit: Sequence[str] = ()) -> list[str]:
+        """Statements that fill the protobuf message `body` from `value`."""
+        lines = []
+        for name, kind in _fields(cls, omit):
+            lines += self._writing_field(kind, f"{value}.{name}", f"{body}.{name}")
+        return lines
+
+    def reading(self, cls: type, body: str, omit: Sequence[str] = ()) -> list[str]:
+        """An expression for each argument of the constructor."""
+        return [self._reading_field(kind, body, name) for name, kind in _fields(cls, omit)]
+
+    def weighing(self, cls: type, value: str, omit: Sequence[str] = ()) -> list[str]:
+        """Summands, none for what `MESSAGE_BYTES_MAX` and `_ITEM_BYTES_MAX` cover."""
+        terms = []
+        for name, kind in _fields(cls, omit):
+            terms += self._weighing_field(kind, f"{value}.{name}")
+        return terms
+
+    def _writing_field(self, kind: Any, value: str, body: str) -> list[str]:
+        if kind in _PLAIN:
+            return [f"{body} = {value}"]
+        if (inner := _optional(kind)) is not None:
+            return [f"if {value} is not None:", *_indented(self._writing_field(inner, value, body))]
+        if (inner := _repeated(kind)) is None:
+            return [f"{body}.SetInParent()", *self.writing(kind, value, body)]
+        values = f"sorted({value})" if get_origin(kind) is frozenset else value
+        if inner in _PLAIN:
+            return [f"{body}.extend({values})"]
+        item, add, target = self._variable("item"), self._variable("add"), self._variable("target")
+        loop = [f"{target} = {add}()", *self.writing(inner, item, target)]
+        return [f"{add} = {body}.add", f"for {item} in {values}:", *_indented(loop)]
+
+    def _reading_field(self, kind: Any, body: str, name: str) -> str:
+        value = f"{body}.{name}"
+        if kind in _PLAIN:
+            return value
+        if (inner := _optional(kind)) is not None:
+            return f"({self._reading_field(inner, body, name)} if {body}.HasField({name!r}) else None)"
+        if (inner := _repeated(kind)) is None:
+            return f"{self.named(kind)}({', '.join(self.reading(kind, value))})"
+        make = "frozenset" if get_origin(kind) is frozenset else "tuple"
+        if inner in _PLAIN:
+            return f"{make}({value})"
+        item = self._variable("item")
+        return f"{make}([{self.named(inner)}({', '.join(self.reading(inner, item))}) for {item} in {value}])"
+
+    def _weighing_field(self, kind: Any, value: str) -> list[str]:
+        if kind in (bytes, str):
+            return [f"len({value})" if kind is bytes else f"len({value}.encode())"]
+        if kind in _PLAIN:
+            return []
+        if (inner := _optional(kind)) is not None:
+            terms = self._weighing_field(inner, value)
+            return [f"(0 if {value} is None else {' + '.join(terms)})"] if terms else []
+        if (inner := _repeated(kind)) is None:
+            return [str(_ITEM_BYTES_MAX), *self.weighing(kind, value)]
+        item = self._variable("item")
+        terms = self._weighing_field(inner, item) if inner in _PLAIN else self.weighing(inner, item)
+        each = f"{_ITEM_BYTES_MAX} * len({value})"
+        return [each, f"sum([{' + '.join(terms)} for {item} in {value}])"] if terms else [each]
+
+    def _variable(self, name: str) -> str:
+        self._variables += 1
+        return f"{name}_{self._variables}"
+
+
+def _fields(cls: type, omit: Sequence[str] = ()) -> list[tuple[str, Any]]:
+    """Names and types in the order of the constructor's arguments, once they are known to agree with the schema."""
+    ordered = [field.name for field in fields(cls)] if is_dataclass(cls) else getattr(cls, "_fields", ())
+    names = [name for name in ordered if name not in omit]
+    counterpart = getattr(raft_pb2, cls.__name__, None)
+    known = {field.name for field in counterpart.DESCRIPTOR.fields} if counterpart is not None else set()
+    if known != set(names):
+        raise TypeError(f"{cls.__name__} has {sorted(names)}, but in the schema it has {sorted(known)}")
+    hints = get_type_hints(cls)
+    return [(name, hints[name]) for name in names]
+
+
+def _optional(kind: Any) -> Any:
+    """X of `X | None`, else None."""
+    if get_origin(kind) not in (Union, UnionType):
+        return None
+    (inner,) = [option for option in get_args(kind) if option is not NoneType]
+    return inner
+
+
+def _repeated(kind: Any) -> Any:
+    """X of `tuple[X, ...]` and `frozenset[X]`, else None."""
+    if (get_origin(kind) is tuple and get_args(kind)[1:] == (Ellipsis,)) or get_origin(kind) is frozenset:
+        return get_args(kind)[0]
+    return None
+
+
+def _indented(lines: Sequence[str]) -> list[str]:
+    return [f"    {line}" for line in lines]
+
+
+_KINDS: Final = _derive_kinds(get_args(Message))
+_BY_PLACE: Final = {kind.place: kind for kind in _KINDS.values()}

@@ -1,0 +1,219 @@
+"""What one pass of compaction keeps of each batch. It reads no segment: `compaction` passes it the batches in order.
+
+First the dirty batches enter the key map (`add_keys`). Then all batches from the log start on are cleaned (`clean`):
+
+    a record          goes if a later one has its key, if it has no key, or if its transaction was aborted
+    a tombstone       gets a delete horizon when it is first cleaned, and goes in a pass after that time
+    a marker          the same, once no batch of its transaction is left, unless only it has its producer's epoch
+    an empty batch    stays if it is one of the last five of a producer that the log knows
+
+A batch keeps its offsets, sequences and codec. One whose records cannot be decoded stays as it is.
+
+Source: KIP-98, KIP-534; Kafka's Cleaner.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Final, TypeVar
+
+from odradek.common.slices import Steps
+from odradek.proto.kafka.compression import GZIP, CompressionError, compressed_pieces, decompress_steps
+from odradek.proto.kafka.record_batch import (
+    CODEC_MASK,
+    CONTROL,
+    DEFAULT_DECOMPRESSION_LIMIT,
+    DELETE_HORIZON,
+    HEADER_SIZE,
+    NO_TIMESTAMP,
+    TRANSACTIONAL,
+    BatchHeader,
+    assemble_steps,
+)
+from odradek.proto.kafka.records import RecordError
+from odradek.storage.compaction.loop import DROP, TOMBSTONE, VALUE, KeyMap, copy_records, read_keys
+from odradek.storage.disk.maintenance_steps import Blocking, Chores, beside
+from odradek.storage.disk.port import Buffer
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.retention import NEVER
+from odradek.storage.segment.gaps import emptied
+from odradek.storage.validation.batch_validator import compression_level
+
+T = TypeVar("T")
+Work = Generator[Blocking | None, None, T]
+
+STEP_RECORDS: Final = 64
+_CODEC_BYTES_MAX: Final = 64 * 1024
+"""More than this goes through its codec in the worker. So does a sixteenth of it with gzip, which is that slow."""
+_ABORTS_WINDOW: Final = 1024
+"""Offsets for which the aborted transactions are looked up at a time."""
+_LATEST_HORIZON_MS: Final = 1 << 62
+
+
+class BatchCleaner:
+    """Methods raise DiskError if the transaction index cannot be read."""
+
+    def __init__(
+        self, log: PartitionLog, first_dirty: int, now_ms: int, buffer_bytes: int, *, may_forget: bool
+    ) -> None:
+        self._log = log
+        self._first_dirty = first_dirty
+        self._passed_ms = now_ms if may_forget else -1
+        self._new_horizon_ms = min(now_ms + log.config.delete_retention_ms, _LATEST_HORIZON_MS)
+        self.keys = KeyMap(buffer_bytes)
+        self.mapped_end = first_dirty
+        self.horizon_ms = NEVER
+        """The earliest of those that were kept."""
+        self.purged_end = 0
+        """The offset after the last batch that has lost a tombstone or marker to its delete horizon."""
+        self._next_mark = 0
+        self._unmarked: set[int] = set()  # producers with a kept batch whose marker is still to come
+        self._window = range(0)
+        self._aborts: dict[int, list[range]] = {}
+
+    def add_keys(self, header: BatchHeader, batch: bytes) -> Chores:
+        """The next dirty batch."""
+        self.mapped_end = header.base_offset + header.last_offset_delta + 1
+        attributes = header.attributes
+        if attributes & CONTROL or (attributes & TRANSACTIONAL and (yield from self._is_aborted(header))):
+            return
+        _, keys, marks = yield from self._decode(header, batch)
+        if len(keys) <= STEP_RECORDS:
+            self.keys.add(keys, marks)
+            return
+        for at in range(0, len(keys), STEP_RECORDS):
+            self.keys.add(keys[at : at + STEP_RECORDS], marks[at : at + STEP_RECORDS])
+            yield None
+
+    def clean(self, header: BatchHeader, batch: bytes) -> Work[Buffer | None]:
+        """What is left of the next batch: None, `batch` itself, or a new one."""
+        attributes, count, data = header.attributes, header.record_count, None
+        if attributes & CONTROL:
+            return (yield from self._clean_marker(header, batch))
+        if attributes & TRANSACTIONAL and (yield from self._is_aborted(header)):
+            marks = bytearray()
+        elif header.base_offset >= self.mapped_end:
+            marks = bytearray([VALUE]) * count
+        elif header.base_offset >= self._first_dirty:
+            marks = self.keys.marks[self._next_mark : self._next_mark + count]
+            self._next_mark += count
+        else:
+            data, keys, marks = yield from self._decode(header, batch)
+            for at in range(0, len(keys), STEP_RECORDS):
+                if at:
+                    yield None
+                self.keys.drop_replaced(keys[at : at + STEP_RECORDS], marks, at)
+            if self._has_expired(header) and TOMBSTONE in marks:
+                self.purged_end = header.last_offset + 1
+                marks = marks.replace(bytes([TOMBSTONE]), bytes([DROP]))
+        kept = len(marks) - marks.count(DROP)
+        if not kept and not self._is_among_last(header):
+            return None
+        if attributes & TRANSACTIONAL:
+            self._unmarked.add(header.producer_id)
+        if not kept:
+            return emptied(header)
+        if kept == count and TOMBSTONE not in marks:
+            return batch
+        return (yield from self._rewrite(header, batch, data, marks))
+
+    def _clean_marker(self, header: BatchHeader, batch: bytes) -> Work[Buffer | None]:
+        if header.producer_id in self._unmarked:
+            self._unmarked.remove(header.producer_id)
+            return batch
+        entry = self._log.producers.state.entry(header.producer_id)
+        if entry is not None and entry.epoch == header.producer_epoch and not entry.batches:
+            return batch
+        if self._has_expired(header) or not header.record_count:
+            self.purged_end = header.last_offset + 1
+            return None
+        return (yield from self._rewrite(header, batch, None, bytearray([TOMBSTONE])))
+
+    def _has_expired(self, header: BatchHeader) -> bool:
+        return header.has_delete_horizon and header.base_timestamp <= self._passed_ms
+
+    def _is_among_last(self, header: BatchHeader) -> bool:
+        entry = self._log.producers.state.entry(header.producer_id)
+        if entry is None or entry.epoch != header.producer_epoch or not entry.batches:
+            return False
+        return header.base_offset + header.last_offset_delta >= entry.batches[0].last_offset
+
+    def _is_aborted(self, header: BatchHeader) -> Work[bool]:
+        offset = header.base_offset
+        if offset not in self._window:
+            self._window, self._aborts = range(offset, offset + _ABORTS_WINDOW), {}
+            while (aborted := self._log.producers.aborted(offset, self._window.stop)) is None:
+                yield from self._log.producers.rebuild_index()
+                yield None  # on a failed disk it does nothing, and the compaction has to end
+            for producer_id, first, marker in aborted:
+                self._aborts.setdefault(producer_id, []).append(range(first, marker))
+        return any(offset in txn for txn in self._aborts.get(header.producer_id, ()))
+
+    # records
+
+    def _decode(self, header: BatchHeader, batch: bytes) -> Work[tuple[bytes, list[bytes | None], bytearray]]:
+        """The records area, keys and marks. A malformed batch has no keys, and marks that keep it."""
+        keys: list[bytes | None] = []
+        marks, pos, left = bytearray(), 0, header.record_count
+        try:
+            data = (
+                (yield from self._inflate(header, batch))
+                if header.attributes & CODEC_MASK
+                else batch[HEADER_SIZE:]
+            )
+            while left > STEP_RECORDS:
+                pos = read_keys(data, pos, STEP_RECORDS, keys, marks)
+                left -= STEP_RECORDS
+                yield None
+            if read_keys(data, pos, left, keys, marks) == len(data):
+                return data, keys, marks
+        except (CompressionError, RecordError):
+            pass
+        return b"", [], bytearray([VALUE]) * header.record_count
+
+    def _rewrite(
+        self, header: BatchHeader, batch: bytes, data: bytes | None, marks: bytearray
+    ) -> Work[Buffer]:
+        """The batch without its dropped records, and with a delete horizon if it has a tombstone."""
+        attributes, base_ms = header.attributes, header.base_timestamp
+        if TOMBSTONE in marks:
+            if not header.has_delete_horizon:
+                attributes, base_ms = attributes | DELETE_HORIZON, self._new_horizon_ms
+            self.horizon_ms = min(self.horizon_ms, base_ms)
+        if attributes == header.attributes and DROP not in marks:
+            return batch
+        if data is None:
+            data = (yield from self._inflate(header, batch)) if header.codec else batch[HEADER_SIZE:]
+        area, pos, shift_ms = bytearray(), 0, header.base_timestamp - base_ms
+        deltas: list[int] = []
+        try:
+            for at in range(0, len(marks), STEP_RECORDS):
+                pos = copy_records(data, pos, marks[at : at + STEP_RECORDS], shift_ms, area, deltas)
+                yield None
+        except RecordError:  # a timestamp that is no number
+            return batch
+        newest_ms = max(NO_TIMESTAMP, min(header.base_timestamp + max(deltas), header.max_timestamp))
+        header = header._replace(
+            attributes=attributes,
+            base_timestamp=base_ms,
+            max_timestamp=header.max_timestamp if header.is_log_append_time else newest_ms,
+            record_count=len(deltas),
+        )
+        pieces = compressed_pieces(header.codec, area, compression_level(header.codec, self._log.config))
+        return (yield from self._run_codec(header.codec, len(area), assemble_steps(header, pieces)))
+
+    def _inflate(self, header: BatchHeader, batch: bytes) -> Work[bytes]:
+        steps = decompress_steps(header.codec, memoryview(batch)[HEADER_SIZE:], DEFAULT_DECOMPRESSION_LIMIT)
+        return self._run_codec(header.codec, len(batch), steps)
+
+    def _run_codec(self, codec: int, size: int, steps: Steps[T]) -> Work[T]:
+        """The codecs release the interpreter lock, so the event loop goes on while the worker runs one."""
+        if not codec or size * (16 if codec == GZIP else 1) <= _CODEC_BYTES_MAX:
+            return (yield from steps)
+        results: list[T] = []
+
+        def job() -> Steps[None]:
+            results.append((yield from steps))
+
+        yield from beside(self._log.home.path, job())
+        return results[0]

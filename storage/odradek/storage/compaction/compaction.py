@@ -1,0 +1,221 @@
+"""One compaction of one log, as long work: it reads the segments, and replaces them by what `batch_cleaner` keeps.
+
+A pass maps the keys of as many dirty records as its buffer holds, and then rewrites the log from its start up to them.
+Further passes follow until the plan's end is clean. Segments are replaced from the oldest on, each durably before the
+next. So a tombstone or a marker never goes before the records that it hides. Small segments are merged.
+
+The work is given up if the log is cut, moved, deleted or no longer compacted during a pause. Retention removes no files
+meanwhile. The cleaner checks the CRC and the offset of every batch, because it would hide damage under a new CRC.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Final
+
+from google_crc32c import value as crc32c
+
+from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    MAGIC,
+    OFFSET_OF_ATTRIBUTES,
+    BatchHeader,
+    parse_header,
+)
+from odradek.storage.compaction.batch_cleaner import STEP_RECORDS, BatchCleaner, Work
+from odradek.storage.compaction.plan import Plan
+from odradek.storage.compaction.segment_swap import CleanedSegment
+from odradek.storage.disk.maintenance_steps import Blocking, Chores, beside
+from odradek.storage.disk.port import DiskError, DiskFullError, File, NotCachedError, warming
+from odradek.storage.log.cleaner_checkpoint import Cleaned
+from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, CorruptSegmentError, Segment
+
+_READ_BYTES: Final = 64 * 1024
+_WARMED_BYTES: Final = 4 << 20
+_BATCH_RECORDS: Final = 8
+"""A batch costs as much as so many records."""
+_MERGED_MAX: Final = 16
+"""Segments that one swap replaces: it renames their files in one step."""
+
+
+class Compaction:
+    """Run `chores` once. `plan` was made in this step."""
+
+    def __init__(self, log: PartitionLog, plan: Plan, now_ms: int, buffer_bytes: int) -> None:
+        local = log.load()
+        assert local is not None and plan.is_due, f"{log.name}: {plan}"
+        self._log = log
+        self._local: LocalLog = local
+        self._plan = plan
+        self._buffer_bytes = buffer_bytes
+        self.now_ms = now_ms
+        """The caller keeps it up to date: delete horizons and the delay of removals count from it."""
+        self._version = local.generation, local.segments[0].base_offset
+        self._output: CleanedSegment | None = None
+        self.is_cancelled = False
+        """Set it to have the work given up at its next step."""
+        self.has_failed = False
+        self.read_bytes = 0
+        self.written_bytes = 0
+
+    def chores(self) -> Chores:
+        """Raises nothing. To close it leaves files that the next load deals with, like a crash."""
+        log, local, home = self._log, self._local, self._local.home
+        local.is_compacting = True
+        try:
+            with closing(self._passes()) as passes:
+                for chore in passes:
+                    yield chore
+                    is_cut = self._version != (local.generation, local.segments[0].base_offset)
+                    if is_cut or self.is_cancelled or not home.responds:
+                        break
+        except DiskError as error:
+            self._on_error(error)
+        finally:
+            local.is_compacting = False
+            if self._output is not None:
+                self._output.segment.unload()
+        if home.responds and log.is_loaded and log.load() is local:
+            try:
+                if self._output is not None:
+                    self._output.give_up()
+            except DiskError as error:
+                self._on_error(error)
+            home.schedule(log, 0)
+
+    def _on_error(self, error: DiskError) -> None:
+        self.has_failed = True
+        home = self._local.home
+        if isinstance(error, DiskFullError):
+            home.refusals.warn("compaction", "compaction waits until the disk has free space: %s", error)
+        else:
+            home.on_error(error)
+
+    def _passes(self) -> Chores:
+        local, end = self._local, self._plan.end_offset
+        yield None  # the log may have changed since the plan was made
+        while True:
+            segments = [segment for segment in local.segments if segment.base_offset < end]
+            first_dirty = max(local.cleaned.first_dirty, segments[0].base_offset)
+            cleaner = BatchCleaner(
+                self._log, first_dirty, self.now_ms, self._buffer_bytes, may_forget=self._plan.may_forget
+            )
+            for segment in segments:
+                if segment.next_offset > cleaner.mapped_end and not cleaner.keys.is_full:
+                    yield from self._map_keys(cleaner, segment)
+            left = deque(segment for segment in segments if segment.base_offset < cleaner.mapped_end)
+            while left:
+                yield from self._replace_some(cleaner, left)
+            yield from cleaner.keys.release()
+            if cleaner.mapped_end >= end:
+                return
+
+    def _map_keys(self, cleaner: BatchCleaner, segment: Segment) -> Chores:
+        for batches in self._read(segment):
+            if not isinstance(batches, list):
+                yield batches
+                continue
+            for header, batch in batches:
+                if header.base_offset + header.last_offset_delta >= cleaner.mapped_end:
+                    yield from cleaner.add_keys(header, batch)
+            if cleaner.keys.is_full:
+                return
+
+    def _clean(self, cleaner: BatchCleaner, segment: Segment, output: CleanedSegment) -> Chores:
+        for batches in self._read(segment):
+            if not isinstance(batches, list):
+                yield batches
+                continue
+            for header, batch in batches:
+                kept = yield from cleaner.clean(header, batch)
+                if kept is None:
+                    output.skip(header)
+                else:
+                    output.keep(kept, header if kept is batch else parse_header(kept))
+                    self.written_bytes += len(kept)
+            if output.is_due:
+                yield from output.write()
+        yield from output.write()
+
+    def _replace_some(self, cleaner: BatchCleaner, left: deque[Segment]) -> Chores:
+        """Take the first segments, and replace them by one."""
+        output = self._output = CleanedSegment(self._log, self._local, left[0].base_offset)
+        yield from output.create()
+        for _ in range(_MERGED_MAX):
+            yield from self._clean(cleaner, left.popleft(), output)
+            if not left or not self._may_merge(output.segment, left[0]):
+                break
+        old, horizon_ms = self._local.cleaned, cleaner.horizon_ms
+        first_dirty = max(old.first_dirty, min(output.end_offset, cleaner.mapped_end))
+        cleaned = Cleaned(first_dirty, min(old.horizon_ms, horizon_ms) if left else horizon_ms)
+        purge_point = None
+        if cleaner.purged_end > output.segment.base_offset:
+            purge_point = self._local.purge_point.after_purge(cleaner.purged_end, self.now_ms)
+        yield from output.swap(self.now_ms, cleaned, purge_point)
+        self._output = None
+
+    def _may_merge(self, output: Segment, segment: Segment) -> bool:
+        """A small output takes one more in any case, or the segments of a log that shrinks would never merge."""
+        config, size = self._log.config, output.size + segment.size
+        if size > config.segment_bytes and output.size > config.segment_bytes // 8:
+            return False
+        if max(size, segment.next_offset - 1 - output.base_offset) > MAX_RELATIVE_OFFSET:
+            return False
+        if not config.is_deleted or config.retention_ms < 0 or output.max_timestamp < 0:
+            return True
+        # Retention deletes whole segments, so one that always takes newer records would never be deleted.
+        period_ms = config.retention_ms // 4 + 1
+        return output.max_timestamp // period_ms >= segment.max_timestamp // period_ms
+
+    def _read(self, segment: Segment) -> Iterator[list[tuple[BatchHeader, bytes]] | Blocking | None]:
+        """Checked batches, in lists of about one step's work. Between them are chores, which the caller passes on."""
+        position, offset, size, wanted = 0, segment.base_offset, segment.size, _READ_BYTES
+        with closing(self._local.home.disk.open(segment.log_path)) as file:
+            while size - position >= HEADER_SIZE:
+                chunk = yield from self._pread(file, position, min(wanted, size - position))
+                batches, work, at, wanted = [], 0, 0, _READ_BYTES
+                while len(chunk) - at >= HEADER_SIZE:
+                    header = parse_header(chunk, at)
+                    end = at + header.batch_length + LOG_OVERHEAD
+                    if header.base_offset != offset or not at + HEADER_SIZE <= end <= size - position:
+                        raise self._damage(segment, offset)
+                    if end > len(chunk):
+                        wanted = max(wanted, end - at + HEADER_SIZE)
+                        break
+                    if header.magic != MAGIC or crc32c(chunk[at + OFFSET_OF_ATTRIBUTES : end]) != header.crc:
+                        raise self._damage(segment, offset)
+                    batches.append((header, chunk[at:end]))
+                    at, offset = end, offset + header.last_offset_delta + 1
+                    work += header.record_count + _BATCH_RECORDS
+                    if work >= STEP_RECORDS:
+                        yield batches
+                        yield None
+                        batches, work = [], 0
+                yield batches
+                position += at
+                self.read_bytes += at
+        if offset != segment.next_offset:
+            raise self._damage(segment, offset)
+
+    def _pread(self, file: File, position: int, size: int) -> Work[bytes]:
+        home = self._local.home
+        try:
+            data = file.pread_cached(position, size)
+        except NotCachedError as miss:
+            miss.length = max(size, min(_WARMED_BYTES, file.size - position))
+            yield from beside(home.path, warming(home.disk, miss))
+            data = file.pread(position, size)
+        if len(data) < size:
+            raise CorruptSegmentError(file.path, f"ends before byte {position + size}")
+        yield None
+        return data
+
+    def _damage(self, segment: Segment, offset: int) -> CorruptSegmentError:
+        error = CorruptSegmentError(segment.log_path, f"no intact batch at offset {offset}")
+        self._local.on_unreadable(offset, error)
+        return error

@@ -1,0 +1,88 @@
+"""Whether a log is due for compaction, and up to where.
+
+Only closed segments are compacted, and only those whose records are durable, committed, decided (below the last stable
+offset) and older than `min.compaction.lag.ms`. A log is due if `min.cleanable.dirty.ratio` of their bytes is dirty, if
+a dirty record is older than `max.compaction.lag.ms`, or if a delete horizon has passed.
+
+Source: KIP-58, KIP-354, KIP-534; Kafka's LogCleanerManager.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.storage.log.cleaner_checkpoint import read_cleaned
+from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.retention import NEVER
+from odradek.storage.log.upkeep import roll
+from odradek.storage.segment.segment import Segment
+
+
+class Plan(NamedTuple):
+    is_due: bool = False
+    dirty_ratio: float = 0.0
+    end_offset: int = 0
+    """Where the first segment begins that must stay as it is."""
+    may_forget: bool = False
+    """Whether tombstones and markers may go: no replica is absent that could miss them."""
+
+
+def plan_compaction(log: PartitionLog, now_ms: int, *, may_forget: bool) -> Steps[Plan]:
+    """Rolls an active segment that is older than `max.compaction.lag.ms`. Raises DiskError."""
+    local = log.load(now_ms)
+    if local is None or local.damaged_offset >= 0 or not log.config.is_compacted:
+        return Plan()
+    if _is_overdue(log, local, local.active, now_ms):
+        roll(local, log.producers, now_ms, "compaction")
+    return (yield from local.unless_changed(_plan(log, local, now_ms, may_forget), Plan()))
+
+
+def _plan(log: PartitionLog, local: LocalLog, now_ms: int, may_forget: bool) -> Steps[Plan]:
+    config, (first_dirty, horizon_ms) = log.config, local.cleaned
+    limit = min(log.offsets.last_stable, log.offsets.durable_end)
+    end = dirty_bytes = all_bytes = 0
+    is_due = may_forget and horizon_ms <= now_ms
+    for segment in local.segments.all()[:-1]:
+        if segment.next_offset > limit:
+            break
+        if segment.next_offset > first_dirty:
+            lag_ms = config.min_compaction_lag_ms
+            if lag_ms and now_ms - local.summary(segment).max_timestamp < lag_ms:
+                break
+            is_due |= not dirty_bytes and _is_overdue(log, local, segment, now_ms)
+            dirty_bytes += segment.size
+        all_bytes += segment.size
+        end = segment.next_offset
+        yield
+    if not all_bytes or end < first_dirty:
+        return Plan()
+    ratio = dirty_bytes / all_bytes
+    return Plan(
+        is_due or (dirty_bytes > 0 and ratio >= config.min_cleanable_dirty_ratio), ratio, end, may_forget
+    )
+
+
+def _is_overdue(log: PartitionLog, local: LocalLog, segment: Segment, now_ms: int) -> bool:
+    lag_ms = log.config.max_compaction_lag_ms
+    if lag_ms >= NEVER or not segment.size:
+        return False
+    local.segments.use(segment)
+    first_ms = segment.look_up_first_timestamp()
+    return now_ms - (first_ms if first_ms >= 0 else local.summary(segment).max_timestamp) >= lag_ms
+
+
+def may_be_due(log: PartitionLog, now_ms: int) -> bool:
+    """Whether a log that is not loaded has to be, by its files. Raises DiskError."""
+    disk = log.home.disk
+    if not log.config.is_compacted or not disk.exists(log.path):
+        return False
+    first_dirty, horizon_ms = read_cleaned(disk, log.path)
+    if first_dirty and log.config.is_deleted:
+        return True  # compaction has rewritten the files, so their times tell retention nothing
+    newest = max((name for name in disk.listdir(log.path) if name.endswith(".log")), default="")
+    if not newest[:-4].isdecimal():
+        return False
+    may_roll = log.config.max_compaction_lag_ms < NEVER and disk.stat(f"{log.path}/{newest}").size > 0
+    return may_roll or horizon_ms <= now_ms or int(newest[:-4]) > first_dirty

@@ -1,0 +1,157 @@
+"""The segment that compaction writes, and how it replaces the old ones. A crash leaves the old ones or the new one.
+
+    1. BASE.log.cleaned and its indexes are written and synced. A load removes such files. If tombstones or markers go,
+       the new purge point is synced too.
+    2. The empty file BASE.END.swap is made. Once it is there, a load completes the swap (`recovery`).
+    3. In one step, the files from BASE to before END go, the cleaned ones get their names, and the checkpoint follows.
+    4. The mark is removed.
+
+The directory is synced before each of these. The syncs run in the worker. A `Region` of an old segment can be read
+until its file is removed, after `file.delete.delay.ms`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from odradek.common.slices import Steps
+from odradek.proto.kafka.record_batch import BatchHeader, parse_header
+from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.maintenance_steps import Chores, beside
+from odradek.storage.disk.port import Buffer, DiskError
+from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT, Cleaned
+from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint
+from odradek.storage.log.recovery import SEGMENT_FILES, SWAP_MARK
+from odradek.storage.segment.gaps import gap_batch
+from odradek.storage.segment.segment import Segment, segment_name
+
+_CLEANED: Final = ".cleaned"
+_WRITE_BYTES: Final = 64 * 1024
+_WRITE_BATCHES: Final = 32
+_SYNC_BYTES: Final = 256 * 1024
+"""Synced at a time. The sync of a Produce may have to wait for it, and 2 MiB take as long as ten small syncs."""
+
+
+class CleanedSegment:
+    """Takes the batches of consecutive segments, each by `keep` or by `skip`. Methods raise DiskError."""
+
+    def __init__(self, log: PartitionLog, local: LocalLog, base_offset: int) -> None:
+        self._log = log
+        self._local = local
+        self._disk = local.home.disk
+        self.segment = Segment.create(self._disk, local.path, base_offset, 0)
+        self.segment.suffix = _CLEANED
+        self._batches: list[Buffer] = []
+        self._headers: list[BatchHeader] = []
+        self._gap_start = self.end_offset = base_offset
+        self._gap_epoch = -1
+        self._synced_bytes = self._unwritten_bytes = 0
+
+    def create(self) -> Chores:
+        self._local.drop_swap_mark()
+        yield from self._sync(names=True)  # an earlier mark must not come back beside an incomplete file
+        self.segment.create_files()
+
+    def keep(self, batch: Buffer, header: BatchHeader) -> None:
+        self._close_gap()
+        self._batches.append(batch)
+        self._headers.append(header)
+        self._unwritten_bytes += len(batch)
+        self._gap_start = self.end_offset = header.base_offset + header.last_offset_delta + 1
+
+    def skip(self, header: BatchHeader) -> None:
+        if header.partition_leader_epoch != self._gap_epoch:
+            self._close_gap()
+            self._gap_epoch = header.partition_leader_epoch
+        self.end_offset = header.base_offset + header.last_offset_delta + 1
+
+    def _close_gap(self) -> None:
+        if self._gap_start < self.end_offset:
+            batch = gap_batch(self._gap_start, self.end_offset, self._gap_epoch)
+            self._batches.append(batch)
+            self._headers.append(parse_header(batch))
+            self._gap_start = self.end_offset
+
+    @property
+    def is_due(self) -> bool:
+        return self._unwritten_bytes >= _WRITE_BYTES or len(self._batches) >= _WRITE_BATCHES
+
+    def write(self) -> Chores:
+        """Write what was kept so far."""
+        segment = self.segment
+        if self._batches:
+            segment.append_all(b"".join(self._batches), self._headers, self._log.config.index_interval_bytes)
+            self._batches, self._headers, self._unwritten_bytes = [], [], 0
+            yield None
+        if segment.size - self._synced_bytes >= _SYNC_BYTES:
+            self._synced_bytes = segment.size
+            segment.write_indexes()
+            yield from self._sync(segment.log_path)
+
+    def swap(self, now_ms: int, cleaned: Cleaned, purge_point: PurgePoint | None) -> Chores:
+        """Take the place of the old segments. The log has that checkpoint then, and that purge point if it is new."""
+        local, segment = self._local, self.segment
+        self._close_gap()
+        yield from self.write()
+        segment.finish_indexes()
+        segment.write_indexes()
+        segment.unload()
+        paths = [segment.log_path, *segment.index_paths]
+        if purge_point:
+            local.write_purge_point(purge_point)
+            paths.append(f"{local.path}/{PURGE_POINT}")
+        yield from self._sync(*paths, names=True)
+        local.swap_mark = f"{segment.path}.{self.end_offset}{SWAP_MARK}"
+        self._disk.open(local.swap_mark, create=True).close()
+        yield from self._sync(names=True)
+        try:
+            self._replace_files(now_ms + self._log.config.file_delete_delay_ms)
+        except DiskError as error:
+            local.home.fail(error)  # only a load can complete it
+            raise
+        local.cleaned, local.purge_point = cleaned, purge_point or local.purge_point
+        # Without the checkpoint, a load would take the removed transaction indexes for lost.
+        local.write_file(CLEANER_CHECKPOINT, cleaned.encode(), durable=False)
+        yield from self._sync(f"{local.path}/{CLEANER_CHECKPOINT}", names=True)
+        self._disk.remove(local.swap_mark)
+        local.swap_mark = None
+
+    def _replace_files(self, remove_ms: int) -> None:
+        local, disk, new = self._local, self._disk, self.segment
+        local.swaps += 1
+        for old in local.segments.replace(new):
+            path, old.suffix = old.log_path, f".{local.swaps}.deleted"
+            disk.rename(path, old.log_path)
+            local.home.remove_later(remove_ms, old.log_path)
+            for suffix in SEGMENT_FILES[1:]:
+                disk.remove(f"{old.path}{suffix}")
+        # A replay from one of these would miss the markers that are gone.
+        for offset in self._log.producers.on_removed(new.base_offset, new.next_offset):
+            disk.remove(f"{local.path}/{segment_name(offset)}.snapshot")
+        for path in (new.log_path, *new.index_paths):
+            disk.rename(path, path.removesuffix(_CLEANED))
+        new.suffix = ""
+
+    def give_up(self) -> None:
+        """Leave the segments as they are, old or new."""
+        segment, local = self.segment, self._local
+        local.drop_swap_mark()
+        if segment.suffix:
+            segment.unload()
+            for path in segment.index_paths:
+                self._disk.remove(path)
+            if self._disk.exists(segment.log_path):
+                self._disk.rename(segment.log_path, f"{segment.log_path}.deleted")
+                local.home.remove_later(0, f"{segment.log_path}.deleted")
+
+    def _sync(self, *paths: str, names: bool = False) -> Chores:
+        def syncing() -> Steps[None]:
+            for path in paths:
+                NameSync(self._disk, path).sync()
+                yield
+            if names:
+                NameSync(self._disk, self._local.path, is_directory=True).sync()
+
+        return beside(self._local.home.path, syncing())

@@ -1,0 +1,319 @@
+"""Group commit: one sync makes the appends of many requests durable, in partition logs and in Raft's files.
+
+Each log directory has a flusher, and so have Raft's write-ahead log and its snapshots.
+
+The event loop submits (log, end offset, generation, what to sync). The flusher takes everything that was submitted
+since its last round, syncs each file once, and reports the durable end offset of every log in one callback.
+
+* An offset is durable when everything that was submitted for the log before it is synced. So a new segment, a new
+  file name or a checkpoint is submitted before the offset that needs it.
+* A log that is truncated begins a new generation, and ignores reports of older ones.
+* A failed sync is never retried: its round is not reported, `on_failure` is called once, and later submissions are
+  dropped.
+
+`log.PartitionLog` decides when it submits, and its `flush_listener` which requests are answered.
+
+Measured on ext4 (virtio disk, 2 cores), ms from first to last sync of a round of dirty files of 4 KiB each:
+
+    dirty files   1 thread   2      4      8      16
+    1             0.18
+    4             0.76       0.54   0.39
+    16            2.9        1.9    1.2    0.95   0.81
+    100           17.3       12.2   7.6    5.1    3.9
+
+because the journal commits of parallel syncs are shared. So a round of `PARALLEL_FROM` files or more is split over up
+to `MAX_SYNC_THREADS` threads, which start with the first such round. Submitting costs the event loop 0.2 us.
+"""
+
+from __future__ import annotations
+
+import operator
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from queue import SimpleQueue
+from time import perf_counter_ns
+from typing import Final, Protocol
+
+from odradek.common.durations import SUM, Durations, new_durations
+from odradek.storage.disk.port import Disk, DiskError, MissingFileError, Syncable, error_of_sync
+from odradek.storage.disk.worker import Post
+
+PARALLEL_FROM: Final = 3
+MAX_SYNC_THREADS: Final = 8
+
+OnFailure = Callable[[DiskError], None]
+
+
+class FlushedLog(Protocol):
+    """What is submitted: a partition log, or anything else that waits for its bytes."""
+
+    def on_flushed(self, end_offset: int, generation: int) -> None:
+        """Everything submitted up to `end_offset` is durable. On the loop thread."""
+
+
+class Flusher(ABC):
+    """Makes appends durable in their order. Subclasses differ in who waits for the disk."""
+
+    def __init__(self, name: str, on_failure: OnFailure) -> None:
+        self._name = name
+        self._on_failure = on_failure
+        self.failed = False
+        """A sync has failed; nothing is synced any more."""
+        self.is_syncing = False
+        """A round is under way."""
+        self.rounds = 0
+        self.synced_targets = 0
+        """Files and directories synced since the start."""
+        self.durations: Durations = new_durations()
+        """How long the rounds took from their first sync to the last."""
+        self._ended_syncs = 0
+
+    @property
+    def progress(self) -> int:
+        """Changes whenever a sync ends, also inside a long round."""
+        return self.synced_targets + self._ended_syncs
+
+    @abstractmethod
+    def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
+        """Sync `target` soon, then report `end_offset` to `log`. Called on the loop thread."""
+
+    def sync_then(self, target: Syncable, done: Callable[[], None]) -> None:
+        """`submit`, for a caller without offsets. Every `done` is called, in the order of these calls."""
+        self.submit(_Callback(done), 0, 0, target)
+
+    @abstractmethod
+    def close(self) -> None:
+        """Sync what was submitted, report it, and stop. From the loop thread."""
+
+    def _count(self, ended: Round, elapsed_ns: int) -> None:
+        self.rounds += 1
+        self.synced_targets += len(ended.targets)
+        self.durations[elapsed_ns.bit_length()] += 1
+        self.durations[SUM] += elapsed_ns
+
+
+class FlusherFactory(Protocol):
+    """The port for group commit. `ThreadFlusher` and `SteppedFlusher` are such factories."""
+
+    def __call__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = False) -> Flusher:
+        """A flusher that `is_isolated` shares no thread with another one, not even in the kernel, and reports only
+        through `post`."""
+
+
+class _Callback:
+    __slots__ = ("_done",)
+
+    def __init__(self, done: Callable[[], None]) -> None:
+        self._done = done
+
+    def on_flushed(self, end_offset: int, generation: int) -> None:
+        self._done()
+
+
+class NameSync:
+    """Syncable of a directory's names or of a file that is not open.
+
+    One that is gone needs no sync, unless it `must_exist`.
+    """
+
+    __slots__ = ("_disk", "_is_directory", "_must_exist", "path")
+
+    def __init__(
+        self, disk: Disk, path: str, *, is_directory: bool = False, must_exist: bool = False
+    ) -> None:
+        self._disk = disk
+        self._is_directory = is_directory
+        self._must_exist = must_exist
+        self.path = path
+
+    # Equal by path, so that a round in which many logs are made syncs their common directory once.
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, NameSync) and other.path == self.path
+
+    def __hash__(self) -> int:
+        return hash(self.path)
+
+    def sync(self) -> None:
+        """See `Syncable.sync`."""
+        try:
+            if self._is_directory:
+                self._disk.sync_dir(self.path)
+            else:
+                self._disk.sync_file(self.path)
+        except MissingFileError:
+            if self._must_exist:
+                raise
+
+
+_Entry = tuple[FlushedLog, int, int, Syncable]
+
+
+class Round:
+    """Everything that one round makes durable."""
+
+    __slots__ = ("logs", "targets")
+
+    def __init__(self) -> None:
+        self.targets: dict[Syncable, None] = {}
+        self.logs: dict[FlushedLog, tuple[int, int]] = {}
+
+    def add(self, entry: _Entry) -> None:
+        log, end_offset, generation, target = entry
+        self.targets[target] = None
+        self.logs[log] = (end_offset, generation)
+
+    def report(self) -> None:
+        """On the loop thread: one wake-up for the whole round.
+
+        A log whose listener raises does not keep the others waiting; the first such exception is raised in the end.
+        """
+        failure: Exception | None = None
+        for log, (end_offset, generation) in self.logs.items():
+            try:
+                log.on_flushed(end_offset, generation)
+            except Exception as error:
+                failure = failure or error
+        if failure is not None:
+            raise failure
+
+
+def sync_each(targets: Iterable[Syncable]) -> None:
+    for target in targets:
+        target.sync()
+
+
+class ThreadFlusher(Flusher):
+    """One thread, and more only for the syncs of a large round."""
+
+    def __init__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = True) -> None:
+        super().__init__(name, on_failure)
+        self._queue: SimpleQueue[_Entry | None] = SimpleQueue()
+        self._put = self._queue.put
+        self._post = post
+        self._pool: ThreadPoolExecutor | None = None
+        self._thread: threading.Thread | None = None
+        self._closed = False
+
+    def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
+        """See `Flusher.submit`."""
+        self._put((log, end_offset, generation, target))
+        if self._thread is None:
+            self._start()
+
+    def _start(self) -> None:
+        assert not self._closed, f"flusher of {self._name} is used after close"
+        thread = threading.Thread(target=self._run, name=f"flush {self._name}", daemon=True)
+        thread.start()  # where the system refuses one, the next submission tries again
+        self._thread = thread
+
+    def close(self) -> None:
+        """See `Flusher.close`. Waits for the thread."""
+        self._closed = True
+        if self._thread is not None:
+            self._put(None)
+            self._thread.join()
+        if self._pool is not None:
+            self._pool.shutdown()
+
+    def _run(self) -> None:
+        queue = self._queue
+        stopping = False
+        while not stopping:
+            round_ = Round()
+            entry = queue.get()
+            while True:
+                if entry is None:
+                    stopping = True
+                else:
+                    round_.add(entry)
+                if not queue.qsize():  # only this thread takes out
+                    break
+                entry = queue.get()
+            if self.failed or not round_.targets:
+                continue
+            started_ns = perf_counter_ns()
+            self.is_syncing = True
+            try:
+                self._sync(list(round_.targets))
+            except Exception as error:
+                self.failed = True
+                self._post(partial(self._on_failure, error_of_sync(self._name, error)))
+            else:
+                self._count(round_, perf_counter_ns() - started_ns)
+                self._post(round_.report)
+            finally:
+                self.is_syncing = False
+
+    def _sync(self, targets: list[Syncable]) -> None:
+        count = len(targets)
+        if count < PARALLEL_FROM:
+            sync_each(targets)
+            return
+        if self._pool is None:
+            self._pool = ThreadPoolExecutor(MAX_SYNC_THREADS, thread_name_prefix=f"sync {self._name}")
+        parts = min(MAX_SYNC_THREADS, count - 1)
+        failures: list[DiskError] = []
+
+        def sync_some(some: list[Syncable]) -> None:
+            try:
+                for target in some:
+                    target.sync()
+                    self._ended_syncs += 1
+            except DiskError as error:
+                failures.append(error)
+
+        try:
+            running = [self._pool.submit(sync_some, targets[part::parts]) for part in range(1, parts)]
+        except RuntimeError:  # the system refuses a thread
+            self._pool.shutdown(cancel_futures=True)
+            self._pool = None
+            sync_some(targets)
+        else:
+            sync_some(targets[0::parts])
+            for part in running:  # all of them end before the next round begins
+                part.result()
+        if failures:
+            raise failures[0]
+
+
+class SteppedFlusher(Flusher):
+    """For a disk in memory, without a thread: a round happens when `post` runs it, or at a call of `step`."""
+
+    def __init__(
+        self, name: str, post: Post | None, on_failure: OnFailure, *, is_isolated: bool = True
+    ) -> None:
+        super().__init__(name, on_failure)
+        self._post = post
+        self._round = Round()
+
+    def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
+        """See `Flusher.submit`."""
+        is_first = not self._round.targets
+        self._round.add((log, end_offset, generation, target))
+        if is_first and self._post is not None:
+            self._post(self.step)
+
+    def step(self) -> None:
+        """One round: sync and report what was submitted so far."""
+        self._sync(operator.call)
+
+    def close(self) -> None:
+        """See `Flusher.close`."""
+        self._sync(self._post or operator.call)
+
+    def _sync(self, deliver: Post) -> None:
+        round_, self._round = self._round, Round()
+        if self.failed or not round_.targets:
+            return
+        try:
+            sync_each(round_.targets)
+        except DiskError as error:
+            self.failed = True
+            deliver(partial(self._on_failure, error))
+            return
+        self._count(round_, 0)
+        deliver(round_.report)

@@ -1,0 +1,41 @@
+"""Maintenance as long work: steps on the event loop (`slices`), and between them calls that wait for the disk.
+
+An fsync takes as long as a journal commit, and to unlink a full segment takes hundreds of milliseconds. So a node runs
+such a call in the directory's worker, and resumes the work afterwards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from dataclasses import dataclass
+
+from odradek.common.slices import Steps, finish
+
+
+@dataclass(slots=True)
+class Blocking:
+    """A job for a `Worker`. The code that runs it stores what it raised in `error`."""
+
+    directory: str
+    job: Steps[None]
+    error: Exception | None = None
+
+
+Chores = Generator[Blocking | None, None, None]
+
+
+def beside(directory: str, job: Steps[None]) -> Chores:
+    """Pause until `job` has run in the worker of the log directory. Raises what it raised."""
+    blocking = Blocking(directory, job)
+    yield blocking
+    if blocking.error is not None:
+        raise blocking.error
+
+
+def do_now(chores: Chores) -> None:
+    """Do everything in this thread, without a pause."""
+    for blocking in filter(None, chores):
+        try:
+            finish(blocking.job)
+        except Exception as error:
+            blocking.error = error

@@ -1,0 +1,94 @@
+"""Whether a log directory takes writes now: not while its disk is full, nor while a sync hangs.
+
+Decides when that begins and ends, so that another replica can lead meanwhile. The directory stays in use: what can be
+written is written, and a partition without another replica goes on as soon as there is room. Does not decide that a
+directory failed (`log_dir`), which lasts until the process ends.
+
+A disk is full from the first write that finds no room until a part of it is free and a file can be written: so one that
+is full again after every small gain stays full. A disk hangs when no sync has ended for SYNC_MS_MAX, or when
+one step of the directory's worker, such as a cold read, takes as long. Nothing here costs anything per write, and there
+is no timer: the caller asks at every heartbeat.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from odradek.storage.disk.flusher import Flusher
+from odradek.storage.disk.port import Disk, DiskError, replace_file
+
+ROOM_PART: Final = 20
+ROOM_BYTES_MAX: Final = 10 << 30
+"""A disk has room while a twentieth of it is free, or this much of a large one."""
+TRIAL_BYTES: Final = 1 << 20
+"""Of a file that is written to see whether there is room: volumes run out of inodes and quotas as well."""
+SYNC_MS_MAX: Final = 5_000
+COUNTED_MS_MAX: Final = 1_000
+"""Of the time between two questions: a process that was stopped meanwhile has not heard yet that a sync has ended."""
+TRIAL_FILE: Final = ".odradek-room"
+
+logger = logging.getLogger(__name__)
+
+
+class Writability:
+    """Of the log directory at `path`. Times are monotonic ms."""
+
+    def __init__(self, disk: Disk, path: str) -> None:
+        self._disk = disk
+        self._path = path
+        self._is_full = False
+        self._synced = -1
+        self._waited_ms = 0
+        """How long a sync is under way while `Flusher.progress` stays at `_synced`."""
+        self._step: object = None
+        self._step_ms = 0
+        self._asked_ms = 0
+        self._told: str | None = None
+
+    @property
+    def hangs(self) -> bool:
+        """Whether a sync or a step was under way for too long when that was asked last."""
+        return max(self._waited_ms, self._step_ms) >= SYNC_MS_MAX
+
+    def on_refused(self) -> bool:
+        """A write found no room. True when that is news."""
+        is_news = not self._is_full and self._shortage() is not None
+        self._is_full = self._is_full or is_news
+        return is_news
+
+    def obstacle(self, flusher: Flusher, now_ms: int, step: object = None) -> str | None:
+        """Why the directory takes no writes; None if it does. `step` is `Worker.step`."""
+        found = self._hanging(flusher, now_ms, step)
+        if found is None and self._is_full:
+            found = self._shortage()
+            self._is_full = found is not None
+        if found != self._told:
+            if found is None:
+                logger.warning("log directory %s takes writes again", self._path)
+            elif self._told is None:
+                logger.warning("log directory %s takes no writes: %s", self._path, found)
+            self._told = found
+        return found
+
+    def _hanging(self, flusher: Flusher, now_ms: int, step: object) -> str | None:
+        passed_ms = min(now_ms - self._asked_ms, COUNTED_MS_MAX)
+        is_same_sync = flusher.is_syncing and flusher.progress == self._synced
+        self._waited_ms = self._waited_ms + passed_ms if is_same_sync else 0
+        self._step_ms = self._step_ms + passed_ms if step is not None and step is self._step else 0
+        self._synced, self._step, self._asked_ms = flusher.progress, step, now_ms
+        return "its disk hangs" if self.hangs else None
+
+    def _shortage(self) -> str | None:
+        """Why there is no room; None if there is."""
+        trial = f"{self._path}/{TRIAL_FILE}"
+        try:
+            total, free = self._disk.space(self._path)
+            wanted = min(total // ROOM_PART, ROOM_BYTES_MAX)
+            if free < wanted:
+                return f"its disk has {free >> 20} MiB left, and is full until {wanted >> 20} MiB are free"
+            replace_file(self._disk, trial, bytes(TRIAL_BYTES), sync=False)
+            self._disk.remove(trial)
+        except DiskError as error:
+            return error.reason
+        return None

@@ -1,0 +1,57 @@
+"""The logs of bulk writes, which enter group commit a few at a time.
+
+One request can write to 50,000 logs. In one round their syncs would take many seconds, and every other write would wait
+for them. Bulk writes take turns, so one to 100 logs does not wait for one to 50,000.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import TYPE_CHECKING, Final
+
+from odradek.storage.disk.flusher import Flusher
+from odradek.storage.disk.port import Syncable
+
+if TYPE_CHECKING:
+    from odradek.storage.log.local_log import LocalLog
+
+
+SYNCS_PER_ROUND: Final = 48
+_LOGS_PER_ROUND: Final = 1024
+"""Including those that were submitted in the meantime."""
+
+
+class Backlog:
+    def __init__(self, flusher: Flusher, directory: Syncable) -> None:
+        self._flusher = flusher
+        self._directory = directory
+        self._waiting: dict[Hashable, OrderedDict[LocalLog, None]] = {}
+        self._is_syncing = False
+
+    def add(self, bulk: Hashable, local: LocalLog) -> None:
+        """Submit the log later. `bulk` identifies the request or fetcher that wrote to it."""
+        self._waiting.setdefault(bulk, OrderedDict())[local] = None
+        if not self._is_syncing:
+            self._submit_some()
+
+    def clear(self) -> None:
+        """Submit nothing more: the directory has failed, or its logs are about to be closed."""
+        self._waiting.clear()
+
+    def _submit_some(self) -> None:
+        syncs, last = 0, self._directory
+        for _ in range(_LOGS_PER_ROUND):
+            if not self._waiting or syncs >= SYNCS_PER_ROUND:
+                break
+            bulk = next(iter(self._waiting))
+            logs = self._waiting.pop(bulk)
+            local = logs.popitem(last=False)[0]
+            if logs:
+                self._waiting[bulk] = logs
+            if count := local.unsubmitted_syncs:
+                local.submit()
+                syncs, last = syncs + count, local.active.file or last
+        self._is_syncing = bool(syncs or self._waiting)
+        if self._is_syncing:
+            self._flusher.sync_then(last, self._submit_some)

@@ -1,0 +1,136 @@
+"""Small text files beside the logs, as Kafka writes them: their names and formats.
+
+Decides: the format of offset checkpoints (one offset per partition) and of `partition.metadata`; the leader
+epoch checkpoint is `leader_epoch_cache`'s. All of them are replaced whole and atomically. A damaged one
+reads as None: each can be rebuilt from the logs, or be done without.
+
+    offset checkpoints         partition.metadata
+    0                          version: 0
+    2                          topic_id: 8E0gGX5jTDu6kfAjRLjBdQ
+    topic-a 0 1234
+    topic-b 7 88
+
+Source: Kafka's CheckpointFile, OffsetCheckpointFile, PartitionMetadataFile.
+"""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import re
+from collections.abc import Iterator, Mapping, MutableMapping
+from typing import Final
+
+from odradek.common.slices import Steps
+from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.maintenance_steps import Chores, beside, do_now
+from odradek.storage.disk.port import Disk, MissingFileError, write_file
+
+RECOVERY_POINTS: Final = "recovery-point-offset-checkpoint"
+LOG_START_OFFSETS: Final = "log-start-offset-checkpoint"
+HIGH_WATERMARKS: Final = "replication-offset-checkpoint"
+LEADER_EPOCHS: Final = "leader-epoch-checkpoint"
+PARTITION_METADATA: Final = "partition.metadata"
+CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
+_VERSION: Final = "0"
+_NUMBER: Final = re.compile(r"-?[0-9]{1,19}")
+
+
+def _lines(data: bytes) -> dict[str, str] | None:
+    """The lines of an offset checkpoint by partition name, None if it is damaged.
+
+    It has no loop in Python, because a start reads up to three lines for each partition.
+    """
+    words = data.decode("utf-8", "replace").split()
+    topics, partitions, offsets = words[2::3], words[3::3], words[4::3]
+    if words[:2] != [_VERSION, str(len(topics))] or len(offsets) != len(topics):
+        return None
+    if not all(map(_NUMBER.fullmatch, {*partitions, *offsets})):
+        return None
+    return dict(zip(map("-".join, zip(topics, partitions)), map(" ".join, zip(topics, partitions, offsets))))
+
+
+def encode_partition_metadata(topic_id: bytes) -> bytes:
+    """File content for the 16 bytes of a topic id."""
+    text = base64.urlsafe_b64encode(topic_id).decode().rstrip("=")
+    return f"version: 0\ntopic_id: {text}\n".encode()
+
+
+def decode_partition_metadata(data: bytes) -> bytes | None:
+    """The topic id, or None if the file is damaged."""
+    fields: dict[str, str] = {}
+    for line in data.decode("utf-8", "replace").splitlines():
+        name, _, value = line.partition(":")
+        fields[name.strip()] = value.strip()
+    try:
+        topic_id = base64.urlsafe_b64decode(fields.get("topic_id", "") + "==")
+    except (binascii.Error, ValueError):
+        return None
+    return topic_id if len(topic_id) == 16 and fields.get("version") == "0" else None
+
+
+def read_offsets(disk: Disk, path: str) -> Mapping[str, int] | None:
+    """Offsets of a checkpoint file; None if it is missing or damaged. Raises DiskError."""
+    directory, _, name = path.rpartition("/")
+    file = OffsetFile(disk, directory, name)
+    return file if file.read() else None
+
+
+class OffsetFile(MutableMapping[str, int]):
+    """An offset checkpoint of a log directory, by partition name (`topic-3`).
+
+    It keeps each entry as its line, because 50,000 lines take 30 ms to format and 1 ms to join.
+    """
+
+    def __init__(self, disk: Disk, directory: str, name: str) -> None:
+        self._disk = disk
+        self._directory = directory
+        self._path = f"{directory}/{name}"
+        self._lines: dict[str, str] = {}
+        self._writes = 0
+
+    def __getitem__(self, name: str) -> int:
+        return int(self._lines[name].rpartition(" ")[2])
+
+    def __setitem__(self, name: str, offset: int) -> None:
+        topic, _, partition = name.rpartition("-")
+        self._lines[name] = f"{topic} {partition} {offset}"
+
+    def __delitem__(self, name: str) -> None:
+        del self._lines[name]
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._lines
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._lines)
+
+    def __len__(self) -> int:
+        return len(self._lines)
+
+    def read(self) -> bool:
+        """False if the file is missing or damaged. Raises DiskError."""
+        try:
+            lines = _lines(self._disk.read(self._path))
+        except MissingFileError:
+            return False
+        self._lines = lines or {}
+        return lines is not None
+
+    def write(self) -> Chores:
+        """Replace the file, durably. Only `do_now` may run another write meanwhile. Raises DiskError."""
+        disk, temporary = self._disk, f"{self._path}.tmp"
+        self._writes = number = self._writes + 1
+        text = "\n".join([_VERSION, str(len(self)), *self._lines.values(), ""])
+        write_file(disk, temporary, text.encode())
+        yield from beside(self._directory, _syncing(NameSync(disk, temporary)))
+        if number != self._writes:  # the other write has taken the temporary file, and may have failed
+            do_now(self.write())
+            return
+        disk.rename(temporary, self._path)
+        yield from beside(self._directory, _syncing(NameSync(disk, self._directory, is_directory=True)))
+
+
+def _syncing(target: NameSync) -> Steps[None]:
+    target.sync()
+    yield from ()

@@ -1,0 +1,50 @@
+"""How far a log is compacted: the file `cleaner-checkpoint` in its directory.
+
+It has one line: the first dirty offset, the earliest delete horizon below it, and the CRC-32C of both. An old, damaged
+or missing file only means that more is compacted again.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import google_crc32c
+
+from odradek.storage.disk.port import Disk, MissingFileError
+from odradek.storage.log.retention import NEVER
+
+CLEANER_CHECKPOINT: Final = "cleaner-checkpoint"
+
+
+class Cleaned(NamedTuple):
+    first_dirty: int = 0
+    """Below it, a key has one record at most. Segments that begin below it have no aborted records."""
+    horizon_ms: int = NEVER
+    """When the next tombstone or marker may go."""
+
+    def encode(self) -> bytes:
+        fields = b"%d %d" % self
+        return b"%b %d\n" % (fields, google_crc32c.value(fields))
+
+
+NOTHING_CLEANED: Final = Cleaned()
+
+
+def read_cleaned(disk: Disk, directory: str) -> Cleaned:
+    """Raises DiskError."""
+    try:
+        data = disk.read(f"{directory}/{CLEANER_CHECKPOINT}")
+        first_dirty, horizon_ms, _ = map(int, data.split())
+    except (MissingFileError, ValueError):
+        return NOTHING_CLEANED
+    cleaned = Cleaned(first_dirty, horizon_ms)
+    return cleaned if cleaned.encode() == data else NOTHING_CLEANED
+
+
+def after_cut(disk: Disk, directory: str, cleaned: Cleaned, active_base: int) -> Cleaned:
+    """A log that was cut inside its compacted part is dirty again, before anything is appended. Raises DiskError."""
+    if cleaned.first_dirty <= active_base:
+        return cleaned
+    disk.remove(f"{directory}/{CLEANER_CHECKPOINT}")
+    disk.sync_dir(directory)
+    return NOTHING_CLEANED

@@ -1,0 +1,212 @@
+"""What happens to a partition log that lost a part: the rules, and how a loss is noticed.
+
+A power cut takes what was not synced. That is no damage: the log ends where it begins (`recovery`). Whatever else is
+missing or not whole was acknowledged once. The log keeps everything that is left, and tells where the first loss begins
+(`PartitionLog.damaged_offset`):
+
+    lost                                noticed                                     the log
+    the first files                     the log start offset on disk is lower       starts where it did
+    a file in the middle                other files with its offset are there       goes on behind the gap
+    the last file, the end of it        the recovery point is higher                goes on at the recovery point
+    the directory                       the checkpoints name the log                is empty
+    bytes below the recovery point      batches are checked after a crash,          keeps them
+                                        the youngest 64 MiB of a directory
+    other bytes, a whole segment        a read finds no batch, or batches that do   keeps the rest
+                                        not follow each other (`batch_order`);
+                                        a follower does not take what it was sent
+    indexes, epochs, snapshots, ids     missing, or not what the batches say        makes them anew
+
+A read of what is missing gives CORRUPT_MESSAGE. No start reads more for this than it would otherwise.
+
+Not noticed: the loss of an end that was written after the last recovery point, which is written once a minute.
+Nor a batch at the border of two leader epochs that has got the other one, until a follower's fetch ends with it or the
+start after a crash compares it with the epoch file, which a power cut may take.
+
+The replica decides what comes of the damage (`odradek.node.partition.damaged`): it has the log cut at the first loss
+(`PartitionLog.mend`) once another replica has the records, and it fetches them again.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Iterator, Sequence
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+import google_crc32c
+
+from odradek.common.slices import Steps
+from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
+    LOG_OVERHEAD,
+    MAGIC,
+    OFFSET_OF_ATTRIBUTES,
+    BatchHeader,
+    compute_crc,
+    parse_header,
+)
+from odradek.storage.segment.batch_places import PLACE_SIZE, WALK_BYTES, measure, scan_bytes
+from odradek.storage.segment.segment import Segment
+
+if TYPE_CHECKING:
+    from odradek.storage.log.log_dir import LogDir
+
+log = logging.getLogger(__name__)
+
+_SCAN_BYTES: Final = 1 << 20
+_MIN_BATCH_LENGTH: Final = HEADER_SIZE - LOG_OVERHEAD
+EXAMINED_BATCHES_MAX: Final = 128
+EXAMINED_BYTES_MAX: Final = 256 * 1024
+"""A follower appends no more at a time, so what it refuses lies within these limits."""
+
+
+def find_gaps(segments: Sequence[Segment], strays: Collection[int]) -> Steps[list[int]]:
+    """Where a data file is missing between two others. `strays`: offsets that other files are named by. DiskError."""
+    gaps = []
+    for before, after in pairwise(segments):
+        if any(before.base_offset < stray < after.base_offset for stray in strays):
+            end = yield from end_of_whole_batches(
+                before, 0 if before.size <= _SCAN_BYTES else _last_entry(before)
+            )
+            if end in strays:
+                log.error("%s: the file that begins at offset %d is missing", before.log_path, end)
+                gaps.append(end)
+            before.unload()
+        yield
+    return gaps
+
+
+def _last_entry(segment: Segment) -> int:
+    segment.load()
+    entry = segment.offsets.last_entry
+    return 0 if entry is None else entry[1]
+
+
+def find_rot(home: LogDir, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
+    """The base offset of the first batch before the recovery point that is not whole, among the youngest bytes.
+
+    -1 for none. Raises DiskError.
+    """
+    found = -1
+    for segment in reversed(segments):
+        if segment.base_offset >= recovery_point:
+            continue
+        if home.unchecked_bytes <= 0:
+            break
+        is_active = segment is segments[-1]
+        limit = recovery_point if is_active else min(recovery_point, segment.next_offset)
+        position = max(0, segment.open().size - home.unchecked_bytes)
+        if position:
+            segment.load()
+            position = segment.offsets.position_before(position)
+        home.unchecked_bytes -= segment.size - position
+        end = yield from end_of_whole_batches(segment, position)
+        # Where the index itself is wrong, no batch begins at that position, and nothing can be said.
+        if end < limit and (end > segment.base_offset or not position):
+            found = end
+        if not is_active:
+            segment.unload()
+    if found >= 0:
+        log.error("%s: synced records at offset %d are damaged", segments[0].path.rpartition("/")[0], found)
+    return found
+
+
+def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]], int]:
+    """Check some batches in full, from the one that holds `offset` on. Raises DiskError.
+
+    Returns position and header of those before the first damage, and the offset where that begins, or -1.
+    """
+    if offset < segment.base_offset:  # the files before the first are lost
+        return [], offset
+    # From an entry earlier, because a wrong leader epoch shows only between two others.
+    entry = segment.offsets.lookup(offset)
+    position = segment.offsets.position_before(entry - 1)
+    if not _is_indexed(segment, position):
+        position = entry
+    if not _is_indexed(segment, position):
+        segment.rebuild()
+        position = segment.offsets.lookup(offset)
+    end = measure(segment.open().pread(position, PLACE_SIZE))[0] if position else segment.base_offset
+    intact: list[tuple[int, BatchHeader]] = []
+    epochs: list[int] = []
+    last = end
+    for at, header in filter(None, scan_checked(segment, position)):
+        if header.base_offset != end:
+            break
+        epochs.append(header.partition_leader_epoch)
+        # Epochs that fall and stay low are no damage: a cluster that lost metadata may have counted anew.
+        if len(epochs) > 2 and epochs[-3] <= epochs[-1] and not epochs[-3] <= epochs[-2] <= epochs[-1]:
+            return intact[:-1], last
+        if len(intact) > 1 and (
+            len(intact) > EXAMINED_BATCHES_MAX or intact[-1][0] - intact[0][0] >= EXAMINED_BYTES_MAX
+        ):
+            return intact[:-1], -1
+        last, end = end, header.last_offset + 1
+        if offset < end:
+            intact.append((at, header))
+    return intact, end if end < segment.next_offset else -1
+
+
+def _is_indexed(segment: Segment, position: int) -> bool:
+    """Whether the batch at the position of an index entry is the one that the entry names."""
+    data = segment.open().pread(position, PLACE_SIZE)
+    return not position or (len(data) == PLACE_SIZE and segment.offsets.has_entry(measure(data)[1], position))
+
+
+def end_of_whole_batches(segment: Segment, position: int) -> Steps[int]:
+    """The offset after the last batch from the position on that is whole and intact.
+
+    The checksum does not cover a batch's offset, but each begins where the one before ends, as in `_scan`.
+    """
+    end = segment.base_offset
+    for found in scan_checked(segment, position):
+        yield
+        if found is None:
+            continue
+        at, header = found
+        if header.base_offset != end and (at != position or not position):
+            break
+        end = header.last_offset + 1
+    return end
+
+
+def scan_checked(
+    segment: Segment, position: int, synced_offset: int = 0
+) -> Iterator[tuple[int, BatchHeader] | None]:
+    """Position and header of each batch from `position` on, up to the first that is not whole and intact.
+
+    Below `synced_offset` the checksum does not end it: what was synced is rot, not a torn tail, if it is wrong now.
+    None ends a step inside a large batch.
+    """
+    segment.open()  # again for each read, because readers of other segments may close it during a pause
+    size, wanted = segment.size, WALK_BYTES
+    while size - position >= HEADER_SIZE:
+        chunk = segment.open().pread(position, min(wanted, size - position))
+        at = 0
+        while len(chunk) - at >= HEADER_SIZE:
+            header = parse_header(chunk, at)
+            if (
+                not _MIN_BATCH_LENGTH <= header.batch_length <= size - position - at - LOG_OVERHEAD
+                or header.magic != MAGIC
+                or header.last_offset_delta < 0
+            ):
+                return
+            if header.size > len(chunk) - at:
+                break
+            if header.last_offset >= synced_offset and compute_crc(chunk, at, header.size) != header.crc:
+                return
+            yield position + at, header
+            at += header.size
+        if not at:  # a batch larger than a chunk
+            header = parse_header(chunk)
+            if header.last_offset >= synced_offset:
+                crc, end = 0, position + header.size
+                for piece_at in range(position + OFFSET_OF_ATTRIBUTES, end, _SCAN_BYTES):
+                    piece = segment.open().pread(piece_at, min(_SCAN_BYTES, end - piece_at))
+                    crc = google_crc32c.extend(crc, piece)
+                    yield None
+                if crc != header.crc:
+                    return
+            yield position, header
+            at = header.size
+        position, wanted = position + at, scan_bytes(header.size)

@@ -1,0 +1,61 @@
+"""The leader epochs of a loaded log together with their file.
+
+Decides: when `leader-epoch-checkpoint` follows. Does not decide what is in it (`leader_epoch_cache`).
+
+The file is replaced at a change, without a sync, for epochs are in the batches as well: recovery notices a missing,
+damaged or old file and reads them there. The epoch of the first batch waits until the indexes are written, because
+recovery reads all batches until then. A clean end makes the file durable, since nothing is read then.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from odradek.storage.disk.port import DiskError, DiskFullError
+from odradek.storage.log.checkpoints import LEADER_EPOCHS
+from odradek.storage.log.leader_epoch_cache import LeaderEpochCache
+from odradek.storage.log.local_log import LocalLog
+
+
+class StoredEpochs:
+    """`cache` as of the log end. Every method that changes it may raise DiskError."""
+
+    __slots__ = ("cache", "is_durable", "is_saved")
+
+    def __init__(self, cache: LeaderEpochCache, *, is_saved: bool, is_durable: bool) -> None:
+        self.is_saved = is_saved
+        self.is_durable = is_durable
+        self.cache = cache
+
+    def assign(self, local: LocalLog, epoch: int, offset: int) -> None:
+        """The batch that is about to be appended at `offset` has `epoch`. After DiskError nothing is different."""
+        if self.cache.assign(epoch, offset):
+            self.is_saved = self.is_durable = False
+            try:
+                if offset:
+                    self.save(local)
+            except DiskError:
+                self.cache.truncate_from_end(offset)
+                raise
+
+    def truncate_from_end(self, local: LocalLog, end_offset: int) -> None:
+        """The log ends earlier."""
+        if self.cache.truncate_from_end(end_offset) and local.has_directory:
+            self.is_saved = self.is_durable = False
+            self.save(local)
+
+    def truncate_from_start(self, local: LocalLog, start_offset: int) -> None:
+        """The log starts later. A full disk keeps the older epochs, which do no harm: what is deleted makes room."""
+        if self.cache.truncate_from_start(start_offset) and local.has_directory and self.is_saved:
+            self.is_saved = self.is_durable = False
+            with suppress(DiskFullError):
+                self.save(local)
+
+    def save(self, local: LocalLog, *, durable: bool = False) -> None:
+        """Write the file if it is behind; with `durable` it is synced before the next offset counts as flushed."""
+        if not self.is_saved:
+            local.write_file(LEADER_EPOCHS, self.cache.encode(), durable=False)
+            self.is_saved = True
+        if durable and not self.is_durable:
+            local.sync_file(LEADER_EPOCHS)
+            self.is_durable = True

@@ -1,0 +1,55 @@
+"""What a Fetch needs of a log beside `PartitionLog.read`: reads for consumers, and a check for followers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.disk.port import Buffer, DiskError
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.region import Region
+
+
+def read_for_consumer(
+    log: PartitionLog,
+    offset: int,
+    max_bytes: int,
+    end_offset: int,
+    min_one_batch: bool = True,
+    on_ready: Callable[[], None] | None = None,
+    copied_max: int | None = None,
+) -> Buffer | Region | ErrorCode | None:
+    """Reads like `PartitionLog.read`, without empty batches. If it finds no others, it returns the last one."""
+    if (local := log.load()) is None:
+        return ErrorCode.KAFKA_STORAGE_ERROR
+    return local.read(
+        offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max, True, log.config.is_compacted
+    )
+
+
+def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[int, int]] | ErrorCode | None:
+    """Producer id and first offset of each aborted transaction that overlaps [start, end).
+
+    Call it in the same step as the read: compaction forgets a transaction when it has removed its records.
+    None until `producers.rebuild_index` has replaced a lost file.
+    """
+    if log.is_blank or log.load() is None:
+        return ErrorCode.KAFKA_STORAGE_ERROR if log.is_offline else []
+    try:
+        found = log.producers.aborted(start, end)
+    except DiskError as error:
+        return log.home.on_error(error)
+    return None if found is None else [txn[:2] for txn in found]
+
+
+def check_refused(log: PartitionLog, offset: int) -> None:
+    """Checks the batches from `offset` on, which a follower did not keep. If they are damaged, notes the loss."""
+    if (local := log.load()) is not None:
+        for header in local.check(offset):
+            # At an end of a segment or an epoch, no neighbour shows a changed epoch. The follower cuts it off again
+            # and again. Later batches may have lower epochs: a cluster that lost metadata counts anew.
+            epoch, known = header.partition_leader_epoch, log.epochs.cache.epoch_for(header.last_offset)
+            is_first = log.epochs.cache.start_offset_of(known) == header.base_offset
+            if known >= 0 and (epoch > known or (is_first and epoch < known)):
+                local.note_loss(header.base_offset)
+                return

@@ -1,0 +1,489 @@
+"""The files of one loaded log, and how far they are flushed.
+
+Decides: which files exist, in which order they are made durable, and what has been handed to the flusher.
+Does not decide what is appended or dropped, or when (`log`). Every method but `read` and `check` may
+raise DiskError.
+
+Invariants: durable end <= submitted offset <= log end. What an offset needs (a rolled segment, the
+directory entry of a new file, a checkpoint) is submitted before the offset is, so the durable end never
+covers a record that a power cut can take. A generation ends where the log gets shorter: reports of an older
+one are ignored. Source: Kafka's LocalLog.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Hashable, Iterable
+from typing import Final, TypeVar
+
+from odradek.common.slices import Steps
+from odradek.proto.kafka.compression import pieces
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader
+from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.port import Buffer, DiskError, NotCachedError, Syncable, replace_file, write_file
+from odradek.storage.log.checkpoints import PARTITION_METADATA, encode_partition_metadata
+from odradek.storage.log.cleaner_checkpoint import after_cut
+from odradek.storage.log.damage import examine
+from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.log.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
+from odradek.storage.log.recovery import SEGMENT_FILES, LoadedLog
+from odradek.storage.log.region import Region
+from odradek.storage.log.retention import NEVER, SegmentSummary
+from odradek.storage.log_config import LogConfig
+from odradek.storage.segment.gaps import without_empty
+from odradek.storage.segment.segment import CorruptSegmentError, Segment, segment_name
+
+log = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+_PIECE_BYTES: Final = 256 * 1024
+_REMOVED_AT_ONCE_BYTES: Final = 4 << 20
+_COPIED_BYTES_MIN: Final = 4096
+
+
+class LocalLog:
+    """See the module. `on_flush` is called on the loop thread when the durable end has moved."""
+
+    __slots__ = (
+        "_generation",
+        "_submitted",
+        "_unsynced",
+        "active",
+        "ahead",
+        "cleaned",
+        "damaged_offset",
+        "flush_due_ms",
+        "has_directory",
+        "home",
+        "is_compacting",
+        "needs_purge_file",
+        "offsets",
+        "on_flush",
+        "path",
+        "purge_point",
+        "segments",
+        "swap_mark",
+        "swaps",
+        "topic_id",
+    )
+
+    def __init__(
+        self,
+        home: LogDir,
+        found: LoadedLog,
+        topic_id: bytes,
+        offsets: PartitionOffsets,
+        on_flush: Callable[[], None],
+        is_compacted: bool,
+    ) -> None:
+        self.home = home
+        self.offsets = offsets
+        self.segments = segments = found.segments
+        self.path = segments.directory
+        self.topic_id = topic_id
+        self.active = segments.active
+        self.offsets.log_end = self.offsets.durable_end = self._submitted = self.active.next_offset
+        self.has_directory = not found.is_new
+        self.damaged_offset = found.damaged_offset
+        """Where the first loss begins, -1 for none that is known; see `damage`."""
+        self.on_flush = on_flush
+        self.flush_due_ms = NEVER
+        """When records that are not submitted yet have to be (`flush.ms`)."""
+        self._generation = 0
+        self._unsynced: dict[Syncable, None] = {}
+        self.ahead: Buffer | None = None
+        """The batch whose beginning is in the active file, behind the log end."""
+        self.cleaned = found.cleaned
+        may_be_purged = is_compacted or found.was_compacted
+        self.purge_point = found.purge_point or (
+            PurgePoint(self.end_offset) if may_be_purged else NOTHING_PURGED
+        )
+        self.needs_purge_file = may_be_purged and found.purge_point is None
+        """Then the next append writes it, or a later load would count the new records as purged too."""
+        self.is_compacting = False
+        self.swaps = 0
+        """How often compaction has replaced segments."""
+        self.swap_mark: str | None = None
+        """The path of the mark while a swap is under way: see `segment_swap`."""
+        if not found.names_are_synced:
+            self.sync_names()
+
+    @property
+    def end_offset(self) -> int:
+        return self.offsets.log_end
+
+    # writing
+
+    def append(
+        self, records: Buffer, base_offset: int, last_offset: int, max_timestamp: int, interval: int
+    ) -> None:
+        """Write one batch into the active segment, which has a file."""
+        if self.ahead is not None:
+            records = self._rest_of(records)
+        self.active.append(records, base_offset, last_offset, max_timestamp, interval)
+        self.offsets.log_end, self.ahead = last_offset + 1, None
+
+    def append_all(self, records: Buffer, headers: list[BatchHeader], interval: int) -> None:
+        """Write several batches into the active segment, which has a file."""
+        if self.ahead is not None:
+            records = self._rest_of(records)
+        self.active.append_all(records, headers, interval)
+        self.offsets.log_end, self.ahead = headers[-1].last_offset + 1, None
+
+    def write_ahead(self, batch: Buffer) -> Steps[None]:
+        """Write a batch behind the log end, so that its `append` is short. Any other change drops these bytes.
+
+        The header and the last byte are left out, so recovery cuts the batch off as a torn tail. A power failure must
+        not leave a header with a provisional leader epoch, which the CRC does not cover.
+        """
+        self.drop_ahead()
+        self.ahead, file = batch, self.active.open()
+        file.append((bytes(HEADER_SIZE),))
+        for piece in pieces(memoryview(batch)[HEADER_SIZE:-1], _PIECE_BYTES):
+            file.append((piece,))
+            self.submit()  # one sync of all the bytes would be a long round for the other logs
+            yield
+            if self.ahead is not batch or self.home.error is not None:
+                return
+
+    def _rest_of(self, records: Buffer) -> Buffer:
+        """What an append of `records` still has to write."""
+        file, view = self.active.open(), memoryview(records)
+        written = file.size - self.active.size
+        if records is not self.ahead or not written:
+            self.drop_ahead()
+            return records
+        file.pwrite(self.active.size, view[:HEADER_SIZE])
+        return view[written:]
+
+    def drop_ahead(self) -> None:
+        """Cut off what `write_ahead` has written."""
+        if self.ahead is not None:
+            file = self.active.open()
+            file.truncate(self.active.size)
+            self._unsynced[file] = None  # a clean start trusts the size of the file
+            self.ahead = None
+
+    def open_active(self) -> None:
+        """Give the active segment its file, and the log its directory, if they are missing."""
+        active = self.active
+        if active.file is not None:
+            return
+        if active.size:
+            active.open()
+            return
+        self.create_directory()
+        active.create_files()
+        self.sync_names()
+
+    def create_directory(self) -> None:
+        """Make the directory of a log that has none."""
+        if self.has_directory:
+            return
+        disk = self.home.disk
+        name = self.path.rpartition("/")[2]
+        self.home.before_directory(name)
+        self._unsynced |= dict.fromkeys(self.home.note(name, self.topic_id))
+        disk.makedirs(self.path)
+        metadata = f"{self.path}/{PARTITION_METADATA}"
+        write_file(disk, metadata, encode_partition_metadata(self.topic_id))
+        # Synced with the first records: a power cut may undo a deletion, and then it tells whose records these are.
+        self._unsynced[NameSync(disk, metadata)] = None
+        self._unsynced[NameSync(disk, self.home.path, is_directory=True)] = None
+        self.home.names.add(name)
+        self.has_directory = True
+
+    def write_file(self, name: str, data: bytes, *, durable: bool = True) -> None:
+        """Replace a small file; durable before the next offset counts as flushed, unless it can be rebuilt."""
+        self.create_directory()
+        replace_file(self.home.disk, f"{self.path}/{name}", data, sync=False)
+        if durable:
+            self.sync_file(name)
+
+    def write_purge_point(self, point: PurgePoint, *, sync: bool = False) -> None:
+        """Replace the file; durable on return with `sync`, else before the next offset counts as flushed."""
+        self.create_directory()
+        replace_file(self.home.disk, f"{self.path}/{PURGE_POINT}", point.encode(), sync=sync)
+        if not sync:
+            self.sync_file(PURGE_POINT)
+        self.needs_purge_file = False
+
+    def sync_file(self, name: str) -> None:
+        """A small file and its name are durable before the next offset counts as flushed."""
+        self._unsynced[NameSync(self.home.disk, f"{self.path}/{name}")] = None
+        self.sync_names()
+
+    def sync_names(self) -> None:
+        """The names of the log's files are durable before the next offset counts as flushed."""
+        self._unsynced[NameSync(self.home.disk, self.path, is_directory=True)] = None
+
+    def finish_active(self) -> None:
+        """Complete the index files of the active segment, to be closed or rolled."""
+        self.drop_ahead()
+        active = self.active
+        active.finish_indexes()
+        active.write_indexes()
+        self._unsynced |= {NameSync(self.home.disk, path): None for path in active.index_paths}
+
+    def begin_segment(self, now_ms: int, bulk: Hashable) -> None:
+        """Roll: the finished active segment is submitted, and a new one begins at the end.
+
+        Its file is made at once: when the older segments go, its name is what tells where the log ends.
+        """
+        file = self.active.open()
+        if bulk is None or self._submitted < self.offsets.log_end:
+            self.submit()
+        else:
+            self._unsynced[file] = None
+            self.home.backlog.add(bulk, self)
+        self.active = self.segments.roll(self.offsets.log_end, now_ms)
+        self.open_active()
+
+    # flushing
+
+    def submit(self) -> None:
+        """Hand everything up to the end to the flusher."""
+        flusher = self.home.flusher
+        generation = self._generation
+        self.flush_due_ms = NEVER
+        if self._unsynced:
+            for target in self._unsynced:
+                flusher.submit(self, self._submitted, generation, target)
+            self._unsynced.clear()
+        file = self.active.file
+        if file is not None:
+            end = self._submitted = self.offsets.log_end
+            flusher.submit(self, end, generation, file)
+
+    def submit_if_due(self, config: LogConfig, now_ms: int) -> int:
+        """Submit after `flush.messages` records; before, a new time by which to submit, NEVER for none."""
+        if self.offsets.log_end - self._submitted >= config.flush_messages:
+            self.submit()
+        elif self.flush_due_ms == NEVER and config.flush_ms < NEVER - now_ms:
+            self.flush_due_ms = now_ms + config.flush_ms
+            return self.flush_due_ms
+        return NEVER
+
+    @property
+    def generation(self) -> int:
+        """Counts how often the end was cut off: what was read before may have been replaced since."""
+        return self._generation
+
+    @property
+    def layout(self) -> int:
+        """Changes with the generation, and when compaction replaces segments."""
+        return self._generation + self.swaps
+
+    @property
+    def unsubmitted_syncs(self) -> int:
+        return len(self._unsynced) + (self._submitted < self.offsets.log_end)
+
+    @property
+    def needs_flush(self) -> bool:
+        return bool(self._unsynced) or self.offsets.durable_end < self.offsets.log_end
+
+    def on_flushed(self, end_offset: int, generation: int) -> None:
+        """See `FlushedLog.on_flushed`."""
+        if generation == self._generation and end_offset > self.offsets.durable_end:
+            self.offsets.durable_end = end_offset
+            self.on_flush()
+
+    def _shorten(self, end: int) -> None:
+        self._generation += 1
+        self.offsets.log_end, self._submitted = end, min(self._submitted, end)
+        self.offsets.durable_end = min(self.offsets.durable_end, end)
+        self.cleaned = after_cut(self.home.disk, self.path, self.cleaned, self.active.base_offset)
+
+    # reading
+
+    def unless_changed(self, steps: Steps[T], otherwise: T) -> Steps[T]:
+        """Do work on the segments, but give it up if the log loses records or goes offline during a pause."""
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            layout, oldest = self.layout, self.segments[0]
+            yield
+            if layout != self.layout or oldest is not self.segments[0] or self.home.error is not None:
+                return otherwise
+
+    def read(
+        self,
+        offset: int,
+        max_bytes: int,
+        end_offset: int,
+        min_one_batch: bool,
+        on_ready: Callable[[], None] | None,
+        copied_max: int | None,
+        skips_empty: bool = False,
+        is_compacted: bool = False,
+    ) -> Buffer | Region | ErrorCode | None:
+        """Reads whole batches from `offset` on, for `PartitionLog.read` and `fetch_reads.read_for_consumer`."""
+        end = self.offsets.log_end
+        if not self.offsets.log_start <= offset <= end:
+            return ErrorCode.OFFSET_OUT_OF_RANGE
+        end, may_block = min(end_offset, end), on_ready is None
+        if offset <= self.damaged_offset:
+            end = min(end, self.damaged_offset)
+        try:
+            found = self.segments.read(
+                offset, max_bytes, end, min_one_batch, may_block, copied_max, skips_empty
+            )
+            if not found and ((min_one_batch and offset < end) or offset == self.damaged_offset < end_offset):
+                raise CorruptSegmentError(self.path, f"no intact batch at offset {offset}")
+            if not isinstance(found, range):
+                return found
+            assert copied_max is not None
+            has_gaps = is_compacted or self.cleaned.first_dirty > 0
+            region = Region(self, offset, found, skips_empty)
+            if not region.shorten(may_block, has_gaps=has_gaps) or len(region) > max(copied_max, 0):
+                return region
+            max_bytes = min(max_bytes, max(copied_max, _COPIED_BYTES_MIN))
+            return self.read(offset, max_bytes, end_offset, min_one_batch, on_ready, None, skips_empty)
+        except NotCachedError as miss:
+            assert on_ready is not None
+            self.home.warm(miss, on_ready)
+            return None
+        except CorruptSegmentError as error:
+            return self._read_intact(offset, max_bytes, end_offset, min_one_batch, skips_empty, error)
+        except DiskError as error:
+            return self.home.on_error(error)
+
+    def _read_intact(
+        self, offset: int, max_bytes: int, end: int, min_one_batch: bool, skips_empty: bool, error: DiskError
+    ) -> Buffer | ErrorCode:
+        """The batches before the damage that a read may have met, or the error if there are none."""
+        try:
+            segment, intact = self._examine(offset)
+            if not intact:
+                return self.home.on_error(error)
+            start = stop = intact[0][0]
+            for at, header in intact:
+                is_over = at + header.size - start > max_bytes and (at > start or not min_one_batch)
+                if is_over or header.last_offset >= end:
+                    break
+                stop = at + header.size
+            data = segment.open().pread(start, stop - start)
+        except DiskError as failure:
+            return self.home.on_error(failure)
+        empty = [at - start for at, header in intact if at < stop and header.size == HEADER_SIZE]
+        return without_empty(data, empty) if empty and skips_empty else data
+
+    def _examine(self, offset: int) -> tuple[Segment, list[tuple[int, BatchHeader]]]:
+        """`damage.examine`, which also notes a loss that was not known."""
+        segment = self.segments[self.segments.number_of(offset)]
+        self.segments.use(segment)
+        intact, lost = examine(segment, offset)
+        if lost >= 0:
+            self.note_loss(lost)
+        return segment, intact
+
+    def note_loss(self, offset: int) -> None:
+        """Notes that the batch at `offset` is damaged or missing."""
+        offset = max(offset, self.offsets.log_start)
+        if not 0 <= self.damaged_offset <= offset:
+            log.error("%s: the records from offset %d on are damaged", self.path, offset)
+            self.damaged_offset = offset
+            self.home.on_damage(self.path.rpartition("/")[2])
+
+    def check(self, offset: int) -> list[BatchHeader]:
+        """Look for damage from `offset` on. Returns the headers of the intact batches that were looked at."""
+        try:
+            return [header for _, header in self._examine(offset)[1]]
+        except DiskError as error:
+            self.home.on_error(error)
+            return []
+
+    def on_unreadable(self, offset: int, error: DiskError) -> ErrorCode:
+        """A read at `offset` has failed: what it means for the caller, and perhaps a loss that was not known."""
+        if isinstance(error, CorruptSegmentError):
+            self.check(offset)
+        return self.home.on_error(error)
+
+    # both ends
+
+    def truncate_to(self, offset: int) -> None:
+        """Drop every batch that reaches `offset` or beyond; `end_offset` is where the rest ends."""
+        self.drop_ahead()
+        self.drop_swap_mark()
+        self._remove_now(self.segments.take_from(offset))
+        active = self.active = self.segments.active
+        if active.size:
+            if not active.is_loaded:
+                active.load()
+            active.truncate(offset)
+        self._shorten(active.next_offset)
+
+    def truncate_fully_to(self, offset: int) -> None:
+        """Drop everything; the next record gets `offset`."""
+        self.drop_ahead()
+        self.drop_swap_mark()
+        self.damaged_offset = -1
+        self._remove_now(self.segments.replace_all(offset, 0))
+        self.active = self.segments.active
+        self._shorten(offset)
+        self.open_active()
+
+    def drop_swap_mark(self) -> None:
+        """Before segments go: a load must not complete a swap that compaction has begun. The files stay as they are."""
+        if self.swap_mark is not None:
+            self.home.disk.sync_dir(self.path)
+            self.home.disk.remove(self.swap_mark)
+            self.home.disk.sync_dir(self.path)
+            self.swap_mark = None
+
+    def _remove_now(self, segments: list[Segment]) -> None:
+        # The newest first: a crash in between must not leave a hole.
+        for segment in reversed(segments):
+            if self.home.disk.exists(segment.log_path) and segment.size > _REMOVED_AT_ONCE_BYTES:
+                self._remove_later(segment.log_path, 0)
+            for suffix in SEGMENT_FILES:
+                self.home.disk.remove(f"{segment.path}{suffix}")
+        if segments and self.has_directory:
+            self.sync_names()
+
+    def drop_oldest(self, count: int, due_ms: int) -> None:
+        """Take the oldest segments out of the log; their files are removed at `due_ms`."""
+        disk = self.home.disk
+        self.drop_swap_mark()
+        for segment in self.segments.take_oldest(count):
+            for suffix in (*SEGMENT_FILES, ".snapshot"):
+                path = f"{segment.path}{suffix}"
+                if disk.exists(path):
+                    self._remove_later(path, due_ms)
+        self.sync_names()
+
+    def _remove_later(self, path: str, due_ms: int) -> None:
+        self.home.disk.rename(path, f"{path}.deleted")
+        self.home.remove_later(due_ms, f"{path}.deleted")
+
+    def remove_snapshots(self, offsets: Iterable[int]) -> None:
+        """Remove producer snapshots by their offsets."""
+        for offset in offsets:
+            self.home.disk.remove(f"{self.path}/{segment_name(offset)}.snapshot")
+            self.sync_names()
+
+    def summary(self, segment: Segment) -> SegmentSummary:
+        """What retention looks at; a segment without timestamps counts as old as its file."""
+        newest = segment.max_timestamp
+        if newest < 0 and segment.size:
+            newest = self.home.disk.stat(segment.log_path).modified_ms
+        return SegmentSummary(segment.base_offset, segment.next_offset, segment.size, newest)
+
+    def close(self, *, submit: bool) -> None:
+        """Submit what is left, if asked, and give the descriptors back; a closed file is synced all the same."""
+        self.drop_ahead()
+        if submit and self.needs_flush:
+            self.submit()
+        self.segments.close()
+
+    def abandon(self) -> None:
+        """Give the descriptors back of a log that is being deleted; nothing of it is reported any more."""
+        self._generation += 1
+        self.ahead = None
+        self.segments.close()

@@ -1,0 +1,494 @@
+"""The log of one partition: append, read, truncate, and the offsets where it starts and ends.
+
+An append validates the batch, checks the producer's sequence, begins a new segment if the last one is full, and
+writes to the page cache. It is durable when `flush_listener` reports a `flushed_offset` beyond it. A failed append
+changes nothing. The replica decides who may append and up to where clients read, `log_schedule` when maintenance runs.
+A log is loaded at its first use, and one that was never written has no directory.
+
+Errors are values. A full disk gives KAFKA_STORAGE_ERROR, which is retriable. Any other failed write takes the whole
+log directory offline, and every later call gives that error. Damage that a read finds gives CORRUPT_MESSAGE.
+
+Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable
+from typing import Final
+
+from odradek.common.slices import Steps, collect, finish
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import TRANSACTIONAL, EndTxnMarker, build_end_txn_marker, parse_header
+from odradek.storage.disk.port import Buffer, DiskError
+from odradek.storage.log.append_result import UNAVAILABLE, AppendResult, refused
+from odradek.storage.log.epoch_checkpoint import StoredEpochs
+from odradek.storage.log.follower_append import append_fetched
+from odradek.storage.log.leader_epoch_cache import EpochEndOffset
+from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.partition_offsets import PartitionOffsets
+from odradek.storage.log.producer_snapshots import StoredProducers
+from odradek.storage.log.purge_point import NOTHING_PURGED, PurgePoint
+from odradek.storage.log.recovery import load_log
+from odradek.storage.log.region import Region
+from odradek.storage.log.retention import NEVER
+from odradek.storage.log.truncation import truncate
+from odradek.storage.log.upkeep import roll, roll_jitter_ms
+from odradek.storage.log_config import LogConfig
+from odradek.storage.producers.producer_entry import ProducerEntry
+from odradek.storage.producers.producer_state import ActiveProducer, GapJudge
+from odradek.storage.segment.segments import must_roll
+from odradek.storage.validation.batch_validator import Rejected, Validated, validate
+from odradek.storage.validation.single_record import accept_single_record
+
+__all__ = ["AppendResult", "PartitionLog"]
+
+_NONE: Final = ErrorCode.NONE
+_STORAGE_ERROR: Final = ErrorCode.KAFKA_STORAGE_ERROR
+_QUICK_BYTES: Final = 128 * 1024
+_SMALL_LOAD_STEPS: Final = 24
+_FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
+
+
+class PartitionLog:
+    """See the module. All calls come from the loop thread; times are wall clock ms."""
+
+    __slots__ = (
+        "_is_released",
+        "_jitter_ms",
+        "_loading",
+        "_local",
+        "_stored_high_watermark",
+        "config",
+        "epochs",
+        "flush_listener",
+        "home",
+        "is_scheduled",
+        "name",
+        "offsets",
+        "partition",
+        "producers",
+        "retention_checked_ms",
+        "topic",
+        "topic_id",
+    )
+
+    epochs: StoredEpochs
+    producers: StoredProducers
+
+    def __init__(self, home: LogDir, topic: str, partition: int, topic_id: bytes, config: LogConfig) -> None:
+        self.home = home
+        self.topic = topic
+        self.partition = partition
+        self.topic_id = topic_id
+        self.name = f"{topic}-{partition}"
+        self.flush_listener: Callable[[PartitionLog], None] | None = None
+        self.offsets = PartitionOffsets()
+        self._stored_high_watermark = home.high_watermarks.get(self.name, -1)
+        self._local: LocalLog | None = None
+        self._loading: Steps[None] | None = None
+        self._is_released = self.is_scheduled = False
+        self.retention_checked_ms = 0
+        self._configure(config)
+
+    def _configure(self, config: LogConfig) -> None:
+        self.config = config
+        self.offsets.waits_for_sync = config.flush_messages == 1
+        self._jitter_ms = roll_jitter_ms(self.topic, self.partition, config)
+
+    # state
+
+    @property
+    def path(self) -> str:
+        return f"{self.home.path}/{self.name}"
+
+    @property
+    def is_loaded(self) -> bool:
+        return self._local is not None
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether the log has no files. Then all its offsets are 0, and it need not be loaded."""
+        return self._local is None and self.name not in self.home.names
+
+    def _found(self) -> LocalLog | None:
+        """The log, loaded; None for a blank or an offline one."""
+        return None if self.is_blank else self.load()
+
+    @property
+    def is_offline(self) -> bool:
+        """Whether the log is deleted or its directory has failed. Then its offsets mean nothing."""
+        return self._is_released or self.home.error is not None
+
+    @property
+    def damaged_offset(self) -> int:
+        """Where the first loss begins that is known, -1 for none: see `damage`. Loads nothing."""
+        if self._local is None:
+            return 0 if self.name in self.home.lost_names else -1
+        return self._local.damaged_offset
+
+    @property
+    def log_start_offset(self) -> int:
+        """As in `offsets`, like the next two, for callers that do not know whether the log is loaded."""
+        return self.offsets.log_start if self._local or self._found() else 0
+
+    @property
+    def log_end_offset(self) -> int:
+        return self.offsets.log_end if self._local or self._found() else 0
+
+    @property
+    def flushed_offset(self) -> int:
+        return self.offsets.durable_end if self._local or self._found() else 0
+
+    @property
+    def high_watermark(self) -> int:
+        """The replica's, or without one that of the last checkpoint (-1: none). Retention stays below it."""
+        known = self.offsets.high_watermark
+        return known if known >= 0 else self._stored_high_watermark
+
+    @property
+    def size_bytes(self) -> int:
+        """Bytes of all segments, from the files if the log is not loaded. Raises DiskError."""
+        return finish(self.size_steps())
+
+    def size_steps(self) -> Steps[int]:
+        """`size_bytes` in steps."""
+        local, sizes = self._local, None
+        if local is not None:
+            sizes = yield from local.unless_changed(collect(one.size for one in local.segments), None)
+        return sum(sizes) if sizes else (yield from self.home.partition_age(self.name))[1]
+
+    @property
+    def latest_epoch(self) -> int:
+        """Leader epoch of the last batch, -1 if there is none."""
+        return self.epochs.cache.latest_epoch if self._found() is not None else -1
+
+    @property
+    def purge_point(self) -> PurgePoint:
+        return local.purge_point if (local := self._local or self._found()) else NOTHING_PURGED
+
+    def update_first_unstable(self) -> None:
+        """The producer state has changed, or the high watermark may have passed a marker."""
+        self.offsets.first_unstable = self.producers.state.first_unstable_offset(self.offsets.high_watermark)
+
+    def epoch_at(self, offset: int) -> int:
+        """Leader epoch of the record at `offset`, -1 if unknown."""
+        return self.epochs.cache.epoch_for(offset) if self._found() is not None else -1
+
+    def end_offset_for_epoch(self, epoch: int) -> EpochEndOffset:
+        """(epoch, end offset): the largest known epoch not above `epoch`, and where it ends; (-1, -1)."""
+        end = self.log_end_offset
+        return self.epochs.cache.end_offset_for(epoch, end) if self._local else EpochEndOffset(-1, -1)
+
+    def active_producers(self) -> Iterable[ActiveProducer]:
+        """Every known producer id."""
+        return self.producers.state.active_producers() if self._found() is not None else []
+
+    def producer(self, producer_id: int) -> ProducerEntry | None:
+        """The state of one producer id, to be read only."""
+        return self.producers.state.entry(producer_id) if self._found() is not None else None
+
+    # life
+
+    def load(self, now_ms: int = 0) -> LocalLog | None:
+        """Load and recover, if that was not done; None if the log is offline. May have to scan."""
+        if self._local is None:
+            finish(self.load_steps(now_ms))
+        return self._local if self.home.error is None else None
+
+    def load_steps(self, now_ms: int) -> Steps[None]:
+        """`load` in steps. All callers advance the same load. A small log is loaded without a pause."""
+        if self._local is not None or self.is_offline:
+            return
+        self._loading = self._loading or self._load(now_ms)
+        for number, _ in enumerate(self._loading):
+            if number >= _SMALL_LOAD_STEPS:
+                yield
+                if self.is_offline:
+                    return
+
+    def _load(self, now_ms: int, *, is_mending: bool = False) -> Steps[None]:
+        home, interval = self.home, self.config.index_interval_bytes
+        try:
+            found = yield from load_log(
+                home, self.name, self.topic_id, interval, now_ms, is_mending=is_mending
+            )
+            local = LocalLog(
+                home, found, self.topic_id, self.offsets, self._on_flush, self.config.is_compacted
+            )
+            is_saved = found.epochs_are_saved
+            self.epochs = StoredEpochs(
+                found.epochs, is_saved=is_saved, is_durable=is_saved and found.was_clean
+            )
+            self.producers = StoredProducers(found, local)
+            if len(local.segments) > 1 or local.active.size > _QUICK_BYTES:
+                self.epochs.save(local)
+        except DiskError as error:
+            home.on_write_error(error)
+            return
+        finally:
+            self._loading = None
+        self.offsets.log_start = found.log_start_offset
+        # The checkpoint may be that of a deleted log.
+        self._stored_high_watermark = min(self._stored_high_watermark, local.end_offset)
+        self.update_first_unstable()
+        self._local = local
+        self.retention_checked_ms = now_ms
+        self._schedule_retention(now_ms)
+
+    def mend(self) -> bool:
+        """Cut the log at its first loss: the leader has the rest. False if nothing is lost."""
+        self.home.lost_names.discard(self.name)
+        local = self._found()
+        if local is None or local.damaged_offset < 0:
+            return False
+        if local.damaged_offset < local.segments[0].base_offset:
+            return truncate(self, local, local.damaged_offset, fully=True) is _NONE
+        self.home.before_mending(self.name, end := local.damaged_offset)
+        self.home.is_synced &= not local.needs_flush
+        self.unload()
+        self._loading = self._load(0, is_mending=True)
+        return self.truncate_to(end) is _NONE  # the load does not see a wrong leader epoch
+
+    def give_up_lost_start(self) -> None:
+        """Start the log at its first file, because no replica has the records before that."""
+        if (local := self._found()) is not None:
+            self.advance_log_start_offset(local.segments[0].base_offset)
+
+    def update_config(self, config: LogConfig) -> None:
+        """Use other settings from now on."""
+        self._configure(config)
+        if self._local is not None:
+            if self.offsets.waits_for_sync and self._local.needs_flush:
+                self.home.backlog.add(self.topic, self._local)
+            self._schedule(0)
+
+    @property
+    def is_changed(self) -> bool:
+        """Whether `close` has files to write."""
+        local = self._local
+        if local is None or not local.has_directory:
+            return False
+        return self.producers.offset != local.end_offset or not self.epochs.is_durable
+
+    @property
+    def is_quick_to_recover(self) -> bool:
+        """Whether a few batches are enough to bring indexes, epochs and producer state up to date."""
+        return self._local is not None and self.producers.unsaved_bytes <= _QUICK_BYTES
+
+    def checkpoint(self) -> None:
+        """Let the indexes, and from time to time a producer snapshot, follow the log. Raises DiskError."""
+        local = self._local
+        if local is not None:
+            self.epochs.save(local)
+            local.active.write_indexes()
+            if self.producers.is_due:
+                self.producers.save()
+
+    def close(self, *, submit: bool = True, clean: bool = True) -> None:
+        """Write what a `clean` start needs, and close the files. Durable after the next sync. Raises DiskError."""
+        local = self._local
+        if local is None or self.home.error is not None:
+            return
+        try:
+            if clean and self.is_changed:
+                local.finish_active()
+                self.producers.save()
+                self.epochs.save(local, durable=True)
+        finally:
+            local.close(submit=submit)
+
+    def release(self) -> None:
+        """Close a log that is being deleted, for good: another topic may have its name by now."""
+        self._is_released = True
+        self.flush_listener = self._loading = None
+        self.unload()
+
+    def unload(self) -> None:
+        """Forget the state in memory. The next use recovers it from the files."""
+        if self._local is not None:
+            self._local.abandon()
+            self._local = None
+
+    # append
+
+    def append_as_leader(
+        self,
+        records: bytearray | memoryview | None,
+        leader_epoch: int,
+        now_ms: int,
+        produce_version: int = 13,
+        gaps: GapJudge | None = None,
+        bulk: Hashable = None,
+        checked: Validated | Rejected | None = None,
+    ) -> AppendResult:
+        """Append a produced batch, stamped in place: `records` is writable. `gaps`: `ProducerState.check`.
+
+        `bulk`: see `Backlog.add`. `checked`: the result of `validate_steps`, if the caller ran it.
+        """
+        local = self._local if self._local and self.home.error is None else self.load(now_ms)
+        if local is None:
+            return UNAVAILABLE
+        config, base_offset, data = self.config, self.offsets.log_end, records or bytearray()
+        if checked is None:
+            single = accept_single_record(data, config, base_offset, leader_epoch, now_ms)
+            found = single or validate(data, config, base_offset, leader_epoch, now_ms, produce_version)
+        else:
+            found = checked.at(base_offset, leader_epoch) if isinstance(checked, Validated) else checked
+        if not isinstance(found, Validated):
+            return AppendResult(found.error, record_errors=found.record_errors, error_message=found.message)
+        header = found.producer_header
+        if header:
+            is_v2 = header.attributes & TRANSACTIONAL and produce_version >= _FIRST_PRODUCE_OF_TRANSACTIONS_V2
+            verdict = self.producers.state.check(header, first_sequence_is_zero=is_v2 != 0, gaps=gaps)
+            if verdict is not None:
+                return refused(verdict, config, self.offsets.log_start)
+        size, last_offset, newest = len(found.records), found.last_offset, found.max_timestamp
+        try:
+            self.make_room(local, size, last_offset, newest, now_ms)
+            if leader_epoch != self.epochs.cache.latest_epoch:
+                self.epochs.assign(local, leader_epoch, base_offset)
+            local.append(found.records, base_offset, last_offset, newest, config.index_interval_bytes)
+        except DiskError as error:
+            return AppendResult(self.home.on_write_error(error), error_message=error.reason)
+        if header:
+            self.producers.state.update(header, None, now_ms)
+            if header.attributes & TRANSACTIONAL:
+                self.update_first_unstable()
+        self.after_append(local, size, now_ms, bulk)
+        return AppendResult(_NONE, base_offset, last_offset, found.log_append_time_ms, self.offsets.log_start)
+
+    def append_marker(
+        self,
+        producer_id: int,
+        producer_epoch: int,
+        marker: EndTxnMarker,
+        transaction_version: int,
+        leader_epoch: int,
+        now_ms: int,
+        bulk: Hashable = None,
+    ) -> AppendResult:
+        """End the producer's transaction in this partition, if `ProducerState.check_marker` permits."""
+        if self.load(now_ms) is None:
+            return UNAVAILABLE
+        batch = build_end_txn_marker(
+            producer_id=producer_id, producer_epoch=producer_epoch, timestamp=now_ms, **marker._asdict()
+        )
+        state = self.producers.state
+        if error := state.check_marker(parse_header(batch), marker, transaction_version=transaction_version):
+            return AppendResult(error)
+        checked = Validated(batch, None, 0, 0, now_ms, -1)
+        result = self.append_as_leader(batch, leader_epoch, now_ms, bulk=bulk, checked=checked)
+        if result.error is _NONE:
+            self.producers.take_in(batch, ((0, parse_header(batch)),), now_ms)
+            self.update_first_unstable()
+        return result
+
+    def append_as_follower(
+        self, records: Buffer, now_ms: int, bulk: Hashable = None, crc: int | None = None
+    ) -> AppendResult:
+        """Append whole batches fetched from the leader; `base_offset` is -1 if there was none."""
+        local = self.load(now_ms)
+        return UNAVAILABLE if local is None else append_fetched(self, local, records, now_ms, bulk, crc)
+
+    def make_room(self, local: LocalLog, size: int, last_offset: int, newest: int, now_ms: int) -> None:
+        """An active segment with a file and room for the batch. Raises DiskError, nothing changed then."""
+        if must_roll(local.active, self.config, size, last_offset, newest, now_ms, self._jitter_ms):
+            self.epochs.save(local)
+            roll(local, self.producers, now_ms)
+        if local.active.file is None:
+            local.open_active()
+        if local.needs_purge_file:
+            local.write_purge_point(local.purge_point)
+
+    def after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
+        self.producers.unsaved_bytes += size
+        self.home.on_appended(self, size)
+        if self.offsets.waits_for_sync:
+            if bulk is None:
+                local.submit()
+            else:
+                self.home.backlog.add(bulk, local)
+        elif (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:
+            self._schedule(due_ms)
+        if not self.is_scheduled:
+            self._schedule_retention(now_ms)
+
+    def _on_flush(self) -> None:
+        if self.flush_listener is not None:
+            self.flush_listener(self)
+
+    # read
+
+    def read(
+        self,
+        offset: int,
+        max_bytes: int,
+        end_offset: int,
+        min_one_batch: bool = True,
+        on_ready: Callable[[], None] | None = None,
+        copied_max: int | None = None,
+    ) -> Buffer | Region | ErrorCode | None:
+        """Whole batches from the one that holds `offset` on, in at most `max_bytes`, all below `end_offset`.
+
+        With `min_one_batch` the first comes even if it is larger (KIP-74). The records come from one segment.
+        With `on_ready`, a read that would wait for the disk is pending: it returns None, and calls that later.
+        More than `copied_max` bytes come as a `Region`.
+        """
+        if (local := self.load()) is None:
+            return _STORAGE_ERROR
+        return local.read(offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max)
+
+    # both ends
+
+    def truncate_to(self, offset: int) -> ErrorCode:
+        """Drop every batch that reaches `offset` or beyond. The end may come out lower than `offset`."""
+        local = self.load()
+        if local is None or offset >= local.end_offset:
+            return _STORAGE_ERROR if local is None else _NONE
+        return truncate(self, local, offset, fully=offset <= self.offsets.log_start)
+
+    def truncate_fully_to(self, offset: int) -> ErrorCode:
+        """Drop everything and go on, empty, at `offset`: the leader's log starts after this one ends."""
+        local = self.load()
+        return _STORAGE_ERROR if local is None else truncate(self, local, offset, fully=True)
+
+    def advance_log_start_offset(self, offset: int) -> ErrorCode:
+        """Records below `offset` are gone; their segments go at the next maintenance. OFFSET_OUT_OF_RANGE."""
+        local = self.load()
+        if local is None:
+            return _STORAGE_ERROR
+        if offset > local.end_offset:
+            return ErrorCode.OFFSET_OUT_OF_RANGE
+        if offset > self.offsets.log_start:
+            try:
+                self.set_start(local, offset)
+            except DiskError as error:
+                return self.home.on_error(error)
+            self._schedule(0)
+        return _NONE
+
+    def set_start(self, local: LocalLog, offset: int) -> None:
+        self.epochs.truncate_from_start(local, offset)  # this alone can fail; nothing is changed then
+        if 0 <= local.damaged_offset < offset:
+            local.damaged_offset = offset if offset < local.segments[0].base_offset else -1
+        self.offsets.log_start = offset
+        self.producers.state.advance_log_start_offset(offset)
+        self.update_first_unstable()
+        self.home.on_log_start_offset(self, offset)
+
+    # maintenance
+
+    def _schedule(self, due_ms: int) -> None:
+        self.is_scheduled = True
+        self.home.schedule(self, due_ms)
+
+    def _schedule_retention(self, now_ms: int) -> None:
+        if self.offsets.log_end > self.offsets.log_start:
+            self._schedule(max(now_ms, self.retention_checked_ms) + self.home.retention_check_interval_ms)
+
+    def check_retention(self, now_ms: int) -> None:
+        """Load a log that was not used, because retention may have to delete a part of it."""
+        if self.load(now_ms) is not None:
+            self.retention_checked_ms = 0
+            self._schedule(now_ms)

@@ -1,0 +1,181 @@
+"""The producer state and the aborted transactions of a loaded log, together with their files.
+
+Decides: when a snapshot is due inside a segment, which old one a new one replaces, and how the state comes
+back after a truncation or the loss of a transaction index. Does not decide what is in it (`producer_state`).
+
+Invariant: every closed segment has a snapshot as of its end (the name is the next segment's base offset);
+at most one more lies inside the active segment. Compaction removes all before the end of what it has cleaned.
+ Source: Kafka's ProducerStateManager.
+"""
+
+from __future__ import annotations
+
+import logging
+from bisect import bisect_left, bisect_right
+from typing import Final
+
+from odradek.common.slices import Steps, finish
+from odradek.proto.kafka.record_batch import BatchHeader
+from odradek.storage.disk.port import Buffer, DiskError, DiskFullError
+from odradek.storage.log.damage import end_of_whole_batches
+from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.producer_replay import load_producers, parse_marker
+from odradek.storage.log.recovery import LoadedLog
+from odradek.storage.log.retention import NEVER
+from odradek.storage.producers.txn_index import SUFFIX, StaleIndexError, TxnIndex
+from odradek.storage.segment.segment import CorruptSegmentError, segment_name
+
+log = logging.getLogger(__name__)
+
+_EXPIRY_CHECK_MS: Final = 600_000
+SNAPSHOT_BYTES: Final = 4 * 1024 * 1024
+"""Appended bytes after which a checkpoint writes a snapshot: recovery replays them, also after `clean_stop`."""
+
+
+class StoredProducers:
+    """`state` as of the log end. `unsaved_bytes` are those behind the newest snapshot."""
+
+    __slots__ = ("_local", "_rebuild_error", "_rebuilding", "_snapshots", "aborts", "state", "unsaved_bytes")
+
+    def __init__(self, found: LoadedLog, local: LocalLog) -> None:
+        self._local = local
+        self.state, self.aborts = found.producers, found.aborts
+        self._snapshots = found.snapshots
+        self._rebuilding: Steps[None] | None = None
+        self._rebuild_error: DiskError | None = None
+        self._measure()
+        self._write_index()
+
+    @property
+    def offset(self) -> int:
+        """Of the newest snapshot, -1 for none."""
+        return self._snapshots[-1] if self._snapshots else -1
+
+    def _measure(self) -> None:
+        segments = self._local.segments
+        active = segments.active
+        if self.offset < active.base_offset and len(segments) > 1:
+            self.unsaved_bytes = SNAPSHOT_BYTES
+        elif self.offset == active.next_offset or not active.size:
+            self.unsaved_bytes = 0
+        else:
+            self.unsaved_bytes = active.size - active.offsets.lookup(max(self.offset, active.base_offset))
+
+    def expire(self, now_ms: int, expiration_ms: int) -> int:
+        """Forget who has sent nothing for so long; when to look again (ms)."""
+        self.state.expire(now_ms, expiration_ms)
+        next_ms = self.state.next_deadline(expiration_ms)
+        return NEVER if next_ms is None else max(next_ms, now_ms + _EXPIRY_CHECK_MS)
+
+    def take_in(self, records: Buffer, headers: tuple[tuple[int, BatchHeader], ...], now_ms: int) -> None:
+        """Batches with their positions in `records` were appended: markers, or what came from the leader."""
+        for position, header in headers:
+            if header.producer_id >= 0:
+                ended = self.state.update(header, parse_marker(records, position, header), now_ms)
+                if ended is not None and ended.is_aborted:
+                    self.aborts.add(self._local.active.base_offset, ended)
+        self._write_index()
+
+    def aborted(self, start: int, end: int) -> list[tuple[int, int, int]] | None:
+        """The aborted transactions in the range. None if a file is lost, until `rebuild_index`. Raises DiskError."""
+        try:
+            return list(self.aborts.overlapping(start, end))
+        except StaleIndexError as stale:
+            if (error := self._rebuild_error) is not None:
+                self._rebuild_error = None
+                raise error from None
+            self._rebuilding = self._rebuilding or self._rebuild(stale.offset)
+            return None
+
+    def rebuild_index(self) -> Steps[None]:
+        """Rebuilds the file that `aborted` has missed. All callers advance the same work, and any may give up."""
+        for _ in self._rebuilding or ():
+            yield
+
+    def _rebuild(self, offset: int) -> Steps[None]:
+        try:
+            yield from self._local.unless_changed(self._replay_segment(offset), None)
+        except DiskError as error:
+            self._rebuild_error = error
+        finally:
+            self._rebuilding = None
+
+    def _replay_segment(self, offset: int) -> Steps[None]:
+        """Takes the entries of the segment that holds `offset` from its batches and the snapshot before it."""
+        local = self._local
+        if not local.segments[0].base_offset <= offset < local.end_offset or local.home.error is not None:
+            return
+        segments = local.segments.all()[: local.segments.number_of(offset) + 1]
+        segment, whole = segments[-1], local.damaged_offset
+        start, end = segment.base_offset, segment.next_offset
+        local.segments.use(segment)
+        if not start <= whole < end:
+            whole = yield from end_of_whole_batches(segment, 0)
+        if whole < end:
+            error = CorruptSegmentError(segment.log_path, "damaged, and so is its transaction index")
+            local.on_unreadable(whole, error)
+            raise error
+        log.warning("%s%s is missing or damaged, and is rebuilt from the batches", segment.path, SUFFIX)
+        snapshots = self._snapshots[: bisect_right(self._snapshots, start)]
+        _, rebuilt = yield from load_producers(local.home, local.path, segments, snapshots, start)
+        self.aborts.replace(start, segment.next_offset, rebuilt)  # the replay has followed the appends
+        self._write_index()
+
+    def _write_index(self) -> None:
+        """Entries that find no room stay in memory, and go with the next ones."""
+        try:
+            if self.aborts.runs:
+                self.aborts.write()
+        except DiskFullError:
+            pass
+        except DiskError as error:
+            self._local.home.on_error(error)
+
+    @property
+    def is_due(self) -> bool:
+        """Whether enough was appended since the last snapshot."""
+        return self.unsaved_bytes >= SNAPSHOT_BYTES
+
+    def save(self) -> None:
+        """Write a snapshot as of the log end. Raises DiskError."""
+        local = self._local
+        end, old = local.end_offset, self.offset
+        local.write_file(f"{segment_name(end)}.snapshot", self.state.snapshot(self.aborts.summary()))
+        if self.aborts.runs and self.aborts.runs[-1].last_marker >= old:
+            local.sync_file(f"{segment_name(local.active.base_offset)}{SUFFIX}")  # spares a rebuild
+        self.unsaved_bytes = 0
+        if old != end:
+            self._snapshots.append(end)
+            if old >= 0 and local.segments[local.segments.number_of(old)].base_offset != old:
+                local.remove_snapshots([self._snapshots.pop(-2)])
+
+    def on_removed(self, start: int, end: int) -> list[int]:
+        """The segments between two offsets are gone or compacted. Returns the offsets of their snapshots."""
+        place = slice(bisect_left(self._snapshots, start), bisect_left(self._snapshots, end))
+        removed, self._snapshots[place] = self._snapshots[place], []
+        self.aborts.replace(start, end)
+        return removed
+
+    def on_truncated(self, *, fully: bool) -> None:
+        """The log ends earlier: later snapshots go, a state that has seen more is replayed. DiskError.
+
+        `fully`: nothing of the log is left, so no snapshot is of its history.
+        """
+        local, kept = self._local, self._snapshots
+        end, had_aborts = local.end_offset, bool(self.aborts.runs)
+        count = 0 if fully else bisect_right(kept, end)
+        local.remove_snapshots(kept[count:])
+        del kept[count:]
+        if fully:
+            self.state.clear()
+            self.aborts = TxnIndex(local.home.disk, local.path)
+        elif not self.state.truncate_to(end):
+            replay = load_producers(
+                local.home, local.path, local.segments.all(), kept, local.offsets.log_start
+            )
+            self.state, self.aborts = finish(replay)
+            self.aborts.forget_segments_before(local.cleaned.first_dirty)
+            if had_aborts:
+                self.aborts.trim(local.active.base_offset)
+            self._write_index()
+        self._measure()

@@ -1,0 +1,56 @@
+"""How far compaction has purged a log of tombstones and transaction markers: the file `purge-point` in its directory.
+
+A replica that has a record, and then copies a log that lacks the record's tombstone or marker, would keep a deleted
+key, or never learn how a transaction ended. So a follower may copy the offsets below the leader's purge point only into
+a log that it has filled from its start under that very purge point. Any other log starts over, and takes the leader's
+purge point (`replication/follower/catch_up` in the node). Each purge gives a log a new one.
+
+A purge point is durable before the purge, and before the records that were copied under it. The file has one line: the
+three fields and their CRC-32C. Without an intact file, a log that may have been compacted counts as purged to its end.
+"""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import google_crc32c
+
+from odradek.storage.disk.port import Disk, MissingFileError
+
+PURGE_POINT: Final = "purge-point"
+OWN: Final = -1
+
+
+class PurgePoint(NamedTuple):
+    """How far a log was purged. Logs with equal points, of the same node, lack the same tombstones and markers."""
+
+    offset: int = 0
+    """No tombstone or marker at this offset or later was purged."""
+    time_ms: int = 0
+    """Of the last purge."""
+    node_id: int = OWN
+    """The node whose log had this purge point first."""
+
+    def after_purge(self, end_offset: int, now_ms: int) -> PurgePoint:
+        return PurgePoint(max(self.offset, end_offset), max(self.time_ms + 1, now_ms))
+
+    def sent_by(self, node_id: int) -> PurgePoint:
+        return self._replace(node_id=node_id) if self.node_id == OWN else self
+
+    def encode(self) -> bytes:
+        fields = b"%d %d %d" % self
+        return b"%b %d\n" % (fields, google_crc32c.value(fields))
+
+
+NOTHING_PURGED: Final = PurgePoint()
+
+
+def read_purge_point(disk: Disk, directory: str) -> PurgePoint | None:
+    """Reads the file. None if it is missing or damaged. Raises DiskError."""
+    try:
+        data = disk.read(f"{directory}/{PURGE_POINT}")
+        offset, time_ms, node_id, _ = map(int, data.split())
+    except (MissingFileError, ValueError):
+        return None
+    point = PurgePoint(offset, time_ms, node_id)
+    return point if point.encode() == data else None

@@ -1,0 +1,490 @@
+"""Loading a log: what its directory holds, and what of it survived.
+
+Decides: which bytes are kept after a crash, from where they are checked, and how indexes, leader epochs and
+producer state are brought up to them. Does not decide when a log is loaded (`log`, at first use).
+
+After a clean end nothing is scanned but the headers behind the last index entry of the active segment, and
+the producer state comes from the snapshot at the log end. After a crash every segment that reaches past the
+recovery point is checked, from the last index entry before that point on: headers, order of offsets, CRC.
+The first batch that is not whole ends the log: the file is cut there, and later segments are removed. So does a
+closed segment that ends before the next one begins: its batches are gone, and whatever came after them was not
+acknowledged, for they would have been synced first. The
+indexes from there on are made anew, and what was found is synced: from here on it counts as flushed. An epoch file
+that is missing, damaged or contradicts the batches is rebuilt from all headers, a missing snapshot from those after
+the last good one. A snapshot knows one batch per producer: up to four more come from the headers before it, so that
+after a clean end a producer's retries are recognized as well as before.
+
+What lies before the recovery point was synced and whole once, so nothing is cut there: `damage` has the rules.
+
+Source: Kafka's LogLoader and LogSegment.recover; "Protocol-Aware Recovery" (Alagappan and others, FAST 2018).
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections import defaultdict
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps, collect
+from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader, parse_header
+from odradek.storage.disk.port import Disk, DiskFullError, MissingFileError, replace_file
+from odradek.storage.log.checkpoints import (
+    LEADER_EPOCHS,
+    PARTITION_METADATA,
+    decode_partition_metadata,
+    encode_partition_metadata,
+)
+from odradek.storage.log.cleaner_checkpoint import (
+    CLEANER_CHECKPOINT,
+    NOTHING_CLEANED,
+    Cleaned,
+    after_cut,
+    read_cleaned,
+)
+from odradek.storage.log.damage import find_gaps, find_rot, scan_checked
+from odradek.storage.log.leader_epoch_cache import CorruptCheckpoint, LeaderEpochCache, decode
+from odradek.storage.log.log_dir import STRAY_SUFFIX, LogDir
+from odradek.storage.log.producer_replay import load_producers
+from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint, read_purge_point
+from odradek.storage.producers.producer_state import ProducerState
+from odradek.storage.producers.txn_index import TxnIndex
+from odradek.storage.segment.segment import CorruptSegmentError, Segment, segment_name
+from odradek.storage.segment.segments import Segments
+
+log = logging.getLogger(__name__)
+
+SEGMENT_FILES: Final = (".log", ".index", ".timeindex", ".txnindex")
+SWAP_MARK: Final = ".swap"
+_LEFTOVERS: Final = (".deleted", ".cleaned", ".tmp")
+
+
+class LoadedLog(NamedTuple):
+    """State of a log after loading; `is_new`: it has no directory yet."""
+
+    segments: Segments
+    epochs: LeaderEpochCache
+    producers: ProducerState
+    aborts: TxnIndex
+    log_start_offset: int
+    epochs_are_saved: bool
+    """Whether the epoch file says the same as `epochs`."""
+    snapshots: list[int]
+    """Offsets of the producer snapshots, ascending."""
+    is_new: bool
+    cut_bytes: int
+    names_are_synced: bool = True
+    """False after a kill: files may be there whose names a power cut would still take."""
+    damaged_offset: int = -1
+    """Where the first loss begins, -1 for none that was found; see `damage`."""
+    was_clean: bool = False
+    cleaned: Cleaned = NOTHING_CLEANED
+    purge_point: PurgePoint | None = None
+    """None without an intact file."""
+    was_compacted: bool = False
+    """Whether the directory has a file of the cleaner."""
+
+
+class _Listing(NamedTuple):
+    bases: list[int]
+    snapshots: list[int]
+    has_epochs: bool
+    strays: Collection[int]
+    """Offsets by which files are named that have no data file beside them."""
+    txn_indexes: Collection[int]
+    cleaned: Cleaned
+    was_compacted: bool
+
+
+def load_log(
+    home: LogDir, name: str, topic_id: bytes, interval: int, now_ms: int, *, is_mending: bool = False
+) -> Steps[LoadedLog]:
+    """Load the log in `home`'s directory `name`; an empty one if there is none. Raises DiskError.
+
+    `is_mending`: it is to end at the first loss, which lies at the recovery point.
+    """
+    path = f"{home.path}/{name}"
+    home.synced_names.discard(name)
+    listing = yield from _list(home, name, topic_id)
+    start = home.log_start_offsets.get(name, 0)
+    if listing is None or not listing.bases:
+        end = start if listing is None else max(start, home.recovery_points.get(name, 0))
+        is_damaged = name in home.lost_names or end > start
+        if is_damaged:
+            log.error(
+                "%s: the files from offset %d on are missing; the log continues at offset %d",
+                path,
+                start,
+                end,
+            )
+        for offset in listing.snapshots if listing else ():
+            home.disk.remove(f"{path}/{segment_name(offset)}.snapshot")
+        if listing is not None:
+            after_cut(home.disk, path, listing.cleaned, 0)
+        segment = Segment.create(home.disk, path, end, now_ms)
+        segments = Segments(home.disk, path, [segment])
+        epochs, producers, damaged_offset = LeaderEpochCache(), ProducerState(), start if is_damaged else -1
+        aborts, is_new = TxnIndex(home.disk, path), listing is None
+        return LoadedLog(
+            segments, epochs, producers, aborts, start, True, [], is_new, 0, damaged_offset=damaged_offset
+        )
+    loader = _Loader(home, name, listing, interval, now_ms, is_mending=is_mending)
+    home.clean_names.discard(name)
+    loaded = yield from loader.load(start)
+    home.suspects.discard(name)
+    return loaded
+
+
+def _list(home: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
+    """What is in the directory; None if there is none, or if it belonged to another topic of that name."""
+    if name not in home.names:
+        return None
+    path = f"{home.path}/{name}"
+    try:
+        files = yield from collect(home.disk.scandir(path))
+    except MissingFileError:
+        home.forget(name, None)
+        return None
+    metadata = f"{path}/{PARTITION_METADATA}"
+    found = decode_partition_metadata(home.disk.read(metadata)) if PARTITION_METADATA in files else None
+    if found is None:  # a later topic of that name must not get these records
+        with suppress(DiskFullError):
+            replace_file(home.disk, metadata, encode_partition_metadata(topic_id), sync=False)
+    elif found != topic_id:
+        moved = home.move_away(name, found.hex(), STRAY_SUFFIX)
+        log.warning(
+            "%s has the log of another topic with the same name (id %s), which is kept as %s",
+            path,
+            found.hex(),
+            moved,
+        )
+        home.forget(name, None)
+        return None
+    for mark in [file for file in files if re.fullmatch(rf"[0-9]+\.[0-9]+\{SWAP_MARK}", file)]:
+        files = _complete_swap(home.disk, path, mark, files)
+    numbers: defaultdict[str, set[int]] = defaultdict(set)  # by suffix
+    for file in files:
+        stem, dot, suffix = file.partition(".")
+        if file.endswith(_LEFTOVERS):
+            home.disk.remove(f"{path}/{file}")
+        elif stem.isdecimal():
+            numbers[dot + suffix].add(int(stem))
+        yield
+    bases, snapshots = numbers[".log"], numbers[".snapshot"]
+    strays = snapshots - bases
+    for suffix in SEGMENT_FILES:
+        for number in sorted(numbers[suffix] - bases):
+            strays.add(number)
+            home.disk.remove(f"{path}/{segment_name(number)}{suffix}")
+    cleaned = read_cleaned(home.disk, path) if CLEANER_CHECKPOINT in files else NOTHING_CLEANED
+    has_epochs, was_compacted = LEADER_EPOCHS in files, CLEANER_CHECKPOINT in files or PURGE_POINT in files
+    return _Listing(
+        sorted(bases), sorted(snapshots), has_epochs, strays, numbers[".txnindex"], cleaned, was_compacted
+    )
+
+
+def _complete_swap(disk: Disk, path: str, mark: str, files: list[str]) -> list[str]:
+    """See `segment_swap`. The new segment's indexes are rebuilt when they are used. Returns the files that are left."""
+    base, end, _ = mark.split(".")
+    new, cleaned = f"{base}.log", f"{base}.log.cleaned"
+    disk.sync_dir(path)  # a killed process may not have made the mark durable
+    for file in files:
+        stem = file.partition(".")[0]
+        if stem.isdecimal() and int(base) <= int(stem) < int(end) and file not in (new, cleaned, mark):
+            disk.remove(f"{path}/{file}")
+    if cleaned in files:
+        disk.rename(f"{path}/{cleaned}", f"{path}/{new}")
+    disk.sync_dir(path)
+    disk.remove(f"{path}/{mark}")
+    return disk.listdir(path)
+
+
+class _Loader:
+    """One load of one log."""
+
+    def __init__(
+        self, home: LogDir, name: str, listing: _Listing, interval: int, now_ms: int, *, is_mending: bool
+    ) -> None:
+        self._home = home
+        self._disk: Disk = home.disk
+        self._path = f"{home.path}/{name}"
+        self._listing = listing
+        self._interval = interval
+        self._now_ms = now_ms
+        self._clean = name in home.clean_names
+        self._is_suspect = name in home.suspects
+        self._is_synced = home.is_synced
+        self._recovery_point = home.recovery_points.get(name, 0)
+        self._cut_bytes = 0
+        self._must_sync_names = False
+        self._epochs_are_stale = False
+        self._damages: list[int] = []
+        self._is_mending = is_mending
+        self._gaps: Collection[int] = ()
+        self._epochs = LeaderEpochCache()
+        self._segments: list[Segment] = []
+
+    def load(self, log_start_offset: int) -> Steps[LoadedLog]:
+        bases = self._listing.bases
+        ends = [*bases[1:], bases[-1]]
+        self._segments = yield from collect(
+            Segment(self._disk, self._path, base, end) for base, end in zip(bases, ends)
+        )
+        file = self._read_epochs()
+        if not self._is_mending:
+            yield from self._find_damage(log_start_offset)
+        yield from self._recover_segments()
+        if self._must_sync_names:
+            self._disk.sync_dir(self._path)
+        end = self._segments[-1].next_offset
+        start = min(log_start_offset, end)
+        self._epochs.truncate_from_end(end)
+        if (
+            file is None
+            or self._epochs_are_stale
+            or self._epochs.epoch_for(max(start, bases[0])) < 0
+            or not (yield from self._epochs_fit(end))
+        ):
+            yield from self._rebuild_epochs(file)
+        snapshots = self._usable_snapshots(end)
+        producers, aborts = yield from load_producers(
+            self._home, self._path, self._segments, snapshots, start
+        )
+        if (active := self._segments[-1].base_offset) in self._listing.txn_indexes:
+            aborts.trim(active)
+        cleaned = after_cut(self._disk, self._path, self._listing.cleaned, active)
+        aborts.forget_segments_before(cleaned.first_dirty)
+        for segment in self._segments[:-1]:
+            segment.unload()
+            yield
+        return LoadedLog(
+            Segments(self._disk, self._path, self._segments),
+            self._epochs,
+            producers,
+            aborts,
+            start,
+            file == self._epochs.encode(),
+            snapshots,
+            False,
+            self._cut_bytes,
+            self._clean or self._is_synced or self._must_sync_names,
+            -1 if self._is_mending else min(self._damages, default=-1),
+            self._clean,
+            cleaned,
+            read_purge_point(self._disk, self._path) if self._listing.was_compacted else None,
+            self._listing.was_compacted,
+        )
+
+    def _find_damage(self, log_start_offset: int) -> Steps[None]:
+        first = self._segments[0].base_offset
+        if first > log_start_offset:  # no file goes before the log start offset is on disk
+            log.error("%s: the files from offset %d to %d are missing", self._path, log_start_offset, first)
+            self._damages.append(log_start_offset)
+        self._gaps = yield from find_gaps(self._segments, self._listing.strays)
+        self._damages += self._gaps
+        rotten = (
+            -1 if self._clean else (yield from find_rot(self._home, self._segments, self._recovery_point))
+        )
+        if rotten >= 0:
+            self._damages.append(rotten)
+
+    # segments
+
+    def _recover_segments(self) -> Steps[None]:
+        segments = self._segments
+        active = segments[-1]
+        if self._clean:
+            active.load()
+            active.open_end()
+            self._check_end(active)
+            if active.next_offset < self._recovery_point:
+                self._go_on_behind(active)
+            return
+        for number, segment in enumerate(segments):
+            if segment is not active and segment.next_offset <= self._recovery_point:
+                continue
+            limit = segment.next_offset
+            start, cut = yield from self._recover(segment)
+            if segment.next_offset > self._recovery_point or cut:
+                if self._is_suspect:
+                    segment.rewrite(start)
+                if cut or not self._is_synced:
+                    segment.open().sync()  # a killed process leaves what it wrote in the page cache alone
+                    self._must_sync_names = True
+            if segment is active:
+                return
+            if cut or (segment.next_offset != limit and segment.next_offset not in self._gaps):
+                self._must_sync_names = True  # or the segments dropped here come back behind new records
+                yield from self._drop_after(number)
+                return
+            segment.next_offset = limit
+            segment.finish_indexes()
+            segment.write_indexes()
+            segment.unload()
+
+    def _check_end(self, active: Segment) -> None:
+        """Checks the CRC of a last batch that reaches across the recovery point: its last offset may be wrong."""
+        if active.base_offset < self._recovery_point < active.next_offset:
+            position = active.locate(active.next_offset - 1)
+            base_offset = parse_header(active.open().pread(position, HEADER_SIZE)).base_offset
+            if base_offset < self._recovery_point and not any(scan_checked(active, position)):
+                active.next_offset = base_offset
+
+    def _go_on_behind(self, damaged: Segment) -> None:
+        """The last segment ends before what was synced there: its bytes stay, and new ones get another segment.
+
+        The log must not end earlier: a leader would have its followers cut what they have, and use offsets again.
+        """
+        log.error(
+            "%s: damaged at offset %d; the log continues at offset %d",
+            *(damaged.log_path, damaged.next_offset, self._recovery_point),
+        )
+        self._damages.append(damaged.next_offset)
+        damaged.next_offset = self._recovery_point
+        damaged.finish_indexes()
+        damaged.write_indexes()
+        active = Segment.create(self._disk, self._path, self._recovery_point, self._now_ms)
+        active.create_files()
+        self._must_sync_names = True
+        self._segments.append(active)
+
+    def _recover(self, segment: Segment) -> Steps[tuple[int, int]]:
+        """Check the segment behind the recovery point and cut what is not whole: (from where, bytes cut off)."""
+        position = segment.start_recovery(self._recovery_point)
+        end = yield from self._scan(segment, position)
+        if end == position and position:  # what the index says of this place is wrong, or it has rotted
+            position = segment.start_recovery(0)
+            end = yield from self._scan(segment, 0)
+        cut = segment.size - end
+        if segment is self._segments[-1] and segment.next_offset < self._recovery_point:
+            if self._is_mending:
+                self._home.recovery_points[self._path.rpartition("/")[2]] = segment.next_offset
+            else:
+                self._go_on_behind(segment)
+                return position, 0
+        if cut:
+            log.warning(
+                "%s: removed the last %d bytes, from offset %d on: they hold no complete batch",
+                *(segment.log_path, cut, segment.next_offset),
+            )
+            segment.cut(end)
+            self._cut_bytes += cut
+        return position, cut
+
+    def _scan(self, segment: Segment, position: int) -> Steps[int]:
+        """Take in all whole batches from `position` on; where they end."""
+        is_first, start = True, position
+        # Beside what is damaged there may be more: what is kept of this segment is fetched by nothing else.
+        synced_offset = 0 if self._is_mending else self._recovery_point
+        for found in scan_checked(segment, position, synced_offset):
+            yield
+            if found is None:
+                continue
+            at, header = found
+            if header.base_offset != segment.next_offset and (at != start or not start):
+                break  # each batch begins where the one before ends, also in a compacted log (`gaps`)
+            if at == start and start and not segment.offsets.has_entry(header.last_offset, at):
+                break
+            segment.note(at, header, self._interval)
+            if is_first and self._epochs.epoch_for(header.base_offset) != header.partition_leader_epoch:
+                # The file is replaced without a sync; a power cut may have brought back an older one, which
+                # knows nothing of batches that are not looked at here.
+                self._epochs_are_stale = True
+            is_first = False
+            self._assign_epoch(header)
+            position = at + header.size
+        return position
+
+    def _drop_after(self, number: int) -> Steps[None]:
+        end = self._segments[number].next_offset
+        for segment in self._segments[number + 1 :]:
+            log.warning("%s: removed, because the segment before it ends at offset %d", segment.log_path, end)
+            self._cut_bytes += segment.size
+            segment.unload()
+            for suffix in SEGMENT_FILES:
+                self._disk.remove(f"{segment.path}{suffix}")
+            yield
+        del self._segments[number + 1 :]
+        self._damages.append(end)
+
+    # leader epochs
+
+    def _read_epochs(self) -> bytes | None:
+        """The content of the file, None if it cannot be used."""
+        if not self._listing.has_epochs:
+            return None
+        data = self._disk.read(f"{self._path}/{LEADER_EPOCHS}")
+        found = decode(data)
+        if isinstance(found, CorruptCheckpoint):
+            log.warning("%s/%s: %s; rebuilt from the batches", self._path, LEADER_EPOCHS, found.reason)
+            return None
+        self._epochs = found
+        return data
+
+    def _assign_epoch(self, header: BatchHeader) -> None:
+        if header.partition_leader_epoch > self._epochs.latest_epoch:
+            self._epochs.assign(header.partition_leader_epoch, header.base_offset)
+
+    def _rebuild_epochs(self, file: bytes | None) -> Steps[None]:
+        """Takes the epochs from the batches. An old `file` differs from them up to the end of the log.
+
+        So a single batch that differs is damage, which the CRC does not cover. With its epoch, this log would let a
+        former leader keep other records at these offsets.
+        """
+        stored = LeaderEpochCache() if file is None else decode(file)
+        assert isinstance(stored, LeaderEpochCache), stored
+        self._epochs.clear()
+        differing, before = 0, 0
+        for segment in self._segments:
+            for _, header in segment.scan(0):
+                known = stored.epoch_for(header.base_offset), stored.epoch_for(header.last_offset)
+                if header.partition_leader_epoch not in known:
+                    differing += 1
+                else:
+                    if differing == 1 and (epoch := stored.epoch_for(before)) >= 0:
+                        log.error("%s: the leader epoch at offset %d is damaged", self._path, before)
+                        self._damages.append(before)
+                        self._epochs.truncate_from_end(before)
+                        self._epochs.assign(epoch, before)
+                    differing = 0
+                before = header.base_offset
+                self._assign_epoch(header)
+                yield
+
+    def _epochs_fit(self, end: int) -> Steps[bool]:
+        """Whether every entry begins and ends with batches of its epoch. A file that was cut off may still be text.
+
+        A clean end has synced the file. What lies between two batches of one epoch has that epoch too.
+        """
+        entries = [] if self._clean else self._epochs.entries
+        first = self._segments[0].base_offset
+        for number, (epoch, start) in enumerate(entries):
+            stop = entries[number + 1].start_offset if number + 1 < len(entries) else end
+            if stop <= first:
+                continue
+            try:
+                if self._epoch_at(max(start, first)) != epoch or self._epoch_at(stop - 1) != epoch:
+                    return False
+            except CorruptSegmentError as error:
+                # Batches that cannot be walked through say nothing of their epochs, and would make a worse file.
+                log.warning("%s: %s", self._path, error)
+            yield
+        return True
+
+    def _epoch_at(self, offset: int) -> int:
+        """Of the batch that holds the offset, or of the next one; -1 when there is none."""
+        for segment in reversed(self._segments):
+            if segment.base_offset <= offset:
+                found = segment.open().pread(segment.locate(offset), HEADER_SIZE)
+                return parse_header(found).partition_leader_epoch if len(found) == HEADER_SIZE else -1
+        return -1
+
+    # producers
+
+    def _usable_snapshots(self, end: int) -> list[int]:
+        snapshots = list(self._listing.snapshots)
+        while snapshots and snapshots[-1] > end:
+            self._disk.remove(f"{self._path}/{segment_name(snapshots.pop())}.snapshot")
+        return snapshots

@@ -1,0 +1,130 @@
+"""Batches that a read has found but not copied. They stay in their file until a socket has room for them.
+
+A region has no descriptor, and does not keep its segment from being truncated or deleted. Then the rest is gone.
+
+The order of its batches is checked while they are taken, which needs no read of its own. If that fails, the rest is
+gone too, and the reader has to ask again. In such a segment, and for consumers in a compacted log, a region looks at
+its headers first, and ends before a batch that it could not serve.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing, nullcontext
+from typing import TYPE_CHECKING, Final
+
+from odradek.storage.disk.port import Buffer, DiskError, MissingFileError, NotCachedError
+from odradek.storage.segment.batch_order import BatchOrder
+from odradek.storage.segment.batch_places import PLACE_SIZE, measure
+
+if TYPE_CHECKING:
+    from odradek.storage.log.local_log import LocalLog
+
+_WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
+_LOOKED_AT_BATCHES_MAX: Final = 256
+
+
+class RegionGoneError(Exception):
+    """The rest of a region cannot be read."""
+
+
+class Region:
+    """Its length is that of the bytes which have not been taken."""
+
+    __slots__ = (
+        "_end",
+        "_generation",
+        "_has_waited",
+        "_log",
+        "_order",
+        "_position",
+        "_segment",
+        "_skips_empty",
+        "_stop",
+    )
+
+    def __init__(self, log: LocalLog, offset: int, positions: range, skips_empty: bool) -> None:
+        self._log = log
+        self._generation = log.generation
+        self._segment = segment = log.segments[log.segments.number_of(offset)]
+        self._position, self._stop = positions.start, positions.stop
+        self._end = segment.size  # of the bytes to which `_order` applies: the segment may grow
+        self._order = BatchOrder(len(positions), segment.next_offset)
+        self._skips_empty = skips_empty
+        self._has_waited = False
+
+    def __len__(self) -> int:
+        return self._stop - self._position
+
+    def shorten(self, may_block: bool, *, has_gaps: bool) -> bool:
+        """Ends the region where `take` would fail, before the first one. Whether it did. Errors: `Segment.read`."""
+        segment, at = self._segment, self._position
+        if not segment.is_irregular and not (self._skips_empty and has_gaps):
+            return False
+        pread = segment.open().pread if may_block else segment.open().pread_cached
+        whole, passed = self._stop, at
+        order = BatchOrder(len(self), segment.next_offset)
+        try:
+            for _ in range(_LOOKED_AT_BATCHES_MAX):
+                header = pread(at, min(PLACE_SIZE, self._end - at))
+                if not order.take_header(header):
+                    break
+                passed = at  # the batch before is confirmed
+                if at == whole or (order.empty and self._skips_empty):
+                    break
+                at += measure(header)[2]
+        except NotCachedError:
+            raise NotCachedError(
+                segment.log_path, at, min(whole - at, _WARMED_BYTES_MAX) + PLACE_SIZE
+            ) from None
+        self._stop = passed
+        self._order.left = len(self)
+        return passed < whole
+
+    def next_offset(self) -> int:
+        """The offset after the last batch, or -1 if it cannot be read."""
+        if self._stop == self._segment.size:
+            return self._segment.next_offset
+        try:
+            return measure(self._read(self._stop, PLACE_SIZE, may_block=True))[0]
+        except RegionGoneError:
+            return -1
+
+    def take(self, bytes_max: int, on_ready: Callable[[], None] | None = None) -> Buffer:
+        """The next bytes. Raises RegionGoneError.
+
+        With `on_ready`, a read that would wait for the disk returns no bytes, and calls that later.
+        """
+        size = min(bytes_max, len(self))
+        with_header = min(size + PLACE_SIZE, self._end - self._position)
+        try:
+            data = self._read(self._position, with_header, self._has_waited or on_ready is None)
+        except NotCachedError as miss:
+            assert on_ready is not None
+            self._has_waited = True
+            miss.length = min(len(self), _WARMED_BYTES_MAX) + PLACE_SIZE
+            self._log.home.warm(miss, on_ready)
+            return b""
+        if not self._order.take(data, size) or (self._order.empty and self._skips_empty):
+            self._segment.is_irregular = True
+            raise RegionGoneError(f"{self._segment.log_path} has batches that cannot be sent as they are")
+        self._has_waited = False
+        self._position += size
+        return memoryview(data)[:size]
+
+    def _read(self, position: int, size: int, may_block: bool) -> bytes:
+        log, segment = self._log, self._segment
+        if log.generation != self._generation or segment.base_offset < log.segments[0].base_offset:
+            raise RegionGoneError(f"{segment.log_path} was truncated, moved or deleted")
+        try:
+            # A segment that was unloaded stays so, or slow readers would displace the segments of others.
+            own = segment.file
+            with nullcontext(own) if own else closing(log.home.disk.open(segment.log_path)) as file:
+                data = (file.pread if may_block else file.pread_cached)(position, size)
+        except DiskError as error:
+            if not isinstance(error, MissingFileError):
+                log.home.on_error(error)
+            raise RegionGoneError(str(error)) from None
+        if len(data) < size:
+            raise RegionGoneError(f"{segment.log_path} ends before byte {position + size}")
+        return data

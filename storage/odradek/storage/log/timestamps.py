@@ -1,0 +1,181 @@
+"""Finding records by time, for ListOffsets.
+
+Decides: which record answers "the first at or after this time" and "the newest". Batches are found by
+segment and time index, then by the largest timestamp in their headers; only the one batch that answers is
+looked into. A search that meets damage gets CORRUPT_MESSAGE, not a later record.
+
+The first match is the first in offset order, whatever the order of timestamps. Source: KIP-33, KIP-734;
+Kafka's LogSegment.findOffsetByTimestamp and UnifiedLog.fetchOffsetByTimestamp.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+from odradek.common.slices import Steps
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, Record, record_runs
+from odradek.storage.disk.port import DiskError
+from odradek.storage.log.local_log import LocalLog
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.segment.segment import CorruptSegmentError, Segment
+
+_READ_BYTES: Final = 1 << 20
+
+
+class TimestampOffset(NamedTuple):
+    """A record: its timestamp in ms, its offset, and the leader epoch of its batch."""
+
+    timestamp: int
+    offset: int
+    leader_epoch: int
+
+
+Found = TimestampOffset | ErrorCode | None
+
+
+def search_timestamp(log: PartitionLog, timestamp: int) -> Steps[Found]:
+    """The first record whose timestamp is `timestamp` (ms) or later; None if there is none."""
+    return _search(log, lambda local, start: _find_timestamp(local, timestamp, start))
+
+
+def search_newest(log: PartitionLog, end_offset: int) -> Steps[Found]:
+    """The first record with the largest timestamp before `end_offset`; None if there is no record."""
+    return _search(log, lambda local, start: _find_newest(local, start, end_offset))
+
+
+def _search(log: PartitionLog, find: Callable[[LocalLog, int], Steps[Found]]) -> Steps[Found]:
+    if log.is_blank and not log.is_offline:
+        return None
+    while (local := log.load()) is not None:
+        start = log.offsets.log_start
+        try:
+            found = yield from local.unless_changed(find(local, start), ErrorCode.OFFSET_NOT_AVAILABLE)
+        except DiskError as error:
+            return log.home.on_error(error)
+        if found is not ErrorCode.OFFSET_NOT_AVAILABLE and start == log.offsets.log_start:
+            return found
+    return ErrorCode.KAFKA_STORAGE_ERROR
+
+
+def _find_timestamp(local: LocalLog, timestamp: int, start_offset: int) -> Steps[TimestampOffset | None]:
+    """The first record at or after `start_offset` with `timestamp` or a later one. Raises DiskError."""
+    for segment in local.segments:
+        if segment.size and segment.next_offset > start_offset and _may_reach(local, segment, timestamp):
+            local.segments.use(segment)
+            found = yield from _find_in(local, segment, timestamp, start_offset)
+            if found is not None:
+                return found
+        yield
+    return None
+
+
+def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
+    """Whether the segment may reach the time. Times behind damage count as no later than the next segment's first."""
+    if segment.max_timestamp >= timestamp:
+        return True
+    if not segment.base_offset <= local.damaged_offset < segment.next_offset:
+        return False
+    after = local.segments[local.segments.number_of(segment.next_offset)]
+    local.segments.use(after)
+    return after is segment or not 0 <= after.look_up_first_timestamp() < timestamp
+
+
+def _scan(local: LocalLog, segment: Segment, offset: int) -> Iterator[tuple[int, BatchHeader]]:
+    """Position and header of each batch from that of `offset` on, once the next is known to follow it. DiskError."""
+    if offset >= segment.next_offset:
+        return
+    held = None
+    try:
+        for found in segment.scan(segment.locate(offset)):
+            if held is not None:
+                yield held
+                offset = found[1].base_offset
+            elif found[1].base_offset > offset:
+                break
+            held = found
+        if held is None or held[1].last_offset + 1 != segment.next_offset:
+            raise CorruptSegmentError(segment.log_path, f"no batches in order from offset {offset} on")
+    except CorruptSegmentError:
+        local.check(offset)
+        raise
+    yield held
+
+
+def _find_in(
+    local: LocalLog, segment: Segment, timestamp: int, start_offset: int
+) -> Steps[TimestampOffset | None]:
+    first = max(start_offset, segment.base_offset, segment.times.lookup(timestamp))
+    for position, header in _scan(local, segment, first):
+        if header.max_timestamp >= timestamp and header.last_offset >= start_offset:
+            found = yield from _find_record(segment, position, header, timestamp, start_offset)
+            if found is not None:
+                return found
+        yield
+    return None
+
+
+def _find_newest(local: LocalLog, start_offset: int, end_offset: int) -> Steps[TimestampOffset | None]:
+    """The first record with the largest timestamp of those from `start_offset` to before `end_offset`. DiskError."""
+    newest: Segment | None = None
+    timestamp = -2
+    for segment in local.segments:
+        if segment.base_offset >= end_offset:
+            break
+        if segment.size and segment.next_offset > start_offset and segment.max_timestamp > timestamp:
+            local.segments.use(segment)
+            found = yield from _newest_in(local, segment, start_offset, end_offset)
+            if found > timestamp:
+                newest, timestamp = segment, found
+        yield
+    return None if newest is None else (yield from _find_in(local, newest, timestamp, start_offset))
+
+
+def _newest_in(local: LocalLog, segment: Segment, start_offset: int, end_offset: int) -> Steps[int]:
+    """The largest timestamp between the offsets, which may both lie inside the segment."""
+    if segment.base_offset >= start_offset:
+        if segment.next_offset <= end_offset:
+            return segment.max_timestamp
+        # The time index knows all batches before the last entry of the offset index.
+        newest = segment.times.largest_before(end_offset)
+        first = segment.offsets.offset_before(end_offset - 1)
+    else:
+        newest, first = -2, start_offset
+    for at, header in _scan(local, segment, first):
+        if header.base_offset >= end_offset:
+            break
+        if header.base_offset >= start_offset and header.last_offset < end_offset and header.record_count:
+            newest = max(newest, header.max_timestamp)
+        else:
+            for run in _records(segment, at, header):
+                newest = max([newest, *(r.timestamp for r in run if start_offset <= r.offset < end_offset)])
+                yield
+        yield
+    return newest
+
+
+def _find_record(
+    segment: Segment, position: int, header: BatchHeader, timestamp: int, start_offset: int
+) -> Steps[TimestampOffset | None]:
+    for run in _records(segment, position, header):
+        for record in run:
+            if record.timestamp >= timestamp and record.offset >= start_offset:
+                return TimestampOffset(record.timestamp, record.offset, header.partition_leader_epoch)
+        yield
+    return None
+
+
+def _records(segment: Segment, position: int, header: BatchHeader) -> Iterator[list[Record]]:
+    """As `record_runs`. Only offsets and timestamps count."""
+    if not header.last_offset_delta and header.size > _READ_BYTES:
+        yield [Record(header.base_offset, header.max_timestamp, None, None)]
+        return
+    batch = bytearray()
+    for at in range(0, header.size, _READ_BYTES):
+        batch += segment.open().pread(position + at, min(_READ_BYTES, header.size - at))
+        yield []
+    try:
+        yield from record_runs(batch)
+    except InvalidBatchError as error:
+        raise CorruptSegmentError(segment.log_path, str(error)) from error

@@ -1,0 +1,62 @@
+"""Closing a log directory: every record becomes durable, then the checkpoints, then the mark of a clean end.
+
+A log that is closed cleanly needs up to four small files, which takes many seconds for thousands of logs. So when many
+have changed, only those with the most new bytes get them. The mark names the others, which are recovered at their first
+use. A second line for each says that it is synced, so that a reboot does not count as a loss of its last records.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from odradek.storage.disk.failed_sync import lift_warning
+from odradek.storage.disk.maintenance_steps import do_now
+from odradek.storage.disk.port import DiskFullError, replace_file
+from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN
+from odradek.storage.log.log_dir import MANY_LOGS, SYNCED, LogDir
+from odradek.storage.log.partition_log import PartitionLog
+
+_CLEAN_LOGS_MAX: Final = 400
+
+
+def close_directory(home: LogDir, logs: Sequence[PartitionLog]) -> None:
+    """Raises DiskError. After DiskFullError all logs are closed and flushed, but the end is not a clean one."""
+    home.worker.close()
+    home.backlog.clear()
+    loaded = {log: local for log in logs if log.is_loaded and (local := log.load()) is not None}
+    changed = {log for log in loaded if log.is_changed}
+    left = set()
+    if len(changed) > MANY_LOGS:
+        slow = [log for log in loaded if log in changed and not log.is_quick_to_recover]
+        slow.sort(key=lambda log: log.producers.unsaved_bytes)
+        left = changed.difference(slow[-_CLEAN_LOGS_MAX:])
+    unsynced = (changed - left).union(log for log, local in loaded.items() if local.needs_flush)
+    full: DiskFullError | None = None
+    try:
+        # Many logs are made durable together: most of it here, while their last files are still to come.
+        is_together = len(unsynced) > MANY_LOGS and home.disk.sync_volume(home.path)
+        for log in loaded:
+            try:
+                log.close(submit=not is_together, clean=log not in left)
+            except DiskFullError as error:
+                full = full or error
+    finally:
+        home.flusher.close()
+    if home.error is not None or home.flusher.failed:
+        return
+    if is_together:
+        home.disk.sync_volume(home.path)
+    if full is not None:
+        raise full
+    for log, local in loaded.items():
+        if local.has_directory or log.name in home.lost_names:
+            home.remember(log, local.end_offset)
+    do_now(home.write_checkpoints())
+    if not home.suspects:
+        lift_warning(home.disk, home.path)
+        # A log that was not loaded since its process was killed may still have a torn tail.
+        unchecked = home.names - home.clean_names - {log.name for log in loaded if log not in left}
+        synced = [name + SYNCED for name in home.synced_names.union(log.name for log in left)]
+        lines = sorted([*unchecked, *synced])
+        replace_file(home.disk, f"{home.path}/{CLEAN_SHUTDOWN}", "\n".join(lines).encode())

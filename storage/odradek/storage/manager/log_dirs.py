@@ -1,0 +1,424 @@
+"""All log directories of a node, and the logs in them.
+
+Decides: in which directory a new log goes, and which log has a name now. Does not decide anything inside a log (`log`)
+nor when logs are looked after (`log_schedule`).
+
+A directory that could not be opened at the start may hold any partition: while there is one, a partition that no
+other directory has is offline rather than made anew, empty, somewhere else, unless the caller knows that it is new.
+
+Nothing here grows with the number of partitions except what each one needs: opening a node lists each
+directory once, opening a log makes one object.
+
+Invariants: one log object per topic and partition; a log that belonged to another topic id is moved aside
+before one with the new id is loaded, so a recreated topic never sees old records. Source: Kafka's
+LogManager; KIP-112.
+"""
+
+from __future__ import annotations
+
+import itertools
+import logging
+from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from odradek.common.slices import Steps, finish, in_order
+from odradek.storage.disk.flusher import FlusherFactory, ThreadFlusher
+from odradek.storage.disk.lost_cache import note_boot
+from odradek.storage.disk.maintenance_steps import do_now
+from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskLockedError
+from odradek.storage.disk.worker import Post
+from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
+from odradek.storage.log.log_dir import LogDir, moved_name
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log_config import LogConfig
+from odradek.storage.manager.clean_stop import close_directory
+from odradek.storage.manager.deleted_topics import DeletedTopics
+from odradek.storage.manager.future_log import FutureLog
+from odradek.storage.manager.log_schedule import LogSchedule
+
+log = logging.getLogger(__name__)
+
+
+class DescribedDir(NamedTuple):
+    """One log directory for DescribeLogDirs: bytes, and `(topic, partition, bytes)` of its logs. `futures` are the
+    logs that are being moved here: `(topic, partition, bytes, records that are missing)`."""
+
+    path: str
+    online: bool
+    total_bytes: int
+    usable_bytes: int
+    partitions: list[tuple[str, int, int]]
+    futures: Sequence[tuple[str, int, int, int]] = ()
+
+
+class LogDirs:
+    """See the module. All calls come from the loop thread."""
+
+    def __init__(
+        self,
+        disk: Disk,
+        paths: Sequence[str],
+        post: Post,
+        *,
+        flusher: FlusherFactory = ThreadFlusher,
+        limits: StorageLimits = DEFAULT_LIMITS,
+        on_log_dir_failure: Callable[[LogDir, DiskError], None] | None = None,
+        retention_check_interval_ms: int = 300_000,
+        producer_expiration_ms: int = 86_400_000,
+    ) -> None:
+        """`post` runs a callable on the loop thread soon; `on_log_dir_failure` is called once a directory."""
+        assert paths, "a node without a log directory"
+        self._disk = disk
+        self._on_log_dir_failure = on_log_dir_failure
+        self.find: Callable[[str, int], PartitionLog | None] | None = None
+        """Opens the log of a topic and partition that is on disk, with its id and config; None for an unknown one."""
+        self._logs: dict[tuple[str, int], PartitionLog] = {}
+        self._futures: dict[tuple[str, int], FutureLog] = {}
+        self.dirs: list[LogDir] = []
+        self.deleted_topics = DeletedTopics(self.dirs)
+        self.schedule = LogSchedule(self.dirs, self._find_by_name)
+        self.dirs += [
+            LogDir(disk, path, post, flusher, limits, self.schedule.add, self._failed) for path in paths
+        ]
+        for home in self.dirs:
+            home.retention_check_interval_ms = retention_check_interval_ms
+            home.producer_expiration_ms = producer_expiration_ms
+
+    # life
+
+    def start(self, now_ms: int) -> None:
+        """Take the directories. DiskLockedError if another process has one; a broken one goes offline."""
+        for home in self.dirs:
+            try:
+                home.open(now_ms)
+                self.deleted_topics.read(home)
+            except DiskLockedError:
+                self.release_locks()
+                raise
+            except DiskError as error:
+                home.is_unknown = True
+                home.fail(error)
+        for home in self.dirs:
+            self._settle_moves(home, now_ms)
+        self.schedule.start(now_ms)
+
+    def _settle_moves(self, home: LogDir, now_ms: int) -> None:
+        """A complete copy becomes the log where that is gone; see `finish_move`."""
+        try:
+            for directory in home.moved:
+                name = moved_name(directory)
+                if any(name in other.names for other in self.dirs):
+                    home.refuse(directory, now_ms)
+                elif not any(other.is_unknown for other in self.dirs):
+                    log.info("%s: the move to %s was complete when the last process ended", name, home.path)
+                    home.adopt(directory)
+                # Otherwise the log may be in the directory that cannot be read now: a later start decides.
+        except DiskError as error:
+            home.fail(error)
+
+    def release_locks(self) -> None:
+        """Let go of the directories without closing anything: for a start that failed."""
+        for home in self.dirs:
+            home.release_lock()
+
+    def close(self) -> None:
+        """Flush and close every log, and leave the marks of a clean end."""
+        for future in self._futures.values():
+            future.stop()
+        self._futures.clear()
+        for home in self.dirs:
+            try:
+                close_directory(home, self.logs_in(home))
+            except DiskFullError as error:
+                log.warning("%s was not closed cleanly: %s", home.path, error)
+            except DiskError as error:
+                home.fail(error)
+            home.release_lock()
+        self._logs.clear()
+        self.schedule.clear()
+
+    def _failed(self, home: LogDir, error: DiskError) -> None:
+        log.error("log directory %s is offline: %s", home.path, error)
+        for key, future in list(self._futures.items()):
+            if home is future.target or home is future.source.home:
+                del self._futures[key]
+                future.stop()
+        if self._on_log_dir_failure is not None:
+            self._on_log_dir_failure(home, error)
+
+    # logs
+
+    def __len__(self) -> int:
+        return len(self._logs)
+
+    def get(self, topic: str, partition: int) -> PartitionLog | None:
+        """The log, if it was opened."""
+        return self._logs.get((topic, partition))
+
+    def on_disk(self) -> Iterator[tuple[str, int]]:
+        """Topic and partition of every log that has a directory, opened or not."""
+        return (_key(name) for home in self.dirs if home.error is None for name in list(home.names))
+
+    def where(self, topic: str, partition: int) -> tuple[str, bool] | None:
+        """The path of the directory of a log that was opened or is on disk, and whether it is on disk."""
+        found = self._logs.get((topic, partition))
+        if found is not None:
+            return found.home.path, not found.is_blank
+        home = self._home_of(f"{topic}-{partition}")
+        return None if home is None else (home.path, True)
+
+    def logs_in(self, home: LogDir) -> list[PartitionLog]:
+        """Every opened log of a directory."""
+        return [entry for entry in self._logs.values() if entry.home is home]
+
+    def open(
+        self,
+        topic: str,
+        partition: int,
+        topic_id: bytes,
+        config: LogConfig,
+        path: str | None = None,
+        *,
+        is_new: bool = False,
+    ) -> PartitionLog:
+        """The log of a partition, found or new; it loads at its first use.
+
+        A new one goes to the log directory `path`, or to the one with the fewest logs. A log of another
+        topic id that has the name gives way. Unless `is_new` says that the partition never had records here, one
+        that is not found while a directory's names are unknown is offline, for it may be there.
+        """
+        key = (topic, partition)
+        found = self._logs.get(key)
+        if found is not None:
+            if found.topic_id == topic_id:
+                return found
+            self.delete(topic, partition, 0)
+        name = f"{topic}-{partition}"
+        home = self._home_of(name)
+        if home is None:
+            unknown = None if is_new else next((home for home in self.dirs if home.is_unknown), None)
+            home = unknown or self._choose(path)
+        opened = PartitionLog(home, topic, partition, topic_id, config)
+        home.log_count += 1
+        self._logs[key] = opened
+        return opened
+
+    def _home_of(self, name: str) -> LogDir | None:
+        """The directory that has the log, None if there is none; of several the online one with the most bytes."""
+        if self.deleted_topics.inherited:
+            self.deleted_topics.discard(name)
+        homes = [home for home in self.dirs if name in home.names]
+        if len(homes) < 2:
+            return homes[0] if homes else None
+        sizes = {}
+        for home in homes:
+            try:
+                sizes[home] = -1 if home.error is not None else finish(home.partition_age(name))[1]
+            except DiskError as error:
+                home.fail(error)
+                sizes[home] = -1
+        chosen = max(homes, key=lambda home: sizes[home])
+        paths = ", ".join(f"{home.path} ({sizes[home]} bytes)" for home in homes)
+        log.error("%s is in several log directories, %s: the one in %s is used", name, paths, chosen.path)
+        return chosen
+
+    def _choose(self, path: str | None) -> LogDir:
+        for home in self.dirs:
+            if home.path == path:
+                return home
+        online = [home for home in self.dirs if home.error is None]
+        return min(online or self.dirs, key=lambda home: home.log_count)
+
+    def last_high_watermark(self, topic: str, partition: int) -> int:
+        """What the last checkpoint knows of a log, for whoever must not load it; -1 for nothing.
+
+        One that is nowhere on disk was never written.
+        """
+        name = f"{topic}-{partition}"
+        is_known = True
+        for home in self.dirs:
+            if name in home.names:
+                return home.high_watermarks.get(name, -1)
+            is_known &= not home.is_unknown
+        return 0 if is_known else -1
+
+    @property
+    def have_lost_writes(self) -> bool:
+        """Whether something may be missing that was written and never synced: see `lost_cache`."""
+        return any(home.has_lost_writes for home in self.dirs)
+
+    def may_lack_records(self, topic: str, partition: int) -> bool:
+        """Whether the last records of a log may be missing for that reason, or all of it."""
+        name = f"{topic}-{partition}"
+        homes = [home for home in self.dirs if name in home.names]
+        if homes:
+            return any(name in home.shortened for home in homes)
+        return any(home.has_lost_names for home in self.dirs)
+
+    def is_lost(self, topic: str, partition: int) -> bool:
+        """Whether the checkpoints knew a log that is nowhere on disk."""
+        name = f"{topic}-{partition}"
+        return any(name in home.lost_names for home in self.dirs) and self._home_of(name) is None
+
+    def on_losses_known(self) -> None:
+        """The cluster knows what may be missing: the next start does not tell it again."""
+        for home in self.dirs:
+            if home.has_lost_writes and home.error is None:
+                try:
+                    note_boot(self._disk, home.path)
+                except DiskError as error:
+                    home.fail(error)
+
+    def delete(self, topic: str, partition: int, now_ms: int = 0) -> None:
+        """The partition is no longer here: its directory is renamed now, and removed some time later."""
+        found = self._logs.pop((topic, partition), None)
+        self.cancel_move(topic, partition)
+        name = f"{topic}-{partition}"
+        home = found.home if found is not None else self._home_of(name)
+        if home is None:
+            return
+        unique = "0" * 32
+        delay_ms = 60_000
+        if found is not None:
+            found.release()
+            self.schedule.forget(found)
+            home.log_count -= 1
+            unique = found.topic_id.hex()
+            delay_ms = found.config.file_delete_delay_ms
+        try:
+            home.discard(name, unique, now_ms + delay_ms, found)
+        except DiskError as error:
+            home.fail(error)
+
+    def describe(self, wanted: Collection[tuple[str, int]] | None = None) -> Steps[list[DescribedDir]]:
+        """Every directory, with the logs asked for (None: all); looks at the files of logs not loaded.
+
+        Logs on disk are there whether they were opened or not.
+        """
+        described = []
+        for home in self.dirs:
+            try:
+                described.append((yield from self._describe(home, wanted)))
+            except DiskError as error:
+                home.fail(error)
+                described.append(DescribedDir(home.path, False, -1, -1, []))
+        return described
+
+    def _describe(self, home: LogDir, wanted: Collection[tuple[str, int]] | None) -> Steps[DescribedDir]:
+        if home.error is not None:
+            return DescribedDir(home.path, False, -1, -1, [])
+        total, usable = self._disk.space(home.path)
+        keys = (
+            wanted if wanted is not None else itertools.chain(map(_key, list(home.names)), list(self._logs))
+        )
+        partitions, futures = [], []
+        for key, _ in itertools.groupby((yield from in_order(keys))):
+            entry, name = self._logs.get(key), f"{key[0]}-{key[1]}"
+            if entry is not None and entry.home is home:
+                partitions.append((*key, (yield from entry.size_steps())))
+            elif name in home.names:
+                partitions.append((*key, (yield from home.partition_age(name))[1]))
+            future = self._futures.get(key)
+            if future is not None and future.target is home:
+                futures.append((*key, future.size_bytes, future.offset_lag()))
+            yield
+        return DescribedDir(home.path, True, total, usable, partitions, futures)
+
+    # moves
+
+    def future(self, topic: str, partition: int) -> FutureLog | None:
+        """The move of a log that is under way."""
+        return self._futures.get((topic, partition))
+
+    def begin_move(self, source: PartitionLog, target: LogDir, unique: str) -> FutureLog:
+        """Move a log to another directory: to be stepped until `finish_move` can end it. One at a time per log."""
+        key = (source.topic, source.partition)
+        assert key not in self._futures, f"{source.name} is being moved"
+        assert target is not source.home, f"{source.name} is in {target.path}"
+        future = self._futures[key] = FutureLog(source, target, unique)
+        return future
+
+    def cancel_move(self, topic: str, partition: int) -> None:
+        """Give up a move, if there is one, and remove what was copied."""
+        future = self._futures.pop((topic, partition), None)
+        if future is not None:
+            try:
+                future.give_up()
+            except DiskError as error:
+                future.target.fail(error)
+
+    def place(self, source: PartitionLog, target: LogDir) -> PartitionLog:
+        """A log that is not on disk is to be in another directory: what takes its place from now on."""
+        assert source.is_blank, f"{source.name} is on disk in {source.home.path}"
+        self.cancel_move(source.topic, source.partition)
+        source.release()
+        return self._replace(source, target)
+
+    def _replace(self, source: PartitionLog, target: LogDir) -> PartitionLog:
+        self.schedule.forget(source)
+        source.home.log_count -= 1
+        target.log_count += 1
+        placed = PartitionLog(target, source.topic, source.partition, source.topic_id, source.config)
+        self._logs[source.topic, source.partition] = placed
+        return placed
+
+    def finish_move(self, future: FutureLog, now_ms: int) -> PartitionLog:
+        """The copy becomes the log: what takes its place from now on. Blocks for about a dozen small syncs.
+
+        A crash leaves one of the two: the old log until its directory is renamed, from then on the copy, which is
+        complete and marked by then. Nothing is appended in between, so they hold the same.
+
+        Raises SourceGoneError, and DiskError after the directory at fault went offline or, where it is full, the move
+        was given up.
+        """
+        source, target = future.source, future.target
+        key, name, home = (source.topic, source.partition), source.name, source.home
+        assert self._futures.get(key) is future, f"{name} is not being moved"
+        try:
+            future.complete()
+            target.expect(name, source.log_end_offset, source.log_start_offset, source.high_watermark)
+            for noted in target.note(name, source.topic_id):
+                noted.sync()
+        except DiskError as error:
+            self.on_move_failed(future, error)
+            raise
+        self._futures.pop(key)
+        future.stop()
+        source.release()
+        try:
+            delay_ms = source.config.file_delete_delay_ms
+            home.discard(name, source.topic_id.hex(), now_ms + delay_ms, source)
+            self._disk.sync_dir(home.path)
+        except DiskError as error:
+            home.fail(error)  # which of the two is the log is seen at the next start
+            raise
+        try:
+            target.adopt(future.directory)
+        except DiskError as error:
+            target.fail(error)
+        target.clean_names.add(name)
+        moved = self._replace(source, target)
+        moved.load(now_ms)
+        return moved
+
+    def on_move_failed(self, future: FutureLog, error: DiskError) -> None:
+        """An error while a log was copied: the directory at fault goes offline, unless it is only full."""
+        if not isinstance(error, DiskFullError):
+            at_target = error.path == future.target.path or error.path.startswith(f"{future.target.path}/")
+            (future.target if at_target else future.source.home).fail(error)
+        self.cancel_move(future.source.topic, future.source.partition)
+
+    # maintenance
+
+    def run_maintenance(self, now_ms: int) -> None:
+        """`schedule.chores` without a pause, for a program that serves no requests meanwhile."""
+        do_now(self.schedule.chores(now_ms))
+
+    def _find_by_name(self, name: str) -> PartitionLog | None:
+        key = _key(name)
+        return self._logs.get(key) or (self.find(*key) if self.find else None)
+
+
+def _key(name: str) -> tuple[str, int]:
+    topic, _, partition = name.rpartition("-")
+    return topic, int(partition)

@@ -1,0 +1,149 @@
+"""Which logs and directories are looked after when. The caller owns the timer, and asks `next_deadline_ms`.
+
+Maintenance touches only logs that are due. Logs that were not used since the node started have no deadline. A cursor
+over the names on disk visits a few of them each second, so that they are deleted and compacted too.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final
+
+from odradek.common.slices import Steps
+from odradek.storage.compaction.plan import may_be_due
+from odradek.storage.disk.maintenance_steps import Chores
+from odradek.storage.disk.port import DiskError, DiskFullError
+from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.log.retention import NEVER
+from odradek.storage.log.upkeep import look_after
+
+_REMOVALS_PER_CALL: Final = 64
+_VISIT_INTERVAL_MS: Final = 1000
+_VISITS_PER_CYCLE: Final = 300
+"""All logs that are not loaded are visited in about this many intervals."""
+_MIN_VISITS: Final = 4
+
+
+class LogSchedule:
+    """`find` opens a log by its name, if the metadata knows it."""
+
+    def __init__(self, dirs: Sequence[LogDir], find: Callable[[str], PartitionLog | None]) -> None:
+        self.dirs = dirs
+        self._find = find
+        self.on_deadline: Callable[[int], None] | None = None
+        """Hears of every deadline (ms) earlier than all before it."""
+        self.compacted: dict[PartitionLog, int] = {}
+        """The loaded logs that have been compacted ones, each with a time before which the cleaner leaves it alone."""
+        self.on_compacted: Callable[[], None] | None = None
+        """Hears that `compacted` has another log."""
+        self._due: list[tuple[int, int, PartitionLog]] = []
+        self._due_ms: dict[PartitionLog, list[int]] = {}
+        """Times at which a log is in `_due`, the earliest last."""
+        self._order = itertools.count()
+        self._next_visit_ms = NEVER
+        self._visits: Iterator[tuple[LogDir, str]] = iter(())
+
+    def start(self, now_ms: int) -> None:
+        """Begin the visits."""
+        self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
+
+    def clear(self) -> None:
+        """All logs are closed."""
+        self._due.clear()
+        self._due_ms.clear()
+        self.compacted.clear()
+
+    def add(self, log: PartitionLog, due_ms: int) -> None:
+        """Look after the log at that time or earlier."""
+        if log.config.is_compacted and log not in self.compacted:
+            self.compacted[log] = 0
+            if self.on_compacted is not None:
+                self.on_compacted()
+        times = self._due_ms.setdefault(log, [])
+        if times and times[-1] <= due_ms:
+            return  # it is looked after before that, and asks again then
+        times.append(due_ms)
+        if self.on_deadline is not None and (not self._due or due_ms < self._due[0][0]):
+            self.on_deadline(due_ms)
+        heapq.heappush(self._due, (due_ms, next(self._order), log))
+
+    def forget(self, log: PartitionLog) -> None:
+        """The log is deleted."""
+        self._due_ms.pop(log, None)
+        self.compacted.pop(log, None)
+
+    def next_deadline_ms(self) -> int:
+        """When `chores` has something to do; `retention.NEVER` for never."""
+        due = min(self._next_visit_ms, self._due[0][0] if self._due else NEVER)
+        for home in self.dirs:
+            if home.responds:  # one that hangs is looked at again with the next visits
+                due = min(due, home.next_deadline_ms(NEVER))
+        return due
+
+    def chores(self, now_ms: int) -> Chores:
+        """Look after the logs that are due, the checkpoints, and a few unused logs. One run at a time."""
+        yield from self._look_after_logs(now_ms)
+        if now_ms >= self._next_visit_ms:
+            self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
+            yield from self._visit_some(now_ms)
+        for home in self.dirs:
+            try:
+                for chore in home.chores(now_ms, _REMOVALS_PER_CALL) if home.responds else ():
+                    yield chore
+                    if not home.responds:
+                        break
+            except DiskFullError as error:
+                home.refusals.warn("checkpoints", "the checkpoints of %s are delayed: %s", home.path, error)
+            except DiskError as error:
+                home.fail(error)
+        yield from self._look_after_logs(now_ms)  # files may go once the checkpoints tell of it
+
+    def _look_after_logs(self, now_ms: int) -> Steps[None]:
+        due = self._due
+        # Requests may add more during the pauses, and the checkpoints must get their turn.
+        for _ in range(len(due)):
+            if not due or due[0][0] > now_ms:
+                return
+            log = heapq.heappop(due)[2]
+            if (times := self._due_ms.get(log)) is not None:
+                times.pop()
+                if not times:
+                    del self._due_ms[log]
+                hangs = log.home.error is None and not log.home.responds
+                again_ms = now_ms + _VISIT_INTERVAL_MS if hangs else (yield from look_after(log, now_ms))
+                if again_ms < NEVER and not log.is_offline:
+                    self.add(log, max(again_ms, now_ms + 1))
+            yield
+
+    def _visit_some(self, now_ms: int) -> Steps[None]:
+        count = max(_MIN_VISITS, sum(len(home.names) for home in self.dirs) // _VISITS_PER_CYCLE)
+        visited = list(itertools.islice(self._visits, count))
+        for home, name in visited:
+            log = self._find(name) if name in home.names and home.responds else None
+            try:
+                if (
+                    log is not None
+                    and log.home is home
+                    and not log.is_loaded
+                    and (may_be_due(log, now_ms) or (yield from _may_have_expired(log, now_ms)))
+                ):
+                    yield from log.load_steps(now_ms)
+                    log.check_retention(now_ms)
+            except DiskError as error:
+                home.on_error(error)
+            yield
+        if len(visited) < count:
+            self._visits = ((home, name) for home in self.dirs for name in list(home.names))
+
+
+def _may_have_expired(log: PartitionLog, now_ms: int) -> Steps[bool]:
+    """Whether retention may want something of a log that is not loaded, by its files. Raises DiskError."""
+    config = log.config
+    if not config.is_deleted or (config.retention_ms < 0 and config.retention_bytes < 0):
+        return False
+    oldest_ms, size = yield from log.home.partition_age(log.name)
+    is_old = 0 <= config.retention_ms < now_ms - oldest_ms
+    return size > 0 and (is_old or 0 <= config.retention_bytes < size)

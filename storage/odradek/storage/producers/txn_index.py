@@ -1,0 +1,181 @@
+"""The aborted transactions of one log, in Kafka's `.txnindex` files.
+
+An entry lies in the file of the segment that holds its marker. It has 34 bytes: version, producer id, first offset,
+offset of the marker, and the last stable offset after the marker.
+
+Kafka's format has no checksum, and a missing file means that nothing was aborted. So no file is trusted. Memory
+holds a *run* for every 256 entries, with their place, CRC and offsets, and each producer snapshot holds the runs as of
+its offset. Entries are read when a Fetch needs them. If they do not match their run, `StaleIndexError` has
+`producer_snapshots` rebuild them from the log. So it does not matter which file a crash leaves behind.
+
+Source: KIP-98; Kafka's TransactionIndex and AbortedTxn.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from operator import attrgetter
+from struct import Struct
+from typing import Final
+
+import google_crc32c
+
+from odradek.storage.disk.port import Disk, MissingFileError
+from odradek.storage.producers.producer_state import CompletedTxn
+from odradek.storage.segment.segment import segment_name
+
+SUFFIX: Final = ".txnindex"
+RUN_ENTRIES: Final = 256
+_CACHED_RUNS: Final = 4
+_ENTRY: Final = Struct(">2xqqqq")
+_RUN: Final = Struct(">qqiIqqq")
+_last_marker = attrgetter("last_marker")
+
+
+class StaleIndexError(Exception):
+    """The file lacks entries of the segment that holds `offset`, or has others."""
+
+    def __init__(self, offset: int) -> None:
+        super().__init__(offset)
+        self.offset = offset
+
+
+@dataclass(slots=True, eq=False)
+class _Run:
+    base_offset: int
+    """Of the segment."""
+    position: int
+    size: int
+    crc: int
+    lowest_first: int
+    last_marker: int
+    last_stable: int
+    data: bytes = b""
+    """Empty while the entries are only in the file."""
+
+
+class TxnIndex:
+    """`summary` comes from a producer snapshot. Methods that use files raise DiskError, reads also StaleIndexError."""
+
+    __slots__ = ("_cached", "_directory", "_disk", "_unwritten", "runs")
+
+    def __init__(self, disk: Disk, directory: str, summary: bytes = b"") -> None:
+        self._disk = disk
+        self._directory = directory
+        self.runs = [_Run(*fields) for fields in _RUN.iter_unpack(summary)]
+        self._unwritten: dict[_Run, int] = {}  # with the bytes of it that are in the file
+        self._cached: list[_Run] = []
+
+    def summary(self) -> bytes:
+        return b"".join(
+            _RUN.pack(r.base_offset, r.position, r.size, r.crc, r.lowest_first, r.last_marker, r.last_stable)
+            for r in self.runs
+        )
+
+    def _path(self, base_offset: int) -> str:
+        return f"{self._directory}/{segment_name(base_offset)}{SUFFIX}"
+
+    def _end_in(self, base_offset: int) -> int:
+        """Bytes that the file of the newest segment should have."""
+        last = self.runs[-1] if self.runs else None
+        return last.position + last.size if last and last.base_offset == base_offset else 0
+
+    # changes
+
+    def add(self, base_offset: int, txn: CompletedTxn) -> None:
+        """An abort marker was appended to the segment at `base_offset`. The file follows at `write`."""
+        position = self._end_in(base_offset)
+        if not position or not 0 < len(self.runs[-1].data) < RUN_ENTRIES * _ENTRY.size:
+            self.runs.append(_Run(base_offset, position, 0, 0, txn.first_offset, 0, 0))
+        run = self.runs[-1]
+        self._unwritten.setdefault(run, run.size)
+        entry = _ENTRY.pack(txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset)
+        run.data += entry
+        run.size, run.crc = len(run.data), google_crc32c.extend(run.crc, entry)
+        run.lowest_first = min(run.lowest_first, txn.first_offset)
+        run.last_marker, run.last_stable = txn.last_offset, txn.last_stable_offset
+
+    def write(self) -> None:
+        """Bring the files up to the entries, without a sync."""
+        for run, written in list(self._unwritten.items()):
+            with closing(self._disk.open(self._path(run.base_offset), create=True)) as file:
+                end = min(file.size, run.position + written)
+                if file.size > end:
+                    file.truncate(end)
+                # Zeros keep the place of earlier runs that the file has lost, until a read has them rebuilt.
+                file.append((bytes(max(0, run.position - end)), run.data[max(0, end - run.position) :]))
+            del self._unwritten[run]
+            self._cache(run)
+
+    def trim(self, base_offset: int) -> None:
+        """Take the entries of markers that were cut off out of the file of the newest segment."""
+        size, path = self._end_in(base_offset), self._path(base_offset)
+        if not size:
+            self._disk.remove(path)
+        elif self._disk.exists(path):
+            with closing(self._disk.open(path)) as file:
+                if file.size > size:
+                    file.truncate(size)
+
+    def replace(self, start: int, end: int, rebuilt: TxnIndex | None = None) -> None:
+        """Forget the markers between two segment bounds, and take those that `rebuilt` has there."""
+        place = self._between(start, end)
+        for run in self.runs[place]:
+            self._unwritten.pop(run, None)
+        self.runs[place] = runs = rebuilt.runs[rebuilt._between(start, end)] if rebuilt else []
+        self._unwritten |= dict.fromkeys(runs, 0)
+
+    def forget_segments_before(self, offset: int) -> None:
+        """A snapshot may be older than the deletion or compaction of the segments that begin before `offset`."""
+        if count := bisect_left(self.runs, offset, key=attrgetter("base_offset")):
+            self.replace(0, self.runs[count - 1].last_marker + 1)
+
+    def _between(self, start: int, end: int) -> slice:
+        return slice(*(bisect_left(self.runs, offset, key=_last_marker) for offset in (start, end)))
+
+    # reading
+
+    def overlapping(self, start: int, end: int) -> Iterator[tuple[int, int, int]]:
+        """Producer id, first offset and marker offset of the aborted transactions that overlap [start, end)."""
+        runs = self.runs
+        for number in range(bisect_left(runs, start, key=_last_marker), len(runs)):
+            run = runs[number]
+            if run.lowest_first < end:
+                for producer_id, first, marker, last_stable in _entries_from(self._read(run), start):
+                    if first < end:
+                        yield producer_id, first, marker
+                    if last_stable >= end:  # no transaction that began before `end` was still open
+                        return
+            elif run.last_stable >= end:
+                return
+
+    def _read(self, run: _Run) -> bytes:
+        if not run.data:
+            try:
+                with closing(self._disk.open(self._path(run.base_offset))) as file:
+                    data = file.pread(run.position, run.size)
+            except MissingFileError:
+                data = b""
+            if len(data) != run.size or google_crc32c.value(data) != run.crc:
+                raise StaleIndexError(run.last_marker)
+            run.data = data
+            self._cache(run)
+        return run.data
+
+    def _cache(self, run: _Run) -> None:
+        if run not in self._cached:
+            self._cached.append(run)
+        for old in self._cached[:-_CACHED_RUNS]:
+            if old not in self._unwritten and old is not self.runs[-1]:
+                old.data = b""
+                self._cached.remove(old)
+
+
+def _entries_from(data: bytes, offset: int) -> Iterator[tuple[int, int, int, int]]:
+    """The entries whose marker is at `offset` or later."""
+    places = range(0, len(data), _ENTRY.size)
+    skipped = bisect_left(places, offset, key=lambda at: _ENTRY.unpack_from(data, at)[2])
+    return _ENTRY.iter_unpack(memoryview(data)[skipped * _ENTRY.size :])

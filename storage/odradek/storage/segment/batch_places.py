@@ -1,0 +1,81 @@
+"""Where batches lie in the bytes of a segment, by four fields of their headers. Pure.
+
+Decides: whether a batch can begin at a place that an index, or the batch before, leads to. Inserted, lost or
+overwritten bytes lead to places where none can. Does not look at checksums: those are for the readers.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from typing import Final
+
+from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENGTH
+from odradek.storage.disk.port import Buffer
+
+_PLACE: Final = struct.Struct(">qi4xB6xi")
+"""Base offset, batch length, magic, last offset delta."""
+PLACE_SIZE: Final = _PLACE.size
+"""Bytes of a header that have to be there."""
+WALK_BYTES: Final = 4096
+"""Read at a time to find headers."""
+Read = Callable[[int, int], Buffer]
+"""Takes a position and a size."""
+
+
+def scan_bytes(batch_size: int) -> int:
+    """How much a scan reads next after a batch of that size. Of large batches it needs only the headers."""
+    return WALK_BYTES if batch_size > 2 * WALK_BYTES else 64 * WALK_BYTES
+
+
+def measure(data: Buffer, at: int = 0) -> tuple[int, int, int]:
+    """Base offset, last offset and size in bytes of the batch at `at`; (-1, -1, 0) where none can begin."""
+    base, length, magic, delta = _PLACE.unpack_from(data, at)
+    if magic != MAGIC or length < MIN_BATCH_LENGTH or base < 0 or delta < 0:
+        return -1, -1, 0
+    return base, base + delta, length + LOG_OVERHEAD
+
+
+def follow(pread: Read, start: int, stop: int, offsets: range, end_offset: int) -> tuple[int, int]:
+    """Where the whole batches between two positions end that lie below `end_offset`, and their last offset or -1.
+
+    They begin within `offsets`. Damage ends them too; (-1, -1) where it is at `start` itself.
+    """
+    at, last = start, -1
+    first, beyond = offsets.start, offsets.stop
+    chunk: Buffer = b""
+    chunk_at = start
+    while stop - at >= PLACE_SIZE:
+        if at + PLACE_SIZE > chunk_at + len(chunk):
+            chunk, chunk_at = pread(at, min(WALK_BYTES, stop - at)), at
+        is_there = len(chunk) >= PLACE_SIZE
+        base, length, magic, delta = _PLACE.unpack_from(chunk, at - chunk_at) if is_there else (0, 0, 0, 0)
+        if magic != MAGIC or length < MIN_BATCH_LENGTH or not first <= base < beyond:
+            return (-1, -1) if at == start else (at, last)
+        if base + delta >= end_offset or at + length + LOG_OVERHEAD > stop:
+            break
+        last = base + delta
+        at += length + LOG_OVERHEAD
+    return at, last
+
+
+def read_ahead(pread: Read, start: int, stop: int) -> Read:
+    """Read the bytes between two positions with one call, and serve later reads among them from memory."""
+    data = memoryview(pread(start, stop - start))
+    return lambda at, size: data[at - start : at - start + size] if at + size <= stop else pread(at, size)
+
+
+def walk(pread: Read, position: int, size: int, offset: int) -> tuple[int, bool]:
+    """The position of the first batch that reaches `offset`, or `size`. With False, that of damage before it."""
+    while position < size:
+        chunk = pread(position, min(WALK_BYTES, size - position))
+        at = 0
+        while len(chunk) - at >= PLACE_SIZE:
+            _, last, length = measure(chunk, at)
+            if not length or last >= offset:
+                return position + at, length > 0
+            at += length
+        if not at:
+            return position, False
+        position += at
+    return size, True

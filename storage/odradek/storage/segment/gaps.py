@@ -1,0 +1,52 @@
+"""Batches without records, which stand where compaction has removed some. Pure.
+
+Kafka leaves holes between offsets. Here one empty batch spans each hole, so every batch still begins where the one
+before ends. Recovery and `damage` rely on that, because the CRC does not cover a base offset. A gap never spans two
+leader epochs, so a replica that copies a compacted log learns where each epoch began.
+
+Only followers get them all. Consumers get holes, as from Kafka: kafka-go panics at empty batches in a row.
+"""
+
+from __future__ import annotations
+
+from odradek.proto.kafka.record_batch import (
+    HEADER_SIZE,
+    MAGIC,
+    NO_TIMESTAMP,
+    TRANSACTIONAL,
+    BatchHeader,
+    assemble,
+    parse_header,
+)
+from odradek.storage.disk.port import Buffer
+
+
+def gap_batch(start: int, end: int, leader_epoch: int) -> bytearray:
+    """The batch that stands for the offsets [start, end). It has no timestamp and no producer."""
+    return assemble(
+        BatchHeader(start, 0, leader_epoch, MAGIC, 0, 0, end - start - 1, -1, -1, -1, -1, -1, 0), b""
+    )
+
+
+def emptied(header: BatchHeader) -> bytearray:
+    """What is left of a batch that only its producer's state needs."""
+    attributes = header.attributes & TRANSACTIONAL
+    return assemble(header._replace(attributes=attributes, base_timestamp=NO_TIMESTAMP, record_count=0), b"")
+
+
+def from_offset(batches: Buffer, offset: int) -> Buffer:
+    """`batches` from the leader. If `offset` lies inside a leading gap, they begin there: a follower has the rest."""
+    if len(batches) >= HEADER_SIZE:
+        header = parse_header(batches)
+        start, end, epoch = header.base_offset, header.last_offset + 1, header.partition_leader_epoch
+        if start < offset < end and batches[:HEADER_SIZE] == gap_batch(start, end, epoch):
+            return gap_batch(offset, end, epoch) + batches[HEADER_SIZE:]
+    return batches
+
+
+def without_empty(batches: Buffer, empty: list[int]) -> Buffer:
+    """Leave out the empty batches, which begin at these positions. If there are no others, the last one stays."""
+    view = memoryview(batches)
+    starts = [0, *[at + HEADER_SIZE for at in empty]]
+    kept = b"".join([view[start:stop] for start, stop in zip(starts, [*empty, len(view)]) if start < stop])
+    return kept or bytes(view[-HEADER_SIZE:])

@@ -1,0 +1,502 @@
+"""One segment of a partition log: a data file and its two indexes.
+
+The data file holds batches as they were sent. To find the batch with an offset, a segment looks in this order:
+1. the *tail*: the positions of all of the newest batches, for readers that keep up (`tail`);
+2. a few *hints*: where the last reads ended, for readers that catch up;
+3. the sparse index: headers are read from its entry on, for at most `index_interval_bytes` and one batch.
+
+A segment that is not used has no open file, and `size` and `max_timestamp` of a closed one are read when needed.
+`segments.must_roll` decides when a segment is full, `batch_validator` and `recovery` what is valid.
+Source: Kafka's LogSegment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from odradek.proto.kafka.record_batch import HEADER_SIZE, MIN_BATCH_LENGTH, BatchHeader, parse_header
+from odradek.storage.disk.port import (
+    Buffer,
+    Disk,
+    DiskError,
+    File,
+    MissingFileError,
+    NotCachedError,
+    write_from,
+)
+from odradek.storage.segment import batch_places as places
+from odradek.storage.segment.batch_order import BatchOrder
+from odradek.storage.segment.batch_places import PLACE_SIZE, WALK_BYTES, Read, measure
+from odradek.storage.segment.gaps import without_empty
+from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
+from odradek.storage.segment.offset_index import OffsetIndex
+from odradek.storage.segment.tail import Tail
+from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
+from odradek.storage.segment.time_index import TimeIndex
+
+MAX_RELATIVE_OFFSET: Final = 0x7FFFFFFF
+_MAX_HINTS: Final = 8
+_SCAN_BYTES: Final = 1 << 20
+_FRESH_BYTES: Final = 64 * 1024
+"""So much at the end of the tail is taken to be in the page cache, which saves a dearer system call."""
+_EMPTY: Final = b""
+_UNKNOWN: Final = -2
+"""Largest timestamp that was not looked up yet; -1 is Kafka's "no timestamp"."""
+
+
+def segment_name(base_offset: int) -> str:
+    """File name without extension."""
+    return f"{base_offset:020d}"
+
+
+class CorruptSegmentError(DiskError):
+    """The bytes at a position are not a batch, or an index points to the wrong place."""
+
+
+class Segment:
+    """Offsets are absolute. `next_offset` is the end; for a closed segment, where the next one begins."""
+
+    __slots__ = (
+        "_disk",
+        "_hints",
+        "_max_timestamp",
+        "_offsets",
+        "_since_entry",
+        "_size",
+        "_tail",
+        "_times",
+        "base_offset",
+        "created_ms",
+        "file",
+        "first_timestamp",
+        "is_irregular",
+        "is_just_indexed",
+        "max_timestamp_offset",
+        "next_offset",
+        "path",
+        "suffix",
+    )
+
+    def __init__(self, disk: Disk, directory: str, base_offset: int, next_offset: int) -> None:
+        self._disk = disk
+        self.path = f"{directory}/{segment_name(base_offset)}"
+        self.suffix = ""
+        """Ends the names of the files while compaction writes the segment, or after it has replaced it."""
+        self.base_offset = base_offset
+        self.next_offset = next_offset
+        self.file: File | None = None
+        self._size = -1  # not looked up yet
+        self._max_timestamp = _UNKNOWN
+        self.max_timestamp_offset = base_offset
+        self.first_timestamp: int | None = None
+        self.created_ms: int | None = None
+        self._since_entry = 0
+        self.is_just_indexed = True
+        """False if the last append is known to have added no index entry."""
+        self.is_irregular = False
+        """A `Region` has met empty batches or a broken order here, so further ones look before they begin."""
+        self._offsets: OffsetIndex | None = None
+        self._times: TimeIndex | None = None
+        self._tail = Tail()
+        self._hints: dict[int, int] = {}
+
+    # life
+
+    @classmethod
+    def create(cls, disk: Disk, directory: str, base_offset: int, now_ms: int) -> Segment:
+        """An empty segment; its files appear at the first append."""
+        segment = cls(disk, directory, base_offset, base_offset)
+        segment._size = 0
+        segment._max_timestamp = -1
+        segment.created_ms = now_ms
+        segment.reset_indexes()
+        return segment
+
+    @property
+    def log_path(self) -> str:
+        return f"{self.path}.log{self.suffix}"
+
+    @property
+    def index_paths(self) -> tuple[str, str]:
+        """Files of the offset index and of the time index."""
+        return f"{self.path}.index{self.suffix}", f"{self.path}.timeindex{self.suffix}"
+
+    @property
+    def size(self) -> int:
+        """Bytes in the data file. Raises DiskError."""
+        if self._size < 0:
+            self._size = self._disk.stat(self.log_path).size
+        return self._size
+
+    @property
+    def max_timestamp(self) -> int:
+        """Largest record timestamp in ms, -1 for none, from the time index of a closed segment. DiskError."""
+        if self._max_timestamp == _UNKNOWN:
+            self._look_up_max_timestamp()
+        return self._max_timestamp
+
+    def _look_up_max_timestamp(self) -> None:
+        data = self._read_or_empty(self.index_paths[1])
+        entry = TimeIndex.decode_entry(self.base_offset, data[-TIME_ENTRY_SIZE:])
+        if entry is None:  # the index file is lost or damaged
+            was_loaded = self.is_loaded
+            self.rebuild()
+            if not was_loaded:
+                self.unload()
+        else:
+            self._max_timestamp, self.max_timestamp_offset = entry
+
+    @property
+    def offsets(self) -> OffsetIndex:
+        """The offset index, read when first used."""
+        if self._offsets is None:
+            self.load()
+        assert self._offsets is not None
+        return self._offsets
+
+    @property
+    def times(self) -> TimeIndex:
+        """The time index, read when first used."""
+        if self._times is None:
+            self.load()
+        assert self._times is not None
+        return self._times
+
+    @property
+    def is_loaded(self) -> bool:
+        return self._offsets is not None
+
+    def open(self) -> File:
+        """The data file, opened when first used. Raises DiskError."""
+        if self.file is None:
+            self.file = self._disk.open(self.log_path)
+            self._size = self.file.size
+        return self.file
+
+    def create_files(self) -> File:
+        """Make the data file of a new segment. Raises DiskError."""
+        file = self._disk.open(self.log_path, create=True)
+        if file.size:  # left by a log that ended before this offset
+            file.truncate(0)
+        self.file = file
+        return file
+
+    def load(self) -> None:
+        """Read both indexes; rebuild them from the data if they are missing or cannot be right. DiskError."""
+        self.open()
+        offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), self.size)
+        times = TimeIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[1]))
+        if offsets is None or times is None or not self._is_right(offsets) or (self.size and not times):
+            self.rebuild()
+        else:
+            self._offsets, self._times = offsets, times
+
+    def _read_or_empty(self, path: str) -> bytes:
+        try:
+            return self._disk.read(path)
+        except MissingFileError:
+            return _EMPTY
+
+    def _is_right(self, offsets: OffsetIndex) -> bool:
+        """Whether the newest entry leads to the batch that it names."""
+        entry = offsets.last_entry
+        if entry is None:
+            return self.size <= _SCAN_BYTES or self.next_offset == self.base_offset
+        data = self.open().pread(entry[1], PLACE_SIZE)
+        return len(data) == PLACE_SIZE and measure(data)[1] == entry[0]
+
+    def rebuild(self, index_interval_bytes: int = WALK_BYTES) -> None:
+        """Build the indexes from the headers in the data file. Raises DiskError."""
+        self.reset_indexes()
+        self._max_timestamp = -1
+        end = self.next_offset
+        for position, header in self.scan(0):
+            self.note(position, header, index_interval_bytes)
+        self.next_offset = end  # also if batches at the end are damaged
+        self.finish_indexes()
+        self._tail.clear()
+
+    def look_up_first_timestamp(self) -> int:
+        """Largest timestamp of the first batch with records in ms; the segment's age counts from it. DiskError."""
+        if self.first_timestamp is None:
+            self.first_timestamp = next((h.max_timestamp for _, h in self.scan(0) if h.record_count), None)
+        return -1 if self.first_timestamp is None else self.first_timestamp
+
+    def reset_indexes(self) -> None:
+        """Empty indexes, to be filled by `note`."""
+        self._offsets = OffsetIndex(self.base_offset)
+        self._times = TimeIndex(self.base_offset)
+        self._since_entry = 0
+
+    def start_recovery(self, recovery_point: int) -> int:
+        """Keep of the indexes only what lies before the recovery point; where checking has to begin.
+        DiskError.
+
+        That is the batch of the last entry kept; its entry stays, everything after it is for `note` to add.
+        """
+        size = self.open().size
+        offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), size)
+        times = TimeIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[1]))
+        self._tail.clear()
+        self.next_offset = self.base_offset
+        position = 0
+        if offsets is not None and times is not None and recovery_point > self.base_offset:
+            position = offsets.lookup(recovery_point - 1)
+        if not position or offsets is None or times is None:
+            self.reset_indexes()
+            self._max_timestamp = -1
+            return 0
+        offsets.truncate_positions(position + 1)
+        entry = offsets.last_entry
+        assert entry is not None, f"{self.path}: no index entry at {position}"
+        times.truncate_offsets(entry[0] + 1)
+        self._max_timestamp, self.max_timestamp_offset = times.last_entry or (-1, self.base_offset)
+        self._offsets, self._times, self._since_entry = offsets, times, 0
+        return position
+
+    def cut(self, size: int) -> None:
+        """Drop the bytes from `size` on, which no index knows. Raises DiskError."""
+        self.open().truncate(size)
+        self._size = size
+
+    def rewrite(self, position: int) -> None:
+        """Write the bytes from `position` on once more, so that the next sync has something to do. DiskError."""
+        file = self.open()
+        while position < self.size:
+            data = file.pread(position, _SCAN_BYTES)
+            file.pwrite(position, data)
+            position += len(data)
+
+    def unload(self) -> None:
+        """Close the file and forget the indexes. The next use reads them again."""
+        if self.file is not None:
+            self.file.close()
+            self.file = None
+        self._offsets = self._times = None
+        self._hints = {}
+        self._tail.clear()
+
+    # writing
+
+    def append(
+        self,
+        records: Buffer,
+        base_offset: int,
+        last_offset: int,
+        max_timestamp: int,
+        index_interval_bytes: int,
+    ) -> None:
+        """Write one batch at the end. DiskFullError: nothing changed; DiskError: the file is unknown."""
+        position = self._size
+        size = self._size = (self.file or self.open()).append((records,))
+        self.is_just_indexed = False
+        self._note(position, size - position, base_offset, last_offset, max_timestamp, index_interval_bytes)
+
+    def append_all(self, records: Buffer, headers: list[BatchHeader], index_interval_bytes: int) -> None:
+        """Write several batches with one call. Errors as for `append`."""
+        position = self.size
+        self._size = self.open().append((records,))
+        for header in headers:
+            self.note(position, header, index_interval_bytes)
+            position += header.size
+
+    def note(self, position: int, header: BatchHeader, index_interval_bytes: int) -> None:
+        """Take a batch that is in the file at `position` into indexes, tail and end."""
+        first, last = header.base_offset, header.last_offset
+        self._note(position, header.size, first, last, header.max_timestamp, index_interval_bytes)
+
+    def _note(self, position: int, size: int, first: int, last: int, newest_ms: int, interval: int) -> None:
+        if newest_ms > self._max_timestamp and size > HEADER_SIZE:  # an empty batch has no record to find
+            self._max_timestamp = newest_ms
+            self.max_timestamp_offset = last
+        if not position and size > HEADER_SIZE:
+            self.first_timestamp = newest_ms
+        if self._since_entry > interval:
+            self.offsets.append(last, position)
+            self.times.maybe_append(self.max_timestamp, self.max_timestamp_offset)
+            self._since_entry = 0
+            self.is_just_indexed = True
+        self._since_entry += size
+        self._tail.add(first, position)
+        self.next_offset = last + 1
+
+    def finish_indexes(self) -> None:
+        """The last entry of the time index carries the largest timestamp of the whole segment."""
+        self.times.maybe_append(self.max_timestamp, self.max_timestamp_offset)
+
+    def write_indexes(self) -> None:
+        """Bring the index files up to the entries in memory, without syncing. Raises DiskError."""
+        if self._offsets is None or self._times is None or not self._size:
+            return
+        paths = self.index_paths
+        offsets, times = self._offsets, self._times
+        write_from(self._disk, paths[0], offsets.written * OFFSET_ENTRY_SIZE, offsets.encode(offsets.written))
+        write_from(self._disk, paths[1], times.written * TIME_ENTRY_SIZE, times.encode(times.written))
+        offsets.written = len(offsets)
+        times.written = len(times)
+
+    def truncate(self, offset: int) -> None:
+        """Drop the batch that holds `offset` and all after it. Raises DiskError."""
+        position = self.locate(offset)
+        if position < self.size:
+            self.offsets.truncate_positions(position)
+            self._size = position
+            self.open().truncate(position)
+        self.open_end()
+        self.write_indexes()
+
+    def open_end(self) -> None:
+        """Find the end from the last index entry on: how a closed segment becomes active. DiskError."""
+        entry = self.offsets.last_entry
+        start = 0 if entry is None else entry[1]
+        self._hints.clear()
+        self._tail.clear()
+        headers = list(self.scan(start))
+        self.next_offset = headers[-1][1].last_offset + 1 if headers else self.base_offset
+        self.times.truncate_offsets(self.next_offset)
+        self._max_timestamp, self.max_timestamp_offset = self.times.last_entry or (-1, self.base_offset)
+        self._since_entry = self.size - start
+        for position, header in headers:
+            if header.max_timestamp > self.max_timestamp and header.record_count:
+                self._max_timestamp, self.max_timestamp_offset = header.max_timestamp, header.last_offset
+            self._tail.add(header.base_offset, position)
+        if not self._size:
+            self.first_timestamp = None
+
+    # reading
+
+    def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
+        """Position and header of each batch from `position` on, up to the first that is not whole or out of place."""
+        wanted = WALK_BYTES
+        lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
+        while (size := self.size) - position >= HEADER_SIZE:  # it may grow while the caller pauses
+            chunk = self.open().pread(position, min(wanted, size - position))
+            at = 0
+            while len(chunk) - at >= HEADER_SIZE:
+                header = parse_header(chunk, at)
+                if header.batch_length < MIN_BATCH_LENGTH or header.size > size - position - at:
+                    return
+                if header.last_offset_delta < 0 or not lowest <= header.base_offset <= highest:
+                    return
+                lowest = highest = header.last_offset + 1  # also in a compacted log: see `gaps`
+                yield position + at, header
+                at += header.size
+            if not at:
+                return
+            position, wanted = position + at, places.scan_bytes(header.size)
+
+    def locate(self, offset: int, pread: Read | None = None) -> int:
+        """Position of the batch that holds `offset`, or of the next one; `size` at the end. DiskError."""
+        tail = self._tail
+        if tail.covers(offset):
+            return self._size if offset >= self.next_offset else tail.position_of(offset)
+        hint = self._hints.get(offset)
+        if hint is not None:
+            return hint
+        pread = pread or self.open().pread
+        position, is_found = places.walk(pread, self.offsets.lookup(offset), self.size, offset)
+        if not is_found:
+            raise self._no_batch(position, offset)
+        return position
+
+    def _no_batch(self, position: int, offset: int) -> CorruptSegmentError:
+        return CorruptSegmentError(self.log_path, f"no batch with offset {offset} at byte {position}")
+
+    def read(
+        self,
+        offset: int,
+        max_bytes: int,
+        end_offset: int,
+        min_one_batch: bool,
+        may_block: bool = True,
+        copied_max: int | None = None,
+        skips_empty: bool = False,
+    ) -> Buffer | range:
+        """Whole batches from the one that holds `offset` on, all below `end_offset`, in at most `max_bytes`.
+
+        With `min_one_batch` the first batch comes whole even if it is larger. Raises DiskError, and unless it
+        `may_block` NotCachedError. Of more than `copied_max` bytes it returns only the positions, unchecked.
+        """
+        file = self.open()
+        pread: Read = file.pread if may_block else file.pread_cached
+        position = self.locate(offset, pread)
+        size = self._size
+        if position >= size and offset < self.next_offset:
+            raise self._no_batch(position, offset)
+        tail = self._tail
+        if end_offset >= self.next_offset:
+            end = size
+        elif tail.covers(end_offset):
+            end = tail.position_of(end_offset)
+        else:
+            beyond = self.offsets.batch_beyond(end_offset)
+            end = size if beyond is None else beyond
+        if end <= position:
+            return _EMPTY
+        stop = min(position + max_bytes, end)
+        try:
+            if not tail.covers(offset):
+                if copied_max is None or stop - position <= copied_max:
+                    pread = places.read_ahead(pread, position, min(stop + PLACE_SIZE, size))
+                stop = self._cut(pread, offset, position, stop, end_offset)
+            else:
+                pread = file.pread if size - position <= _FRESH_BYTES else pread
+                stop = (tail.cut(stop) or 0) if stop < end else stop
+            if stop <= position and min_one_batch:
+                stop = self._end_of_first(pread, offset, position, end_offset)
+            if stop <= position:
+                return _EMPTY
+            is_large = copied_max is not None and stop - position > copied_max
+            if is_large and pread(position, 1) and pread(stop - 1, 1):  # probes of the page cache
+                return range(position, stop)
+            data = pread(position, min(stop + PLACE_SIZE, size) - position)
+        except NotCachedError:
+            raise NotCachedError(self.log_path, position, max(stop - position, 0) + PLACE_SIZE) from None
+        order = BatchOrder(stop - position, self.next_offset)
+        if not order.take(data, stop - position):
+            self._hints.clear()
+            raise self._no_batch(position, offset)
+        data = data if stop == size else memoryview(data)[: stop - position]
+        return without_empty(data, order.empty) if order.empty and skips_empty else data
+
+    def _cut(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
+        """Where the last whole batch between the positions ends, or damage begins."""
+        if stop - position < PLACE_SIZE:
+            return position
+        self._measure_first(pread, offset, position)
+        index, offsets = self.offsets, range(self.base_offset, self.next_offset)
+        entry = max(position, min(index.lookup(end_offset - 1), index.position_before(stop)))
+        at, last = places.follow(pread, entry, stop, offsets, end_offset)
+        if at < 0:  # bytes were inserted or lost on the way to the entry
+            at, last = places.follow(pread, position, stop, offsets, end_offset)
+        if last >= 0:
+            self._remember(last + 1, at)
+        return at
+
+    def _measure_first(self, pread: Read, offset: int, position: int) -> tuple[int, int]:
+        """Last offset and size of the batch at `position`, which holds `offset`."""
+        data = pread(position, PLACE_SIZE)
+        base, last, length = measure(data) if len(data) >= PLACE_SIZE else (-1, -1, 0)
+        if not length or not base <= offset <= last:
+            raise self._no_batch(position, offset)
+        return last, length
+
+    def _end_of_first(self, pread: Read, offset: int, position: int, end_offset: int) -> int:
+        last, length = self._measure_first(pread, offset, position)
+        if last >= end_offset:
+            return position
+        if length > self.size - position:
+            raise self._no_batch(position, offset)
+        self._remember(last + 1, position + length)
+        return position + length
+
+    def _remember(self, offset: int, position: int) -> None:
+        hints = self._hints
+        hints[offset] = position
+        if len(hints) > _MAX_HINTS:
+            del hints[next(iter(hints))]
+
+    def read_batch(self, position: int, header: BatchHeader) -> bytes:
+        """The whole batch at `position`. Raises DiskError."""
+        return self.open().pread(position, header.size)

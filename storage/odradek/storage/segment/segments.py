@@ -1,0 +1,182 @@
+"""The segments of one log, oldest first: lookup by offset, roll, and taking segments off either end.
+
+Decides: which segment holds an offset, and when the active one is full. Does not decide which ones retention
+takes (`retention`) nor when their files go (`log_dirs`).
+
+Invariants: there is always an active segment, the last; base offsets grow; every closed segment ends at or
+before the next one's base. At most `MAX_LOADED` closed segments keep indexes and a file open. Source:
+Kafka's LogSegments and LogSegment.shouldRoll.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from operator import attrgetter
+from typing import Final
+
+from odradek.storage.disk.port import Buffer, Disk
+from odradek.storage.log_config import LogConfig
+from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
+from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, Segment
+from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
+
+MAX_LOADED: Final = 4
+_base_offset = attrgetter("base_offset")
+
+
+def must_roll(
+    segment: Segment,
+    config: LogConfig,
+    size: int,
+    last_offset: int,
+    max_timestamp: int,
+    now_ms: int,
+    jitter_ms: int = 0,
+) -> bool:
+    """Whether `size` bytes that end with `last_offset` need a new segment. `max_timestamp`: of these bytes,
+    in ms.
+
+    Age counts from the first record's timestamp to the new one's; records without one use the clock.
+    """
+    used = segment.size
+    if not used:
+        return False
+    if used + size > config.segment_bytes or last_offset - segment.base_offset > MAX_RELATIVE_OFFSET:
+        return True
+    # An index can only have become full with its newest entry.
+    if segment.is_just_indexed and _has_full_index(segment, config.segment_index_bytes):
+        return True
+    first = segment.first_timestamp or segment.look_up_first_timestamp()
+    if first >= 0 and max_timestamp >= 0:
+        age_ms = max_timestamp - first
+    else:
+        age_ms = 0 if segment.created_ms is None else now_ms - segment.created_ms
+    return age_ms + jitter_ms > config.max_segment_ms
+
+
+def _has_full_index(segment: Segment, index_bytes: int) -> bool:
+    """`index_bytes` may be too small for a single entry, which every segment gets."""
+    if len(segment.offsets) >= (index_bytes // OFFSET_ENTRY_SIZE or 1):
+        return True
+    entries = len(segment.times)
+    return entries > 0 and entries >= index_bytes // TIME_ENTRY_SIZE - 1
+
+
+class Segments:
+    """See the module."""
+
+    __slots__ = ("_list", "_loaded", "active", "directory", "disk")
+
+    def __init__(self, disk: Disk, directory: str, segments: list[Segment]) -> None:
+        assert segments, f"{directory}: a log without a segment"
+        self.disk = disk
+        self.directory = directory
+        self._list = segments
+        self._loaded: list[Segment] = []
+        self.active = segments[-1]
+
+    def __len__(self) -> int:
+        return len(self._list)
+
+    def __iter__(self) -> Iterator[Segment]:
+        return iter(self._list)
+
+    def __getitem__(self, index: int) -> Segment:
+        return self._list[index]
+
+    def all(self) -> list[Segment]:
+        """Oldest first."""
+        return list(self._list)
+
+    def number_of(self, offset: int) -> int:
+        """Number of the segment that holds `offset`, of the first one for offsets before all."""
+        return max(0, bisect_right(self._list, offset, key=_base_offset) - 1)
+
+    def base_of(self, offset: int) -> int:
+        """Where the segment that holds `offset` begins; `offset` itself if it lies before all."""
+        return min(offset, self._list[self.number_of(offset)].base_offset)
+
+    def read(
+        self,
+        offset: int,
+        max_bytes: int,
+        end_offset: int,
+        min_one_batch: bool,
+        may_block: bool = True,
+        copied_max: int | None = None,
+        skips_empty: bool = False,
+    ) -> Buffer | range:
+        """See `Segment.read`."""
+        segment = self.active
+        if offset < segment.base_offset:
+            segment = self._list[self.number_of(offset)]
+            self.use(segment)
+        return segment.read(offset, max_bytes, end_offset, min_one_batch, may_block, copied_max, skips_empty)
+
+    def use(self, segment: Segment) -> None:
+        """Count a closed segment as loaded, and let go of the one that was loaded longest ago."""
+        if segment is self.active or segment.is_loaded or segment in self._loaded:
+            return
+        self._loaded.append(segment)
+        if len(self._loaded) > MAX_LOADED:
+            oldest = self._loaded.pop(0)
+            if oldest is not self.active:
+                oldest.unload()
+
+    def roll(self, base_offset: int, now_ms: int) -> Segment:
+        """Begin a new active segment; the old one stays loaded for readers just behind the end."""
+        old = self.active
+        old.next_offset = base_offset
+        self._loaded.append(old)
+        if len(self._loaded) > MAX_LOADED:
+            self._loaded.pop(0).unload()
+        self.active = Segment.create(self.disk, self.directory, base_offset, now_ms)
+        self._list.append(self.active)
+        return self.active
+
+    def take_oldest(self, count: int) -> list[Segment]:
+        """Remove the oldest `count` from the log; their files are still there, and closed."""
+        assert count < len(self._list), f"{self.directory}: taking {count} of {len(self._list)} segments"
+        taken = self._list[:count]
+        del self._list[:count]
+        self._forget(taken)
+        return taken
+
+    def take_from(self, offset: int) -> list[Segment]:
+        """Remove the segments that begin after `offset`, except the first; their files are closed."""
+        keep = max(1, bisect_right(self._list, offset, key=_base_offset))
+        taken = self._list[keep:]
+        del self._list[keep:]
+        self._forget(taken)
+        self.active = self._list[-1]
+        if self.active in self._loaded:
+            self._loaded.remove(self.active)
+        return taken
+
+    def replace(self, cleaned: Segment) -> list[Segment]:
+        """Put one segment in the place of the closed ones with its offsets. Returns those; their files are closed."""
+        place = slice(self.number_of(cleaned.base_offset), self.number_of(cleaned.next_offset))
+        taken, self._list[place] = self._list[place], [cleaned]
+        self._forget(taken)
+        return taken
+
+    def replace_all(self, base_offset: int, now_ms: int) -> list[Segment]:
+        """Start over with one empty segment; the removed ones, closed."""
+        taken = self._list
+        self._forget(taken)
+        self.active = Segment.create(self.disk, self.directory, base_offset, now_ms)
+        self._list = [self.active]
+        return taken
+
+    def _forget(self, segments: list[Segment]) -> None:
+        for segment in segments:
+            if segment in self._loaded:
+                self._loaded.remove(segment)
+            segment.unload()
+
+    def close(self) -> None:
+        """Give back every descriptor."""
+        for segment in self._list:
+            segment.unload()
+        self._loaded.clear()

@@ -1,0 +1,49 @@
+"""A bit has changed on the leader's disk: a new replica and a consumer get all records, and the leader is repaired."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+from tests.compat.conftest import OF_THREE
+from tests.support.clusters import Cluster, OdradekFromFile, until
+from tests.support.compacted import put, read_table
+
+from odradek.proto.kafka.record_batch import iter_headers
+
+TOPIC = "orders"
+PAIRS = [(b"key", b"%3000d" % number) for number in range(300)]  # more than a Fetch copies
+
+
+@pytest.mark.long
+@pytest.mark.timeout(180)
+@pytest.mark.parametrize("byte", [7, 100], ids=["base offset", "record"])
+def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
+    with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
+
+        def file_of(node):
+            return cluster.nodes[node].folder / "data" / f"{TOPIC}-0" / f"{0:020}.log"
+
+        def are_whole():
+            try:
+                return all(file_of(node).read_bytes() == whole for node in cluster.nodes)
+            except FileNotFoundError:
+                return False
+
+        cluster.start()
+        cluster.create_topic(TOPIC, 1, 3)
+        cluster.await_in_sync({TOPIC: 1}, 3)
+        put(cluster, TOPIC, PAIRS)
+        leader = cluster.leader_of(TOPIC)
+        new = next(node for node in cluster.nodes if node != leader)
+        whole = file_of(leader).read_bytes()
+        cluster.stop(new)
+        shutil.rmtree(file_of(new).parent)
+        position = list(iter_headers(whole))[20][0] + byte
+        with file_of(leader).open("r+b") as file:
+            file.seek(position)
+            file.write(bytes([whole[position] ^ 128]))
+        cluster.start([new])
+        until(are_whole, 60, cluster.log_tails)
+        cluster.await_in_sync({TOPIC: 1}, 3)
+        assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS

@@ -1,0 +1,204 @@
+"""Data that an earlier release has stored opens whole: records, topics, offsets of groups, producers.
+
+`stored/format-N.tar.xz` is the data directory of a node, written by the last release with data format N. That node was
+stopped, started, given ten more records, and killed. The data of format 2 is the same after a start and a clean stop.
+That of format 3 has a transaction too, which committed the same offsets again. That of format 4 also has a user, and a
+compacted topic whose tombstone is gone. That of format 5 has the purge point of that topic.
+A change of the format adds the file of the one before.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tarfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
+from tests.compat.node.test_durability import read_all
+from tests.support import confluent
+from tests.support.clusters import until
+from tests.support.compacted import configure, put, read_table
+from tests.support.logins import SCRAM
+from tests.support.servers import Odradek, Server
+from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER, acl, grant, revoke
+from tests.unit.node.api.kafka.sasl_client import Client
+
+from odradek.common.slices import finish
+from odradek.node.controller.features import DATA_VERSION
+from odradek.node.security.authorization import acls
+from odradek.proto.kafka.messages.metadata import MetadataRequest
+from odradek.storage.disk.os_disk import OsDisk
+from odradek.storage.log.purge_point import read_purge_point
+from odradek.testing import Broker
+
+FOLDER = Path(__file__).parent / "stored"
+STORED = sorted(FOLDER.glob("format-*.tar.xz"))
+#: `make test` takes the formats of the two releases.
+MOSTLY_LONG = [
+    one if one.name in ("format-1.tar.xz", "format-4.tar.xz") else pytest.param(one, marks=pytest.mark.long)
+    for one in STORED
+]
+CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+
+
+@pytest.mark.parametrize("archive", STORED, ids=lambda archive: archive.name.partition(".")[0])
+def test_data_of_an_earlier_release_opens_whole_and_takes_a_user(archive: Path, tmp_path: Path) -> None:
+    with tarfile.open(archive) as stored:
+        stored.extractall(tmp_path / "data", filter="data")
+    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
+        node.start()
+        check(node)
+        node.stop()
+        node.start()  # reads what this release has made of it
+        check(node)
+        admin, scram = confluent.admin(node), ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
+        upsertion = UserScramCredentialUpsertion("alice", scram, b"secret", b"salt")
+        admin.alter_user_scram_credentials([upsertion])["alice"].result(30)
+        node.kill()
+        node.start()
+        admin = confluent.admin(node)
+        assert list(admin.describe_user_scram_credentials().result(30)) == ["alice"]
+        check(node)
+
+
+@pytest.mark.parametrize("archive", MOSTLY_LONG, ids=lambda archive: archive.name.partition(".")[0])
+def test_a_topic_of_an_earlier_release_is_compacted(archive: Path, tmp_path: Path) -> None:
+    with tarfile.open(archive) as stored:
+        stored.extractall(tmp_path / "data", filter="data")
+    with Server(Odradek(), tmp_path, {"log.cleaner.backoff.ms": "20"}) as node:
+        node.start()
+        old = read_table(node, "orders", 1)
+        put(node, "orders", [(old[0][1], b"new")], partition=1)
+        configure(node, "orders", {"cleanup.policy": "compact", "max.compaction.lag.ms": "1"})
+        wanted = sorted(
+            {key: (offset, key, value) for offset, key, value in [*old, (35, old[0][1], b"new")]}.values()
+        )
+        until(lambda: read_table(node, "orders", 1) == wanted, 30, node.log_tail)
+        assert len(old) == 35 and 1 < len(wanted) < 36
+
+
+@pytest.mark.parametrize("archive", MOSTLY_LONG, ids=lambda archive: archive.name.partition(".")[0])
+def test_a_transaction_continues_the_records_and_offsets_of_an_earlier_release(
+    archive: Path, tmp_path: Path
+) -> None:
+    with tarfile.open(archive) as stored:
+        stored.extractall(tmp_path / "data", filter="data")
+    with Server(Odradek(), tmp_path, {"offsets.retention.minutes": "2147483647"}) as node:
+        node.start()
+        producer, consumer = (
+            confluent.producer(node, transactional_id="new"),
+            confluent.consumer(node, "billing"),
+        )
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        producer.produce("orders", b"new", partition=1)
+        producer.send_offsets_to_transaction(
+            [TopicPartition("orders", 0, 12)], consumer.consumer_group_metadata(), 30
+        )
+        producer.commit_transaction(30)
+        node.kill()
+        node.start()
+        committed = consumer.committed([TopicPartition("orders", 0), TopicPartition("orders", 1)], timeout=30)
+        consumer.assign([TopicPartition("orders", 1, 0)])
+        assert confluent.poll(consumer, 36)[-1].value() == b"new"
+        consumer.close()
+        assert [place.offset for place in committed] == [12, 23]
+
+
+async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_path: Path) -> None:
+    """`secured-4.tar.xz` has some of each in a snapshot, and changes behind it. Its tokens last a hundred years."""
+    with tarfile.open(FOLDER / "secured-4.tar.xz") as stored:
+        stored.extractall(tmp_path, filter="data")
+    settings = AUTHORIZER | {
+        "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+        "listener.name.plaintext.scram-sha-256.sasl.jaas.config": f"{SCRAM};",
+        "odradek.scram.users": "SCRAM-SHA-256=[name=admin,password=first],SCRAM-SHA-256=[name=gone,password=first]",
+        "odradek.coordinator.shards": 8,
+        "super.users": "User:admin",
+        "delegation.token.secret.key": "token-secret",
+        "connection.failed.authentication.delay.ms": 0,
+    }
+    of_alice = "TFFXjRhlUDfkAaXrdHrjKVKhXVG4aSWS+9o7wIAOMvYL5GP26t6z7Z8FLZ1ipFy9rEd3kAyHdVO+oo7Gh+E2EQ=="
+    of_bob = "YjwqFU9QjKg+XJWTfLwWdOqk0wZAAggE9RsjTuq73Bxdcg8hgNec7Ug/RxM67NPsLffh6fWhKcnI3xejfwHTQg=="
+    topics_by_login = {
+        ("admin", "second", ""): "orders payroll public",
+        ("alice", "alice-secret", ""): "orders public",
+        ("iAgiLKNxT2qwWooRUAwOiQ", of_alice, ",tokenauth=true"): "orders public",
+        ("bob", "bob-secret", ""): "orders",
+        ("OTxOFOFmRs6HZjihYK9WmA", of_bob, ",tokenauth=true"): "orders",
+        ("admin", "first", ""): None,
+        ("gone", "first", ""): None,
+    }
+    wanted = [acl("READ TOPIC *"), acl("!ALL TOPIC payroll"), acl("READ TOPIC orders", "User:bob")]
+    wanted += [acl("WRITE TOPIC orders", f"User:device{number}") for number in range(1, 150)]
+    everything = acls.Filter(acls.ANY, acls.ANY, None, None, None, acls.ANY, acls.ANY)
+
+    async def seen_by(user, password, more):
+        client = Client(*await asyncio.open_connection("127.0.0.1", broker._port))
+        with closing(client.writer):
+            if (await client.scram(user, password, more=more)).error_code:
+                return None
+            return " ".join(
+                sorted(one.name for one in (await client.ask(MetadataRequest(topics=None))).topics)
+            )
+
+    async with Broker(settings=settings, data=tmp_path, grpc=False) as broker:
+        for level in (4, 6):
+            node = broker._node._services
+            assert node.image.features[DATA_VERSION] == level
+            assert sorted(finish(acls.find(node.image, everything))) == sorted(wanted)
+            assert {login: await seen_by(*login) for login in topics_by_login} == topics_by_login
+            await revoke(node, f"device{level}")
+            node.data_format.on_acls_changed([wanted[-1].pattern])
+            await (node.data_format._raising or asyncio.sleep(0))
+            await grant(node, f"new{level}", "WRITE TOPIC orders")
+            wanted.remove(acl("WRITE TOPIC orders", f"User:device{level}"))
+            wanted.append(acl("WRITE TOPIC orders", f"User:new{level}"))
+            await broker.restart()
+
+
+def test_a_log_that_an_earlier_release_has_compacted_counts_as_purged(tmp_path: Path) -> None:
+    with tarfile.open(STORED[3]) as stored:
+        stored.extractall(tmp_path / "data", filter="data")
+    with Server(Odradek(), tmp_path) as node:
+        node.start()
+        put(node, "table", [(b"new", b"1")])
+    assert read_purge_point(OsDisk(), f"{tmp_path}/data/table-0").offset == 100
+
+
+def check(node: Server) -> None:
+    topics = confluent.admin(node).list_topics(timeout=30).topics
+    topics.pop("__transaction_state", None)
+    if topics.pop("table", None):
+        assert read_table(node, "table") == [(1, b"kept", b"1"), (98, b"hot", b"1")]
+    assert {name: len(topic.partitions) for name, topic in topics.items()} == {
+        "__consumer_offsets": 8,
+        "orders": 2,
+        "packed": 1,
+        "empty": 3,
+    }
+    orders = {number: f"order {number}".encode() * 4 for number in range(70)}
+    for partition, start in ((0, 7), (1, 0)):
+        expected = {number // 2: orders[number] for number in range(partition, 70, 2) if number // 2 >= start}
+        assert read_from(node, partition, start) == expected
+    packed = [f"{codec} {number} ".encode() + b"x" * 50 for codec in CODECS for number in range(20)]
+    assert list(read_all(node, "packed", 0).values()) == packed
+    consumer = confluent.consumer(node, "billing")
+    committed = consumer.committed([TopicPartition("orders", 0), TopicPartition("orders", 1)], timeout=30)
+    consumer.close()
+    assert [place.offset for place in committed] == [11, 23]
+
+
+def read_from(node: Server, partition: int, start: int) -> dict[int, bytes]:
+    """The records from the log start offset on, by offset."""
+    consumer = confluent.consumer(node, "reader")
+    place = TopicPartition("orders", partition, 0)
+    assert consumer.get_watermark_offsets(place, timeout=30) == (start, 35)
+    consumer.assign([TopicPartition("orders", partition, start)])
+    messages = confluent.poll(consumer, 35 - start)
+    consumer.close()
+    return {int(message.offset() or 0): bytes(message.value() or b"") for message in messages}

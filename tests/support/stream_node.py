@@ -1,0 +1,164 @@
+"""A real node in memory and in virtual time. Its own Kafka requests can be counted, failed and held up."""
+
+import asyncio
+import contextlib
+import functools
+from collections import defaultdict
+from dataclasses import replace
+from inspect import signature
+
+from tests.unit.raft.raft_cluster import VirtualLoop
+
+from odradek.node.api.grpc import record_service
+from odradek.node.api.grpc.methods import Call
+from odradek.node.config import load_config
+from odradek.node.requests.api import settled
+from odradek.node.requests.router import after
+from odradek.node.server.server import Broker
+from odradek.proto.kafka.error_responses import error_response
+from odradek.proto.kafka.messages.topics import CreateTopicsRequest
+from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
+from odradek.v1 import record_service_pb2 as pb
+from odradek.v1.record_pb2 import Record
+
+SETTINGS = ["group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"]
+
+
+def on_node(test):
+    """Runs `async def test(node, ...)`. The node has a topic "t" with two partitions."""
+
+    async def main(**arguments):
+        config = load_config(data=ROOT, listen="127.0.0.1:0", assignments=SETTINGS).config
+        ports = replace(
+            memory_ports(VolatileDisk()), wall_ms=lambda: 1_700_000_000_000 + int(after(0) * 1000)
+        )
+        broker = Broker(config, ports)
+        await broker.start()
+        try:
+            node = Node(broker._services)
+            await node.create("t", 2)
+            await asyncio.wait_for(test(node, **arguments), 600)
+        finally:
+            await broker.stop()
+
+    @functools.wraps(test)
+    def run(**arguments):
+        with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+            runner.run(main(**arguments))
+
+    run.__signature__ = signature(functools.partial(test, None))
+    return run
+
+
+class Node:
+    """By API name, `sent` has the requests and `errors` the next answers. `("done", error)` is carried out first."""
+
+    def __init__(self, services):
+        self.services = services
+        self.sent = defaultdict(list)
+        self.errors = defaultdict(list)
+        self._gates = {}
+        self._here, services.calls.here = services.calls.here, self._intercept
+
+    def _intercept(self, context, request, version=None):
+        name = type(request).__name__.removesuffix("Request")
+        self.sent[name].append(request)
+        error = self.errors[name].pop(0) if self.errors[name] else None
+        if isinstance(error, tuple):
+            self._here(context, request, version)
+            _, error = error
+        if isinstance(error, Exception):
+            raise error
+        answer = error_response(request, error) if error else self._here(context, request, version)
+        return _behind(self._gates[name], answer) if name in self._gates else answer
+
+    @contextlib.asynccontextmanager
+    async def holding(self, name):
+        """Responses of this API arrive when the block ends."""
+        self._gates[name] = asyncio.Event()
+        yield
+        self._gates.pop(name).set()
+        await settle()
+
+    async def create(self, name, partitions, configs=()):
+        topic = CreateTopicsRequest.CreatableTopic(name=name, num_partitions=partitions, replication_factor=1)
+        topic.configs = [
+            CreateTopicsRequest.CreatableTopicConfig(name=key, value=value) for key, value in configs
+        ]
+        calls = self.services.calls
+        await calls.call(calls.own, CreateTopicsRequest(topics=[topic]), after(5))
+        await settle()
+
+    def call(self, timeout_s=None):
+        return Call(self.services, self.services.calls.own, None if timeout_s is None else after(timeout_s))
+
+    async def publish(self, *records, topic="t", timeout_s=None, **fields):
+        request = pb.PublishRequest(topic=topic, records=records, **fields)
+        return await record_service.publish(self.call(timeout_s), request)
+
+    async def write(self, partition, *values):
+        await self.publish(*(Record(value=value, partition=partition) for value in values))
+        await settle()
+
+    async def subscribe(self, topics=("t",), credit=1000, credit_bytes=0, **fields):
+        client = Client(self)
+        await client.send(subscribe={"topics": topics, **fields}, credit=credit, credit_bytes=credit_bytes)
+        return client
+
+
+class Client:
+    """Both directions of a Consume stream. While `reading` is clear, it takes no further response."""
+
+    def __init__(self, node):
+        self.requests, self.responses, self.reading = asyncio.Queue(), [], asyncio.Event()
+        self.reading.set()
+        self.task = asyncio.create_task(record_service.consume(node.call(), self))
+
+    async def read(self):
+        if isinstance(request := await self.requests.get(), Exception):
+            raise request
+        return request
+
+    async def write(self, response):
+        self.responses.append(response)
+        await self.reading.wait()
+
+    async def send(self, **fields):
+        self.requests.put_nowait(pb.ConsumeRequest(**fields))
+        await settle()
+
+    async def acknowledge(self, offset):
+        await self.send(acknowledge={"records": [{"topic": "t", "offset": offset}]})
+
+    async def commit(self, offset):
+        await self.send(commit={"offsets": [{"topic": "t", "offset": offset}]})
+
+    async def seek(self, partition=0, **position):
+        await self.send(seek={"topic": "t", "partition": partition, "position": position})
+
+    async def ending(self, *last_requests):
+        """The reason that the stream ends with, None for OK."""
+        for request in last_requests:
+            self.requests.put_nowait(request)
+        await asyncio.wait([self.task])
+        await settle()
+        return self.task.exception() and self.task.exception().reason
+
+    def events(self, kind):
+        return [getattr(one, kind) for one in self.responses if one.HasField(kind)]
+
+    def records(self, partition=0):
+        parts = [one for event in self.events("records") for one in event.partitions]
+        return [record for one in parts if one.partition == partition for record in one.records]
+
+    def offsets(self, partition=0):
+        return [one.offset for one in self.records(partition)]
+
+
+async def _behind(gate, answer):
+    await gate.wait()
+    return await settled(answer)
+
+
+async def settle():
+    await asyncio.sleep(0.01)

@@ -1,0 +1,88 @@
+import asyncio
+import json
+import re
+
+import pytest
+from tests.support.pki import Authority
+from tests.unit.client.cli.conftest import running_node
+
+from odradek.client.cli import exits
+from odradek.client.cli.commands.doctor import dial, exit_code
+from odradek.client.cli.diagnosis import Finding
+
+
+@pytest.mark.parametrize(
+    ("severities", "code"),
+    [
+        ([], exits.OK),
+        (["note"], exits.OK),
+        (["note", "warning"], exits.PARTLY),
+        (["critical", "warning"], exits.FAILED),
+    ],
+)
+def test_the_exit_code_is_that_of_the_worst(severities, code):
+    assert exit_code([Finding(severity, "c", "s", "p", "a") for severity in severities]) == code
+
+
+def test_a_cluster_of_one_is_well(odradek, tmp_path):
+    odradek("topic", "create", "d-topic", "--if-not-exists")
+    odradek("group", "seek", "d-group", "--to", "start", "-t", "d-topic")
+    outcome = odradek("doctor", "--watch", "0", "-o", "json", "--data", str(tmp_path))
+    found = json.loads(outcome.out)
+    assert all(one["check"] in ("quorum", "fsync", "disk") for one in found["findings"]), found
+    looked_at = found["looked_at"]
+    assert (looked_at["nodes"], looked_at["listeners"], looked_at["clocks"], looked_at["voters"]) == (
+        1,
+        2,
+        1,
+        1,
+    )
+    assert looked_at["partitions"] >= 1 and looked_at["groups"] >= 1 and looked_at["fsyncs"] > 0
+    assert not list(tmp_path.glob(".odradek-doctor*"))
+    text = odradek("doctor", "--watch", "0", "--data", str(tmp_path)).out
+    assert text.startswith("NOTE  metadata quorum\n  There is one voter") and "Looked at: nodes 1, " in text
+    assert re.search(r", fsyncs \d+ \(median [\d.]+ ms\)\.$", text.strip())
+
+
+def test_what_it_is_told_to_look_at_is_not_there(odradek, tmp_path):
+    outcome = odradek("doctor", "--watch", "0", "-g", "d-ghost", "-o", "json")
+    assert "Could not look at the groups" in outcome.out
+    assert odradek("doctor", "--watch", "0", "--data", str(tmp_path / "none")).code == exits.FAILED
+
+
+def test_an_address_that_refuses_clients(alone, deaf, tmp_path):
+    with running_node(tmp_path / "node", f"advertised.listeners=PLAINTEXT://{deaf}") as address:
+        outcome = alone("doctor", "--watch", "0", "-s", address)
+    assert outcome.code == exits.FAILED
+    assert outcome.out.startswith("CRITICAL  node 1 PLAINTEXT\n")
+    assert f"advertises {deaf}, and nothing listens there" in outcome.out
+    assert "advertised.listeners" in outcome.out
+
+
+@pytest.mark.usefixtures("no_names")
+def test_dialing_an_unknown_name():
+    assert asyncio.run(dial("unknown", 1)) == "unresolved"
+
+
+def secured(ca, identity):
+    settings = ca.node_properties(identity) | {"listener.security.protocol.map": "PLAINTEXT:SSL"}
+    return [f"{name}={value}" for name, value in settings.items()]
+
+
+def test_what_a_node_finds_unsafe_is_a_warning(alone, tmp_path):
+    ca = Authority(tmp_path)
+    with running_node(tmp_path / "node", *secured(ca, ca.issue("CN=node", days=3))) as address:
+        outcome = alone("doctor", "--watch", "0", "-s", address, "--tls-ca", ca.file)
+    assert outcome.code == exits.PARTLY
+    assert re.search(r"WARNING  node 1 .*GRPC.*\n  The certificate CN=node expires on", outcome.out)
+
+
+def test_a_certificate_that_has_expired_keeps_doctor_out_and_is_its_finding(alone, tmp_path):
+    ca = Authority(tmp_path)
+    with running_node(tmp_path / "node", *secured(ca, ca.issue(days=-1))) as address:
+        outcome = alone("doctor", "--watch", "0", "-s", address, "--tls-ca", ca.file)
+    assert outcome.code == exits.FAILED
+    assert (
+        "certificate has expired" in outcome.out
+        and "Replace the file of ssl.keystore.location" in outcome.out
+    )

@@ -1,0 +1,185 @@
+"""The command as a whole: what it imports, its errors and exit codes, pipes and Ctrl-C."""
+
+import os
+import signal
+import subprocess
+import sys
+from argparse import Namespace
+
+import pytest
+
+from odradek.client.cli import exits
+from odradek.client.cli import main as commands
+
+HEAVY = (
+    "asyncio",
+    "grpc",
+    "google.protobuf",
+    "rich",
+    "yaml",
+    "odradek.v1",
+    "odradek.proto.kafka",
+    "odradek.common.slices",
+    "odradek.proto.v1",
+    "tomllib",
+    "json",
+)
+_CHILD = "import sys; from odradek.node.cli import main; sys.exit(main())"
+
+
+@pytest.mark.parametrize(
+    "arguments", [["--help"], ["topic", "--help"], ["topic", "create", "--help"], ["consume", "-h"]]
+)
+def test_help_imports_nothing_heavy(arguments):
+    script = (
+        "import sys\nfrom odradek.node.cli import main\n"
+        "before = set(sys.modules)\n"
+        f"try: main({arguments!r})\nexcept SystemExit: pass\n"
+        f"sys.exit(' '.join(name for name in {HEAVY!r} if name in sys.modules) or 0)"
+    )
+    child = subprocess.run(
+        [sys.executable, "-c", script], capture_output=True, text=True, timeout=30, check=False
+    )
+    assert child.stderr.strip() == "" and child.returncode == 0
+    assert "usage: odradek" in child.stdout
+
+
+@pytest.mark.parametrize(("name", "_"), commands.COMMANDS)
+def test_every_command_can_be_filled(alone, name, _):
+    outcome = alone(name, "--help")
+    assert outcome.code == exits.OK and outcome.out.startswith(f"usage: odradek {name}")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "said"),
+    [
+        (["topik"], "invalid choice: 'topik' (choose from"),
+        (["topic"], "required: VERB"),
+        (["produce"], "required: TOPIC (see"),
+        (["topic", "list", "--colour"], "odradek topic list: unrecognized arguments: --colour"),
+        (["topic", "create", "a", "-p", "many"], "invalid int value: 'many'"),
+        (["produce", "a", "-f", "%x"], "'%x' is not known in a format: allowed are"),
+        (["consume", "a", "-o", "middle"], "write start, end"),
+        (["consume", "a", "-g", "g", "-o", "7"], "odradek group seek"),
+        (["config", "list", "orders"], "write topic:NAME, node:ID or cluster"),
+        # A variable that is not set must not mean everything.
+        (["topic", "delete", "orders", "-s", ""], "-s or --profile is empty"),
+        (["consume", "", "-r"], "TOPIC is empty"),
+        (["topic", "redrive", "a", "--to", ""], "the topic of --to is empty"),
+    ],
+)
+def test_wrong_usage_is_one_line(alone, arguments, said):
+    outcome = alone(*arguments)
+    assert outcome.err.count("\n") == 1 and outcome.out == ""
+    assert outcome.code == exits.USAGE and said in outcome.err
+
+
+@pytest.mark.parametrize("option", ["-s", "--profile"])
+def test_an_empty_option_means_the_default_cluster(odradek, server, option):
+    outcome = odradek("topic", "list", option, "")
+    assert outcome.code == exits.OK and f"is empty: using {server}" in outcome.err
+
+
+@pytest.mark.usefixtures("no_names")
+def test_a_host_without_an_address(alone):
+    outcome = alone("topic", "list", "-s", "unknown")
+    assert outcome.code == exits.UNREACHABLE and "unknown:50051 (Name or service" in outcome.err
+
+
+def test_a_cluster_that_is_not_there(alone, deaf):
+    for arguments in (
+        ["topic", "list"],
+        ["produce", "a"],
+        ["consume", "a"],
+        ["doctor"],
+        ["bench", "produce", "a"],
+    ):
+        outcome = alone(*arguments, "-s", deaf)
+        assert outcome.code == exits.UNREACHABLE
+        assert outcome.err.startswith(f"odradek: cannot reach the cluster at {deaf} (")
+
+
+def test_a_server_that_is_not_there_is_left_out(odradek, server, deaf):
+    assert odradek("topic", "list", "-s", f"{deaf},{server}").code == exits.OK
+
+
+def test_a_fault_of_ours_is_one_line_too(capsys):
+    def broken(_):
+        raise RuntimeError("oh\nno")
+
+    assert commands.guarded(broken, Namespace()) == exits.FAILED
+    assert capsys.readouterr().err == (
+        "odradek: RuntimeError: oh no (a bug in odradek; ODRADEK_DEBUG=1 shows where)\n"
+    )
+
+
+def test_closed_standard_streams(server):
+    command = f'exec "$0" -c "{_CHILD}" topic delete nothing -s {server}'
+    codes = {}
+    for closed in ("<&-", "2>&-", ">&-"):
+        child = subprocess.run(
+            ["sh", "-c", f"{command} {closed}", sys.executable], capture_output=True, check=False
+        )
+        codes[closed] = child.returncode
+    assert codes == {"<&-": exits.NOT_FOUND, "2>&-": exits.NOT_FOUND, ">&-": exits.FAILED}
+    assert b"standard output is closed" in child.stderr
+
+
+def _child(server, *arguments):
+    return subprocess.Popen(
+        [sys.executable, "-c", _CHILD, *arguments, "-s", server],
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+    )  # fmt: skip
+
+
+def test_ctrl_c_is_clean(server):
+    with _child(server, "produce", "interrupted", "-v") as child:
+        assert child.stdin is not None and child.stdout is not None and child.stderr is not None
+        child.stdin.write(b"hello\n")
+        child.stdin.flush()
+        # A record is written while the input is still open, and only then it is interrupted.
+        child.send_signal(signal.SIGINT) if child.stdout.read(1) == b"i" else None
+        assert child.wait(30) == exits.INTERRUPTED
+        assert child.stderr.read() == b""
+
+
+def test_a_reader_that_goes_is_no_error(server):
+    with _child(server, "produce", "many") as child:
+        assert child.communicate(b"x" * 100 + b"\n" + b"y" * 1000 + b"\n" * 20_000, timeout=60) == (b"", b"")
+    with _child(server, "consume", "many") as child:
+        assert child.stdout is not None and child.stderr is not None
+        assert child.stdout.readline() in (b"x" * 100 + b"\n", b"y" * 1000 + b"\n", b"\n")
+        child.stdout.close()
+        assert child.wait(30) == exits.OK
+        assert child.stderr.read() == b""
+
+
+@pytest.mark.parametrize(
+    "arguments", [["--help"], ["topic", "list", "--help"], ["topic", "list", "-o", "json"]]
+)
+def test_a_reader_that_was_never_there_is_no_error(server, arguments):
+    readable, writable = os.pipe()
+    os.close(readable)
+    environ = {**os.environ, "ODRADEK_SERVER": server}
+    child = subprocess.run(
+        [sys.executable, "-c", _CHILD, *arguments], stdout=writable, stderr=subprocess.PIPE, env=environ,
+        timeout=30, check=False,
+    )  # fmt: skip
+    os.close(writable)
+    assert (child.returncode, child.stderr) == (exits.OK, b"")
+
+
+def test_a_period_that_may_be_meant_in_seconds(capsys):
+    assert [commands.period_ms(text) for text in ("0", "1000", "30s", "30ms", "30")] == [
+        0,
+        1000,
+        30_000,
+        30,
+        30,
+    ]
+    assert capsys.readouterr().err == "odradek: 30 is read as 30ms: write 30s for seconds\n"
+
+
+@pytest.mark.parametrize("command", [("consume", "t", "-o"), ("topic", "trim-prefix", "t", "-o")])
+def test_a_time_without_its_sign_is_no_option(odradek, command):
+    assert "write @-1h for" in odradek(*command, "-1h").err

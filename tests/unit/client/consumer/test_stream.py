@@ -1,0 +1,168 @@
+import asyncio
+from contextlib import asynccontextmanager
+
+import grpc
+import pytest
+from tests.unit.client.fake_node import FakeLog, FakeNode
+from tests.unit.client.fake_stream import Streams
+from tests.unit.client.responses import assigned, records
+
+from odradek.client.connection import Connection
+from odradek.client.consumer import stream as consumer_stream
+from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.state import ConsumerState
+from odradek.client.consumer.stream import FEW, StreamKeeper
+from odradek.client.errors import NodeUnavailableError, UnknownTopicError
+from odradek.client.records import TopicPartition
+
+
+class Learning(Connection):
+    """Says when it has learnt addresses."""
+
+    def __init__(self, bootstrap):
+        super().__init__(bootstrap)
+        self.has_learnt = asyncio.Event()
+
+    def learn(self, addresses):
+        super().learn(addresses)
+        self.has_learnt.set()
+
+
+class Keeping:
+    """A keeper at work, and a way to wait for what it brings."""
+
+    def __init__(self, address, **settings):
+        plan = Plan(topics=("t",), **settings)
+        self.state = ConsumerState(plan)
+        self.connection = Learning(address)
+        self._changed = asyncio.Event()
+        self.keeper = StreamKeeper(self.connection, self.state, plan, self._changed.set)
+
+    async def changed(self):
+        await self._changed.wait()
+        self._changed.clear()
+
+    async def failed(self):
+        while self.keeper.failure is None:
+            await self.changed()
+        return self.keeper.failure
+
+
+@asynccontextmanager
+async def keeping(*nodes, **settings):
+    one = Keeping(",".join(node.address for node in nodes), **settings)
+    try:
+        yield one
+    finally:
+        await one.keeper.close()
+        await one.connection.close()
+
+
+@pytest.mark.parametrize(
+    "status", [grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.OK, grpc.StatusCode.CANCELLED]
+)
+async def test_a_stream_that_ends_is_followed_by_another(status):
+    async with FakeNode() as node:
+        streams = Streams(node)
+        async with keeping(node):
+            for _ in range(3):
+                end = await streams.opened()
+                await end.hears("subscribe")
+                await end.say(assigned((0, 0)))
+                end.end(status)
+
+
+async def test_the_next_stream_is_opened_at_another_node():
+    async with FakeNode() as first, FakeNode() as second:
+        streams = {first.address: Streams(first), second.address: Streams(second)}
+        async with keeping(first, second) as one:
+            address = one.connection.preferred
+            other = second.address if address == first.address else first.address
+            for where in (address, other, address, other):
+                end = await streams[where].opened()
+                await end.say(assigned((0, 0)))
+                end.end(grpc.StatusCode.UNAVAILABLE)
+
+
+async def test_a_topic_that_stays_missing_is_reported(monkeypatch, caplog):
+    monkeypatch.setattr(consumer_stream, "CREATION_S", 0.0)
+    async with FakeNode() as node:
+        streams = Streams(node)
+        FakeLog(is_created=False).serve(1, node)
+        async with keeping(node) as one, asyncio.timeout(5):
+            end = await streams.opened()
+            await end.say(assigned())
+            for _ in range(2):  # it is looked up twice
+                await one.connection.has_learnt.wait()
+                one.connection.has_learnt.clear()
+            end.end()
+    assert caplog.messages == ["topic t does not exist; the consumer waits until it is created"]
+
+
+async def test_nodes_that_were_not_configured_are_learnt():
+    async with FakeNode() as first, FakeNode() as second:
+        log = FakeLog()
+        log.serve(1, first)
+        log.serve(2, second)
+        streams, others = Streams(first), Streams(second)
+        async with keeping(first) as one:
+            end = await streams.opened()
+            await end.say(assigned((0, 0)))
+            await one.connection.has_learnt.wait()
+            await first.stop()
+            (await others.opened()).end()
+
+
+async def test_some_failures_are_given_a_few_chances(monkeypatch):
+    monkeypatch.setattr(Connection, "backoff_ms", lambda *_: 0)
+    async with FakeNode() as node:
+        streams = Streams(node)
+        async with keeping(node) as one:
+            for _ in range(FEW + 1):
+                (await streams.opened()).end(grpc.StatusCode.NOT_FOUND, "UNKNOWN_TOPIC_OR_PARTITION")
+            assert isinstance(await one.failed(), UnknownTopicError)
+
+
+async def test_a_cluster_that_never_answers_is_not_there(monkeypatch, caplog):
+    monkeypatch.setattr(consumer_stream, "FIRST_CONTACT_MS", 100)
+    async with FakeNode() as node:
+        gone = node.address
+    one = Keeping(gone)
+    assert isinstance(await one.failed(), NodeUnavailableError)
+    assert sum(f"no answer from {gone}" in text for text in caplog.messages) == 1
+    await one.keeper.close()
+    await one.connection.close()
+
+
+async def test_closing_says_the_last_and_waits_for_the_node():
+    async with FakeNode() as node:
+        streams = Streams(node)
+        one = Keeping(node.address, group_id="g")
+        end = await streams.opened()
+        await end.say(assigned((0, 0)), records(0, [0]))
+        while (record := one.state.take()) is None:
+            await one.changed()
+        one.state.acknowledge(record, consumer_stream.steady_ms())
+        closing = asyncio.create_task(one.keeper.close())
+        assert (await end.hears("acknowledge")).acknowledge.records[0].offset == 0
+        assert await end.heard() is None, "half-closed"
+        assert not closing.done(), "the node still commits"
+        end.end()
+        await closing
+        await one.connection.close()
+
+
+async def test_closing_before_there_is_a_stream():
+    one = Keeping("127.0.0.1:1")
+    await one.keeper.close()
+    await one.connection.close()
+    assert one.state.assignment == frozenset[TopicPartition]()
+
+
+async def test_a_bug_of_ours_is_told(monkeypatch):
+    async with FakeNode() as node:
+        streams = Streams(node)
+        async with keeping(node) as one:
+            monkeypatch.setattr(one.state, "on_response", None)
+            await (await streams.opened()).say(assigned((0, 0)))
+            assert "CLIENT_ERROR" in str(await one.failed())

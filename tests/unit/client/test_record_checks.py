@@ -1,0 +1,39 @@
+import datetime
+
+import pytest
+
+from odradek.client import json_serializer
+from odradek.client.encoding import encode_batch
+from odradek.client.record_checks import RecordChecker
+
+RIGHT = {"topic": "t", "value": b"v", "key": None, "headers": (), "partition": None, "timestamp_ms": None}
+WRONG = {
+    "topic": [None, b"t", ["t"], "\ud800"],
+    "value": ["text", 1, {}],
+    "key": ["text", 0],
+    "headers": [{"a": b"1"}, "ab", 1, ("a", b"1"), [("a", "1")], [(b"a", b"1")], [("\ud800", b"")], [None]],
+    "partition": ["0", 1.0, -1, 1 << 31],
+    "timestamp_ms": [1.5, "1", datetime.date(2020, 1, 1), 1 << 63, -(1 << 63)],
+}
+
+
+@pytest.mark.parametrize(("name", "wrong"), [(name, one) for name in WRONG for one in WRONG[name]], ids=ascii)
+def test_a_wrong_argument_is_named(name, wrong):
+    with pytest.raises((TypeError, ValueError), match=f"^{name}"):
+        RecordChecker({}, 1000).check(**RIGHT | {name: wrong})
+
+
+def test_records_that_pass_fit_into_one_batch():
+    odd = [
+        {"timestamp_ms": 1 - (1 << 62)},
+        {"timestamp_ms": (1 << 62) - 1},
+        {"headers": None},
+        {"headers": iter([["é", None]])},
+    ]
+    entries = [RecordChecker({}, 1000).check(**RIGHT | one)[2] for one in odd]
+    assert "é".encode() in encode_batch(entries, codec=0)
+
+
+def test_key_and_value_have_their_own_serializers():
+    checker = RecordChecker({"key_serializer": bytes.upper, "value_serializer": json_serializer}, 1000)
+    assert checker.check("t", [1], b"k", (), None, 5)[2] == (5, b"K", b"[1]", ())

@@ -1,0 +1,173 @@
+"""Three real nodes in this process, with their data in memory, and a gRPC client of each."""
+
+import asyncio
+from dataclasses import replace
+from importlib import import_module
+from itertools import count
+from operator import attrgetter
+from unittest.mock import patch
+
+import pytest
+from tests.apis.grpc_api import GrpcCarrier, Refused
+from tests.support.servers import quiet_ports
+
+from odradek.node.api.grpc import methods
+from odradek.node.config import NodeConfig
+from odradek.node.ports import system_ports
+from odradek.node.requests.api import settled
+from odradek.node.server.server import Broker
+from odradek.proto.kafka.record_batch import build_batch
+from odradek.proto.kafka.records import Record
+from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
+
+RPCS = {
+    rpc.name: (module, service.name)
+    for name in ("topic", "config", "group", "cluster", "log")
+    for module in [import_module(f"odradek.v1.{name}_service_pb2")]
+    for service in module.DESCRIPTOR.services_by_name.values()
+    for rpc in service.methods
+}
+SETTINGS = {
+    "listeners": "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}",
+    "process.roles": "broker,controller",
+    "node.id": "{node}",
+    "broker.rack": "rack-{node}",
+    "controller.quorum.voters": "{voters}",
+    "controller.listener.names": "CONTROLLER",
+    "log.dirs": ROOT,
+    "log.retention.ms": "-1",
+    "auto.leader.rebalance.enable": "false",
+    "controlled.shutdown.enable": "false",
+    # The nodes share a loop, and a pause of the process must not change leaders.
+    "controller.quorum.fetch.timeout.ms": "5000",
+    "broker.session.timeout.ms": "30000",
+    "group.initial.rebalance.delay.ms": "0",
+    "odradek.coordinator.shards": "3",
+    "odradek.grpc.listener": "127.0.0.1:0",
+}
+_numbers = count()
+
+
+def fields(messages, names):
+    return [tuple(attrgetter(name)(one) for name in names.split()) for one in messages]
+
+
+def at(topic, partition=0, **more):
+    return {"topic": topic, "partition": partition, **more}
+
+
+def batch(records=1, key=b"k"):
+    """The timestamps are 1000, 1001, ..."""
+    return bytes(build_batch([Record(index, 1000 + index, key, b"v", ()) for index in range(records)]))
+
+
+async def until(condition):
+    async with asyncio.timeout(20):
+        while not condition():  # noqa: ASYNC110  (the nodes have no event for it)
+            await asyncio.sleep(0.005)
+
+
+def giving_up_early():
+    """Nodes wait for 0.8 s of a call's 20 s. With a short deadline, the refusal would be late on a busy machine."""
+    return patch.multiple(methods, ANSWER_S_MAX=20, ANSWER_PART=0.96)
+
+
+class Client:
+    def __init__(self, broker):
+        self.broker, self.node = broker, broker._services
+        self.node_id = self.node.controller.node_id
+        self.carrier = GrpcCarrier(broker.grpc_address)
+
+    async def ask(self, rpc, timeout_s=20, **request):
+        module, service = RPCS[rpc]
+        asked, answer = getattr(module, f"{rpc}Request")(**request), getattr(module, f"{rpc}Response")
+        return await self.carrier.call(f"{service}/{rpc}", asked, answer, timeout_s)
+
+    async def refusal(self, rpc, match, **request):
+        """`match` is searched in "STATUS REASON: message". Returns the metadata of the details."""
+        with pytest.raises(Refused, match=match) as raised:
+            await self.ask(rpc, **request)
+        return raised.value.metadata
+
+    async def pages(self, rpc, field, page_size, **request):
+        found, token = [], None
+        while token != "":
+            page = await self.ask(rpc, page_size=page_size, page_token=token, **request)
+            assert len(getattr(page, field)) <= page_size
+            found += getattr(page, field)
+            token = page.next_page_token
+        return found
+
+
+class Cluster:
+    def __init__(self, settings=None):
+        self._settings = SETTINGS | (settings or {})
+
+    async def __aenter__(self):
+        ports = dict(enumerate(quiet_ports(3), 1))
+        voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in ports.items())
+        transport = system_ports(asyncio.get_running_loop()).raft_transport
+        self.brokers = [
+            Broker(
+                NodeConfig(
+                    {k: v.format(node=node, port=port, voters=voters) for k, v in self._settings.items()}
+                ),
+                replace(memory_ports(VolatileDisk()), raft_transport=transport, is_threaded=False),
+            )
+            for node, port in ports.items()
+        ]
+        await asyncio.gather(*(broker.start() for broker in self.brokers))
+        self.clients = dict(enumerate(map(Client, self.brokers), 1))
+        await self.everywhere(lambda node: len(node.controller.image.live_brokers) == 3)
+        return self
+
+    async def __aexit__(self, *_):
+        for client in self.clients.values():
+            await client.carrier.close()
+        await asyncio.gather(*(broker.stop() for broker in self.brokers))
+
+    async def everywhere(self, condition):
+        await until(lambda: all(condition(client.node) for client in self.clients.values()))
+
+    async def topic(self, *replicas, records=0, configs=None):
+        """A new topic with a partition for each list of replicas, and so many records in each."""
+        name = f"topic-{next(_numbers)}"
+        assignments = [{"node_ids": nodes} for nodes in replicas]
+        await self.clients[1].ask("CreateTopic", name=name, assignments=assignments, configs=configs)
+        await self.everywhere(lambda node: node.controller.image.topic(name))
+        for index, nodes in enumerate(replicas if records else ()):
+            written = [at(name, index, record_batch=batch(records))]
+            assert (
+                not (await self.clients[nodes[0]].ask("Produce", partitions=written)).partitions[0].error.code
+            )
+        return name
+
+
+class Staged:
+    """A node as its gRPC services see it, for states that a healthy cluster does not reach.
+
+    An attribute that a test sets hides the node's. `edits[request class](response, node id)` changes a real response,
+    or raises.
+    """
+
+    def __init__(self, node):
+        self._node, self.calls, self.owner = node, self, node.calls.owner
+        self.edits, self.asked = {}, []
+
+    def __getattr__(self, name):
+        return getattr(self._node, name)
+
+    async def call(self, context, request, deadline):
+        return self._edit(request, await self._node.calls.call(context, request, deadline), None)
+
+    async def attempt(self, context, request, deadline, to):
+        return self._edit(request, await self._node.calls.attempt(context, request, deadline, to=to), to)
+
+    async def here(self, context, request):
+        return self._edit(request, await settled(self._node.calls.here(context, request)), None)
+
+    def _edit(self, request, response, to):
+        self.asked.append(request)
+        if type(request) in self.edits:
+            self.edits[type(request)](response, to)
+        return response

@@ -1,0 +1,98 @@
+"""Quotas of gRPC calls. The clock of the quotas stands still, so a throttle lasts until a test moves it."""
+
+import asyncio
+
+import grpc.aio
+import pytest
+from tests.apis.grpc_api import Refused
+from tests.unit.node.api.grpc.cluster import at, batch, until
+
+from odradek.client import Admin
+from odradek.client.descriptions import QuotaEntity
+from odradek.node.quotas.buckets import Quota
+from odradek.testing import Broker
+from odradek.v1 import log_service_pb2 as log_pb
+from odradek.v1 import record_service_pb2 as pb
+from odradek.v1.log_service_pb2_grpc import LogServiceStub
+from odradek.v1.record_service_pb2_grpc import RecordServiceStub
+
+GREEDY = [("client-id", "greedy")]
+PUBLISH = pb.PublishRequest(topic="t", records=[{"value": bytes(1000)}])
+
+
+@pytest.fixture
+async def broker(monkeypatch):
+    monkeypatch.setattr("odradek.node.api.grpc.throttle._PAUSE_S_MAX", 0.005)
+    async with Broker() as broker, grpc.aio.insecure_channel(broker.grpc_servers) as channel:
+        broker.log, broker.service = LogServiceStub(channel), RecordServiceStub(channel)
+        broker.quotas = broker._node._services.quotas
+        broker.quotas.now_ms = lambda: 0
+        await broker.service.Publish(PUBLISH)
+        yield broker
+
+
+async def limit(broker, quota, value):
+    async with Admin(broker.grpc_servers) as admin:
+        await admin.update_quotas(QuotaEntity(client_id="greedy"), {quota.value: value})
+
+
+@pytest.mark.parametrize("name", ["Publish", "Produce", "Fetch", "Metadata"])
+async def test_the_call_after_an_excess_waits_or_is_refused_before_its_deadline(broker, name):
+    method, request, quota, value = {
+        "Publish": (broker.service.Publish, PUBLISH, Quota.PRODUCE, 1),
+        "Produce": (
+            broker.log.Produce,
+            log_pb.ProduceRequest(partitions=[at("t", record_batch=batch(9))]),
+            Quota.PRODUCE,
+            1,
+        ),
+        "Fetch": (broker.log.Fetch, log_pb.FetchRequest(partitions=[at("t")]), Quota.FETCH, 1),
+        "Metadata": (broker.log.Metadata, log_pb.MetadataRequest(), Quota.REQUEST, 1e-6),
+    }[name]
+    await limit(broker, quota, value)
+    while not broker.quotas.throttled_ms[quota]:
+        await method(request, metadata=GREEDY)
+    with pytest.raises(grpc.aio.AioRpcError) as raised:
+        await method(request, metadata=GREEDY, timeout=1)
+    assert f"THROTTLING_QUOTA_EXCEEDED: the client is over its quota {quota.value}" in str(
+        Refused.of(raised.value)
+    )
+    waiting = method(request, metadata=GREEDY)
+    for _ in range(3):
+        await method(request)  # another client
+    assert not waiting.done()
+    broker.quotas.now_ms = lambda: 10**7
+    await waiting
+
+
+async def test_a_stream_of_records_is_read_at_the_rate_of_its_quota(broker):
+    await limit(broker, Quota.PRODUCE, 1)
+    request = pb.PublishStreamRequest(topic="t", records=PUBLISH.records)
+    stream = broker.service.PublishStream([request] * 3, metadata=GREEDY)
+    await broker.wait_for_records("t", 2)
+    await broker.service.Publish(PUBLISH)
+    assert len(await broker.records("t")) == 3
+    await limit(broker, Quota.PRODUCE, None)
+    assert (await stream).record_count == 3
+
+
+async def test_a_consume_stream_gets_no_records_after_an_excess_but_other_answers(broker):
+    await limit(broker, Quota.FETCH, 500)
+    stream, offsets, events = broker.service.Consume(metadata=GREEDY), [], []
+
+    async def read():
+        async for response in stream:
+            events.append(response.WhichOneof("event"))
+            offsets.extend(one.offset for part in response.records.partitions for one in part.records)
+
+    await stream.write(pb.ConsumeRequest(subscribe={"topics": ["t"], "group_id": "g"}, credit=100))
+    reading = asyncio.create_task(read())
+    await until(lambda: offsets)
+    for _ in range(3):
+        await broker.service.Publish(PUBLISH)
+    await stream.write(pb.ConsumeRequest(commit={"offsets": [at("t", offset=1)]}))
+    await until(lambda: "committed" in events)
+    assert offsets == [0]
+    await limit(broker, Quota.FETCH, None)
+    await until(lambda: len(offsets) == 4)
+    reading.cancel()

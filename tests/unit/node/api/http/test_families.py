@@ -1,0 +1,205 @@
+"""The metrics of a node in this process. tests/compat checks them after real clients and on three nodes."""
+
+import asyncio
+import re
+from dataclasses import replace
+
+import pytest
+from prometheus_client import parser
+from prometheus_client.openmetrics import parser as openmetrics_parser
+
+from odradek.common.durations import SUM, new_durations
+from odradek.common.slices import finish
+from odradek.node.api.http.text import Page
+from odradek.node.groups.records import OffsetCommitRecord
+from odradek.node.groups.shard import GroupShard
+from odradek.node.metadata.image import PartitionImage, TopicImage
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.messages.produce import ProduceRequest
+from odradek.proto.kafka.record_batch import build_batch
+from odradek.proto.kafka.records import Record
+
+OPENMETRICS = "application/openmetrics-text;version=1.0.0"
+REPLICAS, CONTROLLER = "kafka_server_replicamanager_", "kafka_controller_kafkacontroller_"
+
+
+def parse(chunks, reader=parser):
+    """Values by name, then by the values of the labels, joined by blanks."""
+    found = {}
+    for family in reader.text_string_to_metric_families(b"".join(chunks).decode()):
+        assert family.documentation and family.samples
+        for sample in family.samples:
+            series = " ".join(sample.labels.values())
+            assert series not in found.setdefault(sample.name, {}), f"{sample} is there twice"
+            found[sample.name][series] = sample.value
+    return found
+
+
+async def scrape(server):
+    return parse((await server.scrape("")).chunks)
+
+
+def values(found, prefix, names, series=""):
+    return [found[prefix + name][series] for name in names.split()]
+
+
+def commit(node, group_id, offsets, topic="t", topic_id=bytes(16)):
+    partitions = [OffsetCommitRecord.Partition(partition=index, offset=at) for index, at in offsets.items()]
+    topics = [OffsetCommitRecord.Topic(topic=topic, topic_id=topic_id, partitions=partitions)]
+    node.coordinators.state_machines()[0].machine(GroupShard).apply(
+        OffsetCommitRecord(group_id=group_id, topics=topics)
+    )
+
+
+@pytest.fixture(autouse=True)
+async def topic(broker):
+    """t has ten records in partitions 0 and 1, and no client has used partition 2."""
+    await broker.create_topic("t", 3, {"min.insync.replicas": 2})
+    batch = build_batch([Record(offset, 1, None, b"v") for offset in range(10)])
+    data = [ProduceRequest.PartitionProduceData(index=index, records=bytearray(batch)) for index in (0, 1)]
+    topics = [ProduceRequest.TopicProduceData(name="t", partition_data=data)]
+    await broker._running_seam().ask(
+        ApiKey.PRODUCE, ProduceRequest(acks=-1, timeout_ms=9000, topic_data=topics), 9
+    )
+
+
+async def test_both_formats_have_the_same_series_with_names_that_linters_accept(server, node):
+    commit(node, 'odd"\\\nname', {0: 4})
+    plain = await scrape(server)
+    strict = parse((await server.scrape(OPENMETRICS)).chunks, openmetrics_parser)
+    assert {name: set(plain[name]) for name in plain} == {name: set(strict[name]) for name in strict}
+    assert plain["kafka_consumergroup_lag"] == strict["kafka_consumergroup_lag"] == {'odd"\\\nname t 0': 6}
+    assert not [
+        name for name in plain if re.search(r"[^a-z0-9_]|_([mun]?s|[kmg]?b|gauge|counter)(_|$)", name)
+    ]
+    assert {"process_cpu_seconds_total", "python_info", "odradek_event_loop_lag_seconds_count"} <= set(plain)
+
+
+def test_a_bucket_counts_the_durations_below_its_bound():
+    page, durations = Page(""), new_durations()
+    for ns in (1, 2**16 - 1, 2**16, 2**34 - 1, 2**34):
+        durations[ns.bit_length()] += 1
+    durations[SUM] = 3_100_000
+    page.histogram("time", "help").add_durations(durations, ns_per_unit=10**6)
+    found = parse(finish(page.chunks()))
+    assert [found["time_bucket"][le] for le in ("0.065536", "0.131072", "17179.9", "+Inf")] == [2, 3, 4, 5]
+    assert values(found, "time_", "count sum") == [5, 3.1]
+
+
+async def test_counters_of_the_parts_appear_under_their_names(server, node):
+    (listener,) = server._sources.listeners
+    listener.accepted, listener.refused, listener.bytes_in, listener.bytes_out = 1, 2, 3, 4
+    node.replicas.isr_expands, node.replicas.isr_shrinks = 5, 6
+    node.replicas.traffic.of("t").replication_bytes_in = 7
+    node.calls.durations[ApiKey.FETCH][20] += 8
+    found = await scrape(server)
+    names = "accepted_connections_total refused_connections_total received_bytes_total sent_bytes_total"
+    assert values(found, "odradek_listener_", names, "PLAINTEXT") == [1, 2, 3, 4]
+    assert values(found, REPLICAS, "isrexpands_total isrshrinks_total") == [5, 6]
+    names = "replicationbytesin_total totalfetchrequests_total messagesin_total"
+    assert values(found, "kafka_server_brokertopicmetrics_", names) == [7, 8, 20]
+    assert found["kafka_network_requestmetrics_totaltimems_bucket"]["Fetch 1.04858"] == 8
+    assert found["kafka_network_requestmetrics_requests_total"]["OffsetForLeaderEpoch"] == 0
+    assert "OffsetForLeaderEpoch" not in found["kafka_network_requestmetrics_totaltimems_count"]
+    index = node.controller.image.applied_index
+    assert values(found, "odradek_raft_", "is_leader leader commit_index applied_index", "0") == [
+        1,
+        1,
+        index,
+        index,
+    ]
+    assert found["odradek_raft_match_index"]["0 1"] == index
+
+
+async def test_a_full_log_directory_is_online_and_a_failed_one_is_not(server, node):
+    (home,) = node.log_dirs.dirs
+    for error, obstacle, expected in (
+        (None, None, [1, 1]),
+        (None, "full", [1, 0]),
+        (OSError(), None, [0, 0]),
+    ):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(home, "error", error)
+            patch.setattr(home, "obstacle", lambda _, obstacle=obstacle: obstacle)
+            found = await scrape(server)
+        assert values(found, "odradek_log_directory_", "online writable", home.path) == expected
+        assert found[REPLICAS + "offlinereplicacount"][""] == (home.log_count if error else 0)
+        assert found["kafka_log_logmanager_offlinelogdirectorycount"][""] == bool(error)
+
+
+async def test_the_leader_reports_a_partition_and_the_active_controller_the_rest(server, node, monkeypatch):
+    places = (
+        PartitionImage((2, 1, 3), (1, 3), 1),
+        PartitionImage((2, 1, 3), (2,), 2),
+        PartitionImage((1, 2, 3), (1,), 1),
+        PartitionImage((1, 2, 3, 4), (1, 2, 3), 1, adding_replicas=(4,)),
+        PartitionImage((2, 3), (2,), -1),
+    )
+    image = node.controller.image
+    brokers = {**image.brokers, 2: replace(image.brokers[1], fenced=True)}
+    topics = {"t": TopicImage("t", image.topic("t").topic_id, places)}
+    node.controller.machine.image = replace(image, brokers=brokers, topics_by_name=topics)
+    found = await scrape(server)
+    monkeypatch.setattr(type(node.controller), "is_active", False)
+    follower = await scrape(server)
+    node.controller.machine.image = image
+
+    assert follower["kafka_topic_partition_leader"] == {"0 t": 1, "2 t": 1, "3 t": 1}
+    assert found["kafka_topic_partition_leader"] == {"0 t": 1, "2 t": 1, "3 t": 1, "4 t": -1}
+    names = "replicas in_sync_replica leader_is_preferred under_replicated_partition current_offset"
+    assert values(found, "kafka_topic_partition_", names, "0 t") == [3, 2, 0, 1, 10]
+    assert found["kafka_log_size"]["1 t"] > 0 and "1 t" not in found["kafka_topic_partition_current_offset"]
+    names = "partitioncount leadercount underreplicatedpartitions underminisrpartitioncount atminisrpartitioncount"
+    assert values(found, REPLICAS, names) == [4, 3, 2, 1, 1]
+    names = "activebrokercount fencedbrokercount offlinepartitionscount preferredreplicaimbalancecount"
+    assert values(found, CONTROLLER, names) == [1, 1, 1, 2]
+    assert found["kafka_topic_partitions"] == {"t": 5} and len(found["kafka_broker_info"]) == 2
+    assert [each[CONTROLLER + "activecontrollercount"][""] for each in (found, follower)] == [1, 0]
+    assert not {"kafka_topic_partitions", "kafka_brokers", CONTROLLER + "globaltopiccount"} & set(follower)
+
+
+async def test_a_scrape_takes_an_unused_log_from_its_checkpoint_and_does_not_load_it(broker):
+    await broker.restart()
+    for _ in range(2):
+        found = await scrape(broker._node._http)
+        assert found["kafka_topic_partition_current_offset"]["0 t"] == 10
+        assert "kafka_topic_partition_oldest_offset" not in found and found["kafka_log_size"] == {"2 t": 0}
+
+
+@pytest.mark.parametrize("broker", [{}, {"odradek.http.metrics.partitions": False}], indirect=True)
+async def test_lag_is_of_the_partitions_led_here_and_never_negative(server, node):
+    commit(node, "g", {0: 4, 1: 12, 9: 99})
+    commit(node, "g", {0: 1}, topic="elsewhere")
+    commit(node, "of a deleted t", {0: 1}, topic_id=b"o" * 16)
+    found = await scrape(server)
+    assert found["kafka_consumergroup_lag_sum"] == {"g t": 6}
+    assert found["kafka_consumergroup_current_offset_sum"] == {"g t": 16}
+    assert "kafka_consumergroup_members" not in found, (
+        "only live groups count, which a follower does not have"
+    )
+    if node.node_config.http_metrics_partitions:
+        assert found["kafka_consumergroup_lag"] == {"g t 0": 6, "g t 1": 0}
+    else:
+        assert b'partition="' not in b"".join((await server.scrape("")).chunks)
+
+
+async def test_scrapers_share_a_scrape_even_if_one_leaves(server):
+    leaving, *staying = (asyncio.create_task(server.scrape(accept)) for accept in ("", "", "", OPENMETRICS))
+    await asyncio.sleep(0)
+    leaving.cancel()
+    first, second, other = await asyncio.gather(*staying)
+    assert first is second and other.content_type != first.content_type
+    assert await server.scrape("") is not first
+
+
+async def test_the_loop_runs_and_groups_change_during_a_scrape(broker, server, node, monkeypatch):
+    monkeypatch.setattr("odradek.common.slices.SLICE_S", 0)
+    monkeypatch.setattr("odradek.common.slices._FREE_TURNS", 0)
+    await broker.create_topic("many", 600)
+    running, turns = asyncio.create_task(scrape(server)), 0
+    while not running.done():
+        turns += 1
+        for group_id, name in (("g", "t"), ("g", f"t{turns}"), (f"g{turns}", "t")):
+            commit(node, group_id, {turns: 1}, name)
+        await asyncio.sleep(0)
+    assert turns > 600 and len(running.result()["kafka_topic_partition_leader"]) == 603

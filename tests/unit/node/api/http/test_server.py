@@ -1,0 +1,202 @@
+"""HTTP over real sockets: routes, health, and the limits for peers."""
+
+import asyncio
+import contextlib
+import gc
+import re
+from http import HTTPStatus
+from types import SimpleNamespace
+
+import pytest
+
+from odradek.node.api.http import connection
+from odradek.node.api.http.connection import HEAD_BYTES_MAX, Response
+from odradek.testing import Broker
+
+
+def request(path="/healthz/live", method="GET", headers=""):
+    return f"{method} {path} HTTP/1.1\r\nhost: a\r\n{headers}\r\n".encode()
+
+
+class Peer:
+    def __init__(self, reader, writer):
+        self.reader, self.writer = reader, writer
+
+    async def answer(self, has_body=True):
+        self.head = (await self.reader.readuntil(b"\r\n\r\n")).decode()
+        length = int(re.search(r"content-length: (\d+)", self.head)[1]) if has_body else 0
+        return int(self.head.split()[1]), (await self.reader.readexactly(length)).decode()
+
+    async def get(self, path, **more):
+        self.writer.write(request(path, **more))
+        return await self.answer()
+
+    async def is_closed(self):
+        with contextlib.suppress(ConnectionResetError):
+            return await asyncio.wait_for(self.reader.read(), 3) == b""
+        return True
+
+
+@pytest.fixture
+async def connect(server):
+    peers = []
+
+    async def connect(data=b""):
+        peers.append(Peer(*await asyncio.open_connection(*server.address.split(":"))))
+        peers[-1].writer.write(data)
+        return peers[-1]
+
+    yield connect
+    for peer in peers:
+        peer.writer.transport.abort()
+
+
+async def until(condition):
+    async with asyncio.timeout(3):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.001)
+
+
+async def test_routes_and_methods_on_one_connection(connect):
+    peer = await connect(
+        request(method="HEAD") + request(method="POST", headers="content-length: 2\r\n") + b"xx"
+    )
+    assert await peer.answer(has_body=False) == (200, "") and "content-length: 3" in peer.head
+    assert (await peer.answer())[0] == 405 and "allow: GET, HEAD" in peer.head
+    status, body = await peer.get("/")
+    assert status == 404 and "/metrics" in body
+    _, body = await peer.get("/metrics?name=ignored")
+    assert "text/plain; version=0.0.4" in peer.head and "# EOF" not in body
+    _, body = await peer.get(
+        "/metrics", headers="accept: x\r\naccept: application/openmetrics-text;version=1.0.0\r\n"
+    )
+    assert "openmetrics-text; version=1.0.0" in peer.head and body.endswith("# EOF\n")
+
+
+async def test_health_gives_the_first_reason_and_only_a_failure_asks_for_a_restart(broker, node, connect):
+    peer = await connect()
+    assert await peer.get("/healthz/ready") == (200, "ok\n")
+    with pytest.MonkeyPatch.context() as patch:
+        for part, name, value, word in (
+            (type(node.lease), "is_held", lambda _: False, "heartbeat"),
+            (broker._node, "_is_joined", False, "joined"),
+            (node, "lifecycle", SimpleNamespace(is_serving=False), "fenced"),
+        ):
+            patch.setattr(part, name, value)
+            status, reason = await peer.get("/healthz/ready")
+            assert status == 503 and word in reason and reason.count("\n") == 1
+            assert await peer.get("/healthz/live") == (200, "ok\n")
+    broker._node._fail(OSError("gone"))
+    for path in ("/healthz/live", "/healthz/ready"):
+        assert await peer.get(path) == (503, "the node failed and has to be started again: OSError('gone')\n")
+
+
+async def test_a_last_request_is_answered_before_the_connection_closes(connect):
+    half_closed = await connect(request("/metrics"))
+    half_closed.writer.write_eof()
+    for peer in (half_closed, await connect(b"GET /healthz/live HTTP/1.0\r\n\r\n")):
+        assert (await peer.answer())[0] == 200 and await peer.is_closed()
+
+
+async def test_invalid_requests_close_the_connection(connect):
+    for data, status in (
+        (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03\r\n\r\n", 400),
+        (b"GET /a HTTP/1.1\r\n\r\n", 400),
+        (request(headers="content-length: -1\r\n"), 400),
+        (request(headers="transfer-encoding: gzip\r\n"), 501),
+        (b"GET /" + b"a" * HEAD_BYTES_MAX, 431),
+        (request(headers="content-length: 100000\r\n") + b"z" * 9000, 413),
+    ):
+        peer = await connect(data)
+        assert (await peer.answer())[0] == status and await peer.is_closed()
+
+
+async def test_a_bug_costs_one_answer(server, connect):
+    server.scrape = None
+    peer = await connect(request("/metrics") + request())
+    assert [(await peer.answer())[0] for _ in range(2)] == [500, 200]
+
+
+async def test_a_large_answer_waits_for_a_slow_reader_but_not_for_ever(server, connect, monkeypatch):
+    async def large(accept):
+        return Response(HTTPStatus.OK, "text/plain", [b"z" * 100_000] * 200)
+
+    server.scrape = large
+    peer = await connect(request("/metrics"))
+    await until(lambda: any(not each._writable.is_set() for each in server._connections))
+    (served,) = server._connections
+    assert served._transport.get_write_buffer_size() < 500_000 and not served._transport.is_reading()
+    assert len((await peer.answer())[1]) == 20_000_000
+    monkeypatch.setattr(connection, "ANSWER_S", 0.02)
+    peer.writer.write(request("/metrics"))
+    await until(lambda: not server._connections)
+
+
+@pytest.mark.parametrize(
+    ("limit", "data"), [("IDLE_S", b""), ("REQUEST_S", b"GET"), ("REQUEST_S", request() + b"GET")]
+)
+async def test_a_silent_peer_is_cut_off(connect, monkeypatch, limit, data):
+    monkeypatch.setattr(connection, limit, 0.02)
+    peer = await connect(data)
+    if data.startswith(request()):
+        await peer.answer()
+    assert await peer.is_closed()
+
+
+async def test_a_page_counts_as_memory_until_its_stalled_reader_is_cut_off(
+    server, node, connect, monkeypatch
+):
+    def write_all(page, sources):
+        page.gauge("large", "").chunks += [bytes(100_000)] * 200
+        yield
+
+    monkeypatch.setattr("odradek.node.api.http.server.write_all", write_all)
+    node.memory.stall_s = 0.02
+    node.memory.limit_bytes = 1_000_000
+    await connect(request("/metrics"))
+    await until(lambda: node.memory.stalls and not node.memory.used_bytes and not server._connections)
+
+
+async def test_a_page_does_not_report_itself_as_used_memory(connect):
+    peer = await connect()
+    for _ in range(2):
+        assert "\nodradek_request_memory_used_bytes 0\n" in (await peer.get("/metrics"))[1]
+
+
+async def test_bytes_that_trickle_in_win_no_time(server, connect):
+    peer = await connect(request()[:1])
+    await until(lambda: any(each._in_request for each in server._connections))
+    (served,) = server._connections
+    timer = served._timer
+    for byte in request()[1:]:
+        assert served._timer is timer and not timer.cancelled()
+        served.data_received(bytes([byte]))
+    assert await peer.answer() == (200, "ok\n")
+
+
+async def test_connections_are_limited_and_a_peer_that_leaves_frees_its_place(server, connect, monkeypatch):
+    monkeypatch.setattr("odradek.node.api.http.server.CONNECTIONS_MAX", 1)
+    first = await connect(request())
+    await first.answer()
+    assert await (await connect()).is_closed()
+    first.writer.write(request("/metrics"))
+    first.writer.transport.abort()
+    await until(lambda: not server._connections)
+    assert await (await connect(request())).answer() == (200, "ok\n")
+
+
+async def test_nothing_is_left_after_the_node_stops(broker, server, connect):
+    callbacks, peer = len(gc.callbacks), await connect(request())
+    await peer.answer()
+    await broker.stop()
+    assert await peer.is_closed()
+    with pytest.raises(ConnectionRefusedError):
+        await connect()
+    assert len(gc.callbacks) == callbacks - 1 and server._sources.loop_lag._timer is None
+
+
+async def test_an_address_in_use_stops_the_start_and_releases_the_data(server, tmp_path):
+    with pytest.raises(ValueError, match=f"cannot listen on {server.address}"):
+        await Broker(settings={"odradek.http.listener": server.address}, data=tmp_path, grpc=False).start()
+    async with Broker(data=tmp_path, grpc=False) as again:
+        assert again._node._http is None

@@ -1,0 +1,70 @@
+"""A client that takes the steps of a login one at a time."""
+
+import asyncio
+import contextlib
+from base64 import b64encode
+
+from tests.support.logins import PASSWORDS
+
+from odradek.common.slices import finish
+from odradek.node.security.authentication import scram
+from odradek.proto.kafka.api import response_class
+from odradek.proto.kafka.codec import decode_steps
+from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.proto.kafka.headers import RequestHeader, decode_response_header, request_frame_steps
+from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
+
+SHA256 = scram.MECHANISMS["SCRAM-SHA-256"]
+
+
+def frame(request, version):
+    return b"".join(finish(request_frame_steps(RequestHeader(request.INFO.key, version, 7, "test"), request)))
+
+
+def plain(user, password=None):
+    return f"\0{user}\0{password or (PASSWORDS['PLAIN'] if user == 'alice' else f'{user}-secret')}".encode()
+
+
+class Client:
+    def __init__(self, reader, writer):
+        self.reader, self.writer = reader, writer
+
+    async def read(self):
+        """None if the node has closed the connection."""
+        with contextlib.suppress(asyncio.IncompleteReadError, ConnectionResetError):
+            async with asyncio.timeout(20):
+                return await self.reader.readexactly(int.from_bytes(await self.reader.readexactly(4)))
+
+    async def response(self, request, version=1):
+        data, key = await self.read(), request.INFO.key
+        if data is not None:
+            position = decode_response_header(data, key, version)[1]
+            return finish(decode_steps(response_class(key), version, memoryview(data), position))
+        return None
+
+    async def ask(self, request, version=1):
+        self.writer.write(frame(request, version))
+        return await self.response(request, version)
+
+    async def raw(self, message):
+        self.writer.write(len(message).to_bytes(4) + message)
+        return await self.read()
+
+    async def send(self, message):
+        return await self.ask(SaslAuthenticateRequest(auth_bytes=message))
+
+    async def begin(self, mechanism, message):
+        assert (await self.ask(SaslHandshakeRequest(mechanism=mechanism))).error_code == E.NONE
+        return await self.send(message)
+
+    async def scram(self, user, password, mechanism=SHA256, more=""):
+        client = scram.Client(mechanism, user, f"nonce{more}")
+        client._nonce = "nonce"
+        if (first := await self.begin(mechanism.name, client.first)).error_code:
+            return first
+        self.challenge = challenge = bytes(first.auth_bytes)
+        proof, _ = client.final(challenge, mechanism.stretch(password, *client.salt_of(challenge)))
+        return await self.send(proof)
+
+    async def token(self, token):
+        return await self.scram(token.token_id, b64encode(token.hmac).decode(), more=",tokenauth=true")

@@ -1,0 +1,58 @@
+import pytest
+from kafka.protocol.broker_version_data import BROKER_API_VERSIONS
+from tests.unit.node.api.kafka.kafka_errors import errors_in, errors_of, known
+
+from odradek.common.slices import finish
+from odradek.node.api.kafka.error_codes import for_client
+from odradek.node.api.kafka.table import TABLE
+from odradek.proto.kafka.api import ApiKey, response_class, versions
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.schema import resolve
+
+each_api = pytest.mark.parametrize(
+    "api", [api for api in TABLE if not api.is_inter_broker], ids=lambda api: api.key.name
+)
+
+
+def everywhere(cls, error):
+    """An instance with this error in each place for one."""
+    filled = cls()
+    for field in cls.FIELDS:
+        if field.name == "error_code":
+            setattr(filled, field.name, error)
+        elif field.kind in ("array", "struct") and isinstance(inner := resolve(cls, field), type):
+            value = everywhere(inner, error)
+            setattr(filled, field.name, [value] if field.kind == "array" else value)
+    return filled
+
+
+@each_api
+def test_versions_are_those_of_kafka_4_3(api):
+    first, last = BROKER_API_VERSIONS[4, 3].get(api.key, versions(api.key))
+    last += api.key in (
+        ApiKey.INIT_PRODUCER_ID,
+        ApiKey.TXN_OFFSET_COMMIT,
+    )  # version 6 of each, as in Kafka 4.4
+    assert (api.min_version, api.max_version) == (3 if api.key is ApiKey.PRODUCE else first, last)
+
+
+@each_api
+def test_clients_of_each_version_get_only_errors_that_kafka_sends_them(api):
+    for version in range(api.min_version, api.max_version + 1):
+        for sent in errors_of(api.key):
+            told = set(
+                errors_in(
+                    finish(for_client(everywhere(response_class(api.key), sent.error), api.key, version))
+                )
+            )
+            if version >= sent.first:
+                assert told == {sent.error}, version
+            elif sent.is_replaced:
+                assert told <= known(api.key, version), (version, sent.error)
+
+
+def test_cached_metadata_keeps_its_errors():
+    answer = everywhere(response_class(ApiKey.METADATA), ErrorCode.LISTENER_NOT_FOUND)
+    (cached,) = answer.topics[0].partitions
+    finish(for_client(answer, ApiKey.METADATA, 5))
+    assert cached.error_code == ErrorCode.LISTENER_NOT_FOUND != answer.topics[0].partitions[0].error_code

@@ -1,0 +1,1 @@
+from tests.support.replication_world import cluster  # noqa: F401

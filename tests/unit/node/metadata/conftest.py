@@ -1,0 +1,1 @@
+from tests.support.controller_fixtures import *  # noqa: F403

@@ -1,0 +1,104 @@
+import asyncio
+import time
+
+from odradek.node.runtime import deadline_timer as alarm_module
+from odradek.node.runtime.deadline_timer import LATE_MS, Alarm
+
+
+async def test_the_earliest_announced_deadline_rings_and_the_next_one_follows():
+    rung = []
+    done = asyncio.Event()
+
+    def on_due(now_ms):
+        rung.append(now_ms)
+        if len(rung) == 2:
+            done.set()
+            return None
+        return now_ms + 5
+
+    alarm = Alarm(asyncio.get_running_loop(), on_due)
+    start = alarm.monotonic_ms()
+    alarm.announce(start + 60_000)
+    alarm.announce(start + 5)
+    alarm.announce(start + 90_000)
+    await asyncio.wait_for(done.wait(), 10)
+    assert start + 5 <= rung[0] <= rung[1]
+
+
+async def test_an_alarm_whose_hearer_fails_rings_again(monkeypatch):
+    monkeypatch.setattr(alarm_module, "FAILED_MS", 1)
+    loop = asyncio.get_running_loop()
+    reported = []
+    loop.set_exception_handler(lambda loop, context: reported.append(context["exception"]))
+    done = asyncio.Event()
+
+    def on_due(now_ms):
+        if not reported:
+            raise ValueError("a bug")
+        done.set()
+        return
+
+    alarm = Alarm(loop, on_due)
+    alarm.announce(alarm.monotonic_ms())
+    await asyncio.wait_for(done.wait(), 10)
+    assert len(reported) == 1
+
+
+async def test_a_cancelled_alarm_is_silent():
+    rung = []
+
+    def on_due(now_ms):
+        rung.append(now_ms)
+        return
+
+    alarm = Alarm(asyncio.get_running_loop(), on_due)
+    alarm.announce(alarm.monotonic_ms())
+    alarm.cancel()
+    await asyncio.sleep(0)
+    assert rung == []
+
+
+def oversleep():
+    """The process is stopped, and with it the loop."""
+    time.sleep(0.01 + (LATE_MS + 50) / 1000)
+
+
+async def test_who_was_asleep_as_well_is_heard_before_an_alarm_that_overslept():
+    """What waits in a socket takes a few turns of the loop from there to whom it concerns."""
+    loop = asyncio.get_running_loop()
+    told = []
+    done = asyncio.Event()
+
+    def on_due(now_ms):
+        told.append("due")
+        done.set()
+        return
+
+    def hear(turns):
+        if turns:
+            loop.call_soon(hear, turns - 1)
+        else:
+            told.append("heard")
+
+    alarm = Alarm(loop, on_due)
+    alarm.announce(alarm.monotonic_ms() + 10)
+    loop.call_at(loop.time() + 0.02, hear, 5)
+    oversleep()
+    await asyncio.wait_for(done.wait(), 10)
+    assert told == ["heard", "due"]
+
+
+async def test_an_alarm_that_overslept_can_be_cancelled_and_set_again(monkeypatch):
+    monkeypatch.setattr(alarm_module, "HEARING_S", 0.3)
+    rung = []
+    alarm = Alarm(asyncio.get_running_loop(), rung.append)
+    for is_cancelled in (True, False):
+        alarm.announce(alarm.monotonic_ms() - LATE_MS - 50)
+        for _ in range(3):
+            await asyncio.sleep(0)
+        if is_cancelled:
+            alarm.cancel()
+        alarm.announce(alarm.monotonic_ms() + 60_000 if is_cancelled else alarm.monotonic_ms())
+        await asyncio.sleep(0.5)
+        assert len(rung) == (0 if is_cancelled else 1)
+        alarm.cancel()

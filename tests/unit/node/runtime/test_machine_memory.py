@@ -1,0 +1,23 @@
+import pytest
+
+from odradek.node.runtime.machine_memory import allowed_bytes
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "root", "kind", "files"),
+    [
+        ("0::/", "/", "cgroup2", {"memory.max": 500}),
+        ("0::/a/b", "/", "cgroup2", {"a/b/memory.max": "max", "a/memory.max": 500, "c/memory.max": 1}),
+        ("0::/a", "/", "cgroup2", {"a/memory.max": 900, "a/memory.high": 500}),
+        ("4:memory:/docker/x\n0::/", "/docker/x", "cgroup", {"memory.limit_in_bytes": 500}),
+        ("4:cpu,memory:/a/b\n1:pids:/c", "/", "cgroup", {"a/memory.limit_in_bytes": 500}),
+    ],
+)
+def test_the_lowest_limit_of_the_cgroup_and_its_ancestors_counts(tmp_path, cgroup, root, kind, files):
+    assert allowed_bytes(tmp_path) > 1 << 26, "without cgroups, the memory of the machine"
+    (tmp_path / "cgroup").write_text(cgroup)
+    (tmp_path / "mountinfo").write_text(f"40 36 0:36 {root} {tmp_path} rw shared:9 - {kind} none rw\n")
+    for name, limit in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{limit}\n")
+    assert allowed_bytes(tmp_path) == 500

@@ -1,0 +1,198 @@
+"""Which passwords count at a controller that starts, on controllers in the test's process that log in with SCRAM."""
+
+import asyncio
+import shutil
+from unittest.mock import Mock
+
+import pytest
+from tests.support.logins import SCRAM
+from tests.support.servers import HOST
+from tests.unit.node.api.kafka.sasl_client import SHA256, Client
+from tests.unit.node.api.kafka.test_login import Alter, deletion, upsertion
+from tests.unit.node.server import test_controller_listener
+from tests.unit.node.server.test_controller_listener import until
+
+from odradek.node.config import ConfigError
+from odradek.node.metadata.image import EMPTY_IMAGE
+from odradek.node.metadata.tables import ScramRecord
+from odradek.node.quorum.quorum import Quorum
+from odradek.node.security.authentication.scram_users import ScramUsers
+from odradek.proto.kafka.codec import decode_exactly
+from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
+from odradek.proto.kafka.messages.between_nodes import (
+    FindQuorumRequest,
+    OpenRaftStreamRequest,
+    PollControllerRequest,
+)
+from odradek.proto.kafka.messages.delegation_tokens import DescribeDelegationTokenRequest
+from odradek.raft.group import RaftGroup
+
+controllers = test_controller_listener.controllers
+FIRST = ",".join(f"SCRAM-SHA-256=[name={name},password=first]" for name in ("node", "admin", "gone", "same"))
+
+
+@pytest.fixture
+async def cluster(controllers):
+    clients = []
+
+    def start(*numbers, voters=(1, 2, 3), user="node", password="first", more=None):
+        settings = controllers.voters(*voters) | {
+            "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+            "sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
+            "listener.name.controller.scram-sha-256.sasl.jaas.config": (
+                f'{SCRAM} username={user} password="{password}";'
+            ),
+            "odradek.scram.users": FIRST,
+            "connection.failed.authentication.delay.ms": 0,
+            "controller.quorum.fetch.timeout.ms": 500,
+        }
+        return [controllers.launch(number, settings | (more or {}), "SASL_PLAINTEXT") for number in numbers]
+
+    async def login(number, user, password):
+        """The error code, and the connection."""
+        clients.append(Client(*await asyncio.open_connection(HOST, controllers.ports[number])))
+        return (await clients[-1].scram(user, password)).error_code, clients[-1]
+
+    async def alter(**changes):
+        """As the user `same`, at the active controller."""
+        nodes = controllers.nodes
+        await until(lambda: all(node._services.image.scram for node in nodes.values()))
+        await until(lambda: any(node._services.controller.is_active for node in nodes.values()))
+        active = next(number for number, node in nodes.items() if node._services.controller.is_active)
+        _, client = await login(active, "same", "first")
+        assert not any(one.error_code for one in (await client.ask(Alter(**changes), 0)).results)
+
+    controllers.start, controllers.login, controllers.alter = start, login, alter
+    yield controllers
+    for client in clients:
+        client.writer.close()
+
+
+async def test_a_controller_without_a_quorum_refuses_the_passwords_that_it_has_seen_replaced(cluster):
+    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    for number in 1, 2:
+        if number == 2:
+            await cluster.stop(1)
+        (second,) = cluster.start(number, voters=(1, 2), password="new")
+        await until(lambda number=number: cluster.nodes[number]._quorum.groups)
+        await until(cluster.nodes[number]._quorum.has_applied_log)
+        tried = ("admin", "first"), ("gone", "first"), ("node", "first"), ("admin", "new"), ("node", "new")
+        assert [(await cluster.login(number, *one))[0] for one in tried] == [
+            *[E.NETWORK_EXCEPTION] * 3,
+            *[E.NONE] * 2,
+        ]
+    await asyncio.gather(second, *cluster.start(1, voters=(1, 2), password="new"))
+    assert (await cluster.login(2, "admin", "first"))[0] == E.SASL_AUTHENTICATION_FAILED
+
+
+async def test_no_password_counts_before_the_controller_has_read_its_log(cluster, monkeypatch):
+    is_reading = asyncio.Event()
+
+    async def read_for_ever(*_):
+        is_reading.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Quorum, "start", read_for_ever)
+    cluster.start(1)
+    await is_reading.wait()
+    assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
+
+
+async def test_no_password_counts_before_the_controller_has_applied_its_log(cluster, monkeypatch):
+    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await cluster.alter(upsertions=[upsertion("admin")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    monkeypatch.setattr(RaftGroup, "load", lambda *_, **__: None)
+    cluster.start(1, voters=(1, 2))
+    await until(lambda: cluster.nodes[1]._quorum.groups)
+    assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION
+
+
+@pytest.mark.parametrize("disk", ["outdated", "empty"])
+async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_quorum(cluster, disk):
+    await asyncio.gather(*cluster.start(1, 2, 3))
+    await until(lambda: cluster.nodes[3]._services.image.scram)
+    await cluster.stop(3)
+    await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    if disk == "empty":
+        shutil.rmtree(cluster.folder / "metadata3")
+        shutil.rmtree(cluster.folder / "3", ignore_errors=True)
+    (third,) = cluster.start(3, password="new")
+    await until(lambda: cluster.nodes[3]._quorum.groups)
+    await until(cluster.nodes[3]._quorum.has_applied_log)
+    sessions = [await cluster.login(3, user, "first") for user in ("admin", "gone", "same")]
+    assert {error for error, _ in sessions} == {E.NONE}
+    changed, deleted, same = (client for _, client in sessions)
+    told = await changed.ask(FindQuorumRequest(), 0)
+    assert decode_exactly(ScramRecord, 0, told.own_user) == ScramRecord(user="node")
+    lasting = Alter(upsertions=[upsertion("mine")]), DescribeDelegationTokenRequest()
+    for login, requests in (
+        (("admin", "first"), (*lasting, OpenRaftStreamRequest(), PollControllerRequest())),
+        (("node", "new"), lasting),
+    ):
+        for request in requests:
+            version = int(isinstance(request, DescribeDelegationTokenRequest))
+            assert await (await cluster.login(3, *login))[1].ask(request, version) is None, request
+    await asyncio.gather(third, *cluster.start(1, 2, password="new"))
+    assert [await client.read() for client in (changed, deleted)] == [None] * 2
+    assert (await same.ask(ApiVersionsRequest())).error_code == E.NONE
+
+
+async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_with_the_quorum(cluster):
+    (first,) = cluster.start(1, voters=(1, 2), password="outdated")
+    await until(lambda: cluster.nodes[1]._quorum.groups)
+    _, raft = await cluster.login(1, "node", "outdated")
+    assert (await raft.ask(OpenRaftStreamRequest(), 0)).error_code == E.NONE
+    cluster.start(2, voters=(1, 2), password="outdated")
+    await until(lambda: first.done() or cluster.nodes[1]._services.logins.users.are_known)
+    async with asyncio.timeout(5):  # a silent connection of Raft would be closed after 10 s anyway
+        assert await raft.read() is None
+
+
+async def test_a_controller_learns_the_users_that_the_others_got_while_it_was_down(cluster):
+    before, after = {1: "admin", 2: "gone"}, {1: "admin", 2: "created"}
+    await asyncio.gather(*cluster.start(3), *(cluster.start(one, user=before[one])[0] for one in before))
+    await until(lambda: cluster.nodes[3]._services.image.scram)
+    await cluster.stop(3)
+    await cluster.alter(upsertions=[upsertion(user) for user in after.values()])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    async with asyncio.timeout(30):
+        await asyncio.gather(*(cluster.start(one, user=after[one], password="new")[0] for one in after))
+        await asyncio.gather(*cluster.start(3))
+        await until(lambda: all(len(node._quorum.peers.reachable) == 3 for node in cluster.nodes.values()))
+
+
+async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other(cluster):
+    await asyncio.gather(*cluster.start(1, 2, voters=(1, 2)))
+    await cluster.alter(deletions=[deletion("node")])
+    await asyncio.gather(cluster.stop(1), cluster.stop(2))
+    recovery = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=node,password=first]"}
+    audit = cluster.folder / "audit.log"
+    await asyncio.gather(
+        *cluster.start(1, 2, voters=(1, 2), more=recovery | {"odradek.audit.log": str(audit)})
+    )
+    await until(lambda: '"upsertions": {"name": "node"' in audit.read_text())
+    assert all("node" in node._services.image.scram for node in cluster.nodes.values())
+    await cluster.alter(upsertions=[upsertion("node")])
+    await until(lambda: len({node._services.image.applied_index for node in cluster.nodes.values()}) == 1)
+    for number in 1, 2:
+        assert (await cluster.login(number, "node", "new"))[0] == E.NONE
+
+
+def test_recovery_needs_a_controller(caplog):
+    settings = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=admin,password=mine]"}
+    config = Mock(is_controller=False, value=settings.get)
+    users = ScramUsers(config, Mock(image=EMPTY_IMAGE), Mock())
+    assert users.find("admin", SHA256) is None and "counts only on a controller" in caplog.text
+
+
+async def test_recovery_needs_the_password_itself(cluster):
+    recovery = {
+        "odradek.scram.recovery.users": "SCRAM-SHA-256=[name=a,salt=c2FsdA==,saltedpassword=c2FsdA==]"
+    }
+    with pytest.raises(ConfigError, match=r"recovery\.users: expected password"):
+        cluster.start(1, more=recovery)

@@ -1,0 +1,22 @@
+"""How the parts of a node are joined: settings reach open logs."""
+
+from tests.unit.node.server.test_server import ask, make_topic, started
+
+from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.messages.configs import AlterConfigsRequest, AlterConfigsResponse
+
+
+async def test_changed_configs_of_all_topics_and_of_one_reach_an_open_log(tmp_path):
+    broker = await started(tmp_path)
+    await make_topic(broker, 1, written=[0])
+    log = broker._services.replicas.find("t", 0).log
+    for kind, name, setting, value in (4, "", "log.retention.ms", 2000), (2, "t", "retention.ms", 1000):
+        change = AlterConfigsRequest.AlterableConfig(name=setting, value=str(value))
+        resource = AlterConfigsRequest.AlterConfigsResource(
+            resource_type=kind, resource_name=name, configs=[change]
+        )
+        await ask(
+            broker, ApiKey.ALTER_CONFIGS, 2, AlterConfigsRequest(resources=[resource]), AlterConfigsResponse
+        )
+        assert log.config.retention_ms == value
+    await broker.stop()

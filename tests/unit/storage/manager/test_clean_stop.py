@@ -1,0 +1,45 @@
+"""A clean stop with many changed logs."""
+
+from tests.support.storage_kit import NOW_MS, append, batch, read_all
+
+from odradek.storage.disk.memory_disk import MemoryFile
+from odradek.storage.log_config import LogConfig
+from odradek.storage.manager import clean_stop
+
+
+def test_only_the_logs_with_most_new_bytes_get_files_and_none_loses_anything(storage, monkeypatch):
+    monkeypatch.setattr(clean_stop, "MANY_LOGS", 2)
+    monkeypatch.setattr(clean_stop, "_CLEAN_LOGS_MAX", 1)
+    for index in range(4):
+        storage.open(partition=index).append_as_leader(batch(producer=(7, 0, 0)), 5, NOW_MS, bulk="request")
+    storage.open(partition=1).advance_log_start_offset(1)
+    append(storage.open(LogConfig(), "large"), value=bytes(200_000))
+    append(storage.open(LogConfig(), "largest"), value=bytes(300_000))
+    append(storage.open(LogConfig(flush_messages=9), "relaxed"))
+    for _ in range(2):
+        storage.dirs.close()
+        storage.crash()
+        assert storage.dirs.dirs[0].clean_names == {"largest-0"} and not storage.dirs.have_lost_writes
+    assert len(storage.disk.listdir("data/t-3")) == 2
+    assert read_all(storage.open(topic="relaxed")) == read_all(storage.open(topic="large")) == [(0, 0)]
+    assert storage.open(partition=1).append_as_leader(batch(producer=(7, 0, 0)), 5, NOW_MS).duplicate
+    log = storage.open(partition=3)
+    assert log.latest_epoch == 5 and log.append_as_leader(batch(producer=(7, 0, 0)), 5, NOW_MS).duplicate
+    storage.disk.open(f"data/t-2/{0:020}.log").truncate(10)
+    shortened = storage.open(partition=2)
+    assert (shortened.log_end_offset, shortened.damaged_offset) == (1, 0)
+    storage.crash()
+    assert storage.dirs.may_lack_records("relaxed", 0), "the mark counts for one start"
+
+
+def test_the_first_use_reads_only_the_headers_of_large_batches(storage, monkeypatch):
+    monkeypatch.setattr(clean_stop, "MANY_LOGS", 0)
+    for _ in range(2):
+        append(storage.open(LogConfig()), value=bytes(60_000))
+    storage.restart()
+    storage.dirs.dirs[0].unchecked_bytes = 0
+    sizes, pread = [], MemoryFile.pread
+    monkeypatch.setattr(
+        MemoryFile, "pread", lambda file, at, size: sizes.append(size) or pread(file, at, size)
+    )
+    assert storage.open().log_end_offset == 2 and max(sizes) <= 4096
