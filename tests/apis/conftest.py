@@ -16,8 +16,8 @@ from tests.apis.kafka_api import KafkaApi
 from tests.apis.streams import GrpcWire, eventually, frequent_heartbeats  # noqa: F401
 
 from odradek.node.config import load_config
-from odradek.node.node import Services
-from odradek.node.server.server import Broker
+from odradek.node.node import Node
+from odradek.node.server.server import Server
 
 #: Short waits, so that a rebalance is noticed at once and no test waits for a clock.
 SETTINGS = (
@@ -46,15 +46,15 @@ class NodeInside:
 
     def __init__(self, data: Path, *settings: str) -> None:
         config = load_config(data=str(data), listen="127.0.0.1:0", assignments=[*SETTINGS, *settings]).config
-        self.broker = Broker(config)
+        self.broker = Server(config)
 
     async def start(self) -> NodeInside:
         await self.broker.start()
         return self
 
     @property
-    def services(self) -> Services:
-        return self.broker._services
+    def services(self) -> Node:
+        return self.broker._node
 
     @property
     def kafka_address(self) -> str:

@@ -10,11 +10,11 @@ import uvloop
 
 from odradek.node.config import load_config
 from odradek.node.runtime.garbage import GarbageCollector
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 
 
 async def main(data: str, *settings: str) -> None:
-    broker = Broker(load_config(data=data, listen="127.0.0.1:0", assignments=settings).config)
+    broker = Server(load_config(data=data, listen="127.0.0.1:0", assignments=settings).config)
     await broker.start()
     stopping = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stopping.set)

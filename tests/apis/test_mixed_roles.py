@@ -35,7 +35,7 @@ from odradek.node.quorum import shard_leaders
 from odradek.node.requests.api import EncodedResponse, settled
 from odradek.node.requests.coordinator_proxy import BATCHES
 from odradek.node.security.authorization import acls
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
@@ -116,7 +116,7 @@ class Cluster:
         """The response that a Kafka client gets from the broker."""
         request = in_version(request_class(ApiKey[api]), fields, version, self.topic_id)
         request = decode(type(request), version, bytearray(encode_to_bytes(request, version)))
-        route = self.nodes[3].calls.routes()[ApiKey[api]]
+        route = self.nodes[3].router.routes()[ApiKey[api]]
         response = await settled(route.call(replace(CONTEXT, listener="NODES", **user), request, version))
         if isinstance(response, EncodedResponse):
             return finish(decode_response(response.data, ApiKey[api], version))
@@ -130,10 +130,10 @@ async def running(settings):
 
     async def start(number):
         outside = replace(memory_ports(VolatileDisk()), raft_transport=transport, is_threaded=False)
-        broker = Broker(NodeConfig(settings_of(number, ports) | settings), outside)
+        broker = Server(NodeConfig(settings_of(number, ports) | settings), outside)
         await broker.start()
         brokers.append(broker)
-        cluster.nodes[number] = broker._services
+        cluster.nodes[number] = broker._node
 
     try:
         await asyncio.gather(start(1), start(2))
@@ -173,7 +173,7 @@ async def check_offsets_by_id(cluster, key, monkeypatch):
     hidden_id = await cluster.create(f"hidden-{key}", 3)
     offsets = [{"name": name, "partitions": [{"committed_offset": 7}]} for name in ("t", f"hidden-{key}")]
     commit = in_version(request_class(ApiKey.OFFSET_COMMIT), {"group_id": key, "topics": offsets}, 9, None)
-    await cluster.nodes[3].calls.call(CONTEXT, commit, asyncio.get_running_loop().time() + 20)
+    await cluster.nodes[3].router.send(CONTEXT, commit, asyncio.get_running_loop().time() + 20)
     user = await cluster.user("DESCRIBE GROUP *", "DESCRIBE TOPIC *", f"!DESCRIBE TOPIC hidden-{key}")
     named = [*OFFSETS_BY_ID, {"topic_id": hidden_id, "partition_indexes": [0]}]
 

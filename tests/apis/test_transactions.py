@@ -42,11 +42,11 @@ async def call(node):
 @pytest.fixture
 def ask(node):
     """Kafka's requests."""
-    calls = node.services.calls
+    router = node.services.router
 
     async def ask(api, version, **fields):
         request = build(request_class(ApiKey[api]), fields)
-        return await calls.call(calls.own, request, after(10), version=version)
+        return await router.send(router.own, request, after(10), version=version)
 
     return ask
 

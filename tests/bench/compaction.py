@@ -69,7 +69,7 @@ def speed(total_bytes: int, size: int, count: int, codec: str) -> float:
         log = dirs.open("topic", 0, bytes(16), LogConfig(segment_bytes=SEGMENT_BYTES))
         for batch in batches(total_bytes, size, count, codec):
             assert not log.append_as_leader(batch, 0, now_ms).error
-        local, flusher = log.load(), log.home.flusher
+        local, flusher = log.load(), log.log_dir.flusher
         assert local is not None and isinstance(flusher, SteppedFlusher)
         roll(local, log.producers, now_ms)
         flusher.step()

@@ -47,13 +47,13 @@ async def _repeat(call: Callable[[bytes], Awaitable[Any]], request: bytes, times
     left = times
     answers: list[Any] = []
 
-    async def lane() -> None:
+    async def fast_path() -> None:
         nonlocal left
         while left > 0:
             left -= 1
             answers.append(await call(request))
 
-    await asyncio.gather(*(lane() for _ in range(IN_FLIGHT)))
+    await asyncio.gather(*(fast_path() for _ in range(IN_FLIGHT)))
     return answers
 
 

@@ -23,7 +23,7 @@ import uvloop
 
 from odradek.node.config import load_config
 from odradek.node.net.connection import Connection
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
@@ -167,7 +167,7 @@ def start_counting():
 
 async def run_loads(folder):
     settings = ["group.initial.rebalance.delay.ms=0", "odradek.grpc.listener="]
-    broker = Broker(load_config(assignments=settings, data=folder, listen="127.0.0.1:0").config)
+    broker = Server(load_config(assignments=settings, data=folder, listen="127.0.0.1:0").config)
     await broker.start()
     round_ = Round()
     clients = [Client(broker._listeners[0], round_) for _ in range(CONNECTIONS)]

@@ -217,7 +217,7 @@ class OneNode(Target):
         return condition()
 
     def image(self):
-        return self.node.broker._services.image
+        return self.node.broker._node.image
 
     def _metadata(self):
         image = self.image()

@@ -138,7 +138,7 @@ class SecuredNode(OneNode):
             assert answered <= {ApiKey.API_VERSIONS, ApiKey.SASL_AUTHENTICATE}, f"{answered} without a login"
 
 
-class Logins(SecuredNode):
+class Authenticator(SecuredNode):
     """What a client sends before its login. Each mechanism gets each input, and so does the `Authorization` header.
 
     The two parts of an input are also signed as the header and the claims of a token.
@@ -172,7 +172,7 @@ class Logins(SecuredNode):
         task.result()
 
     async def _try(self, first, second):
-        logins = self.node.broker._services.logins
+        logins = self.node.broker._node.authenticator
         for mechanism, message in [
             *((name, first) for name in SERVED),
             ("OAUTHBEARER", _bearer(_signed(first, second))),

@@ -22,7 +22,7 @@ from odradek.node.controller import topics
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.dataplane.fetch import Fetch
 from odradek.node.dataplane.fetch_reader import FetchReader
-from odradek.node.dataplane.produce import Produces
+from odradek.node.dataplane.produce import ProduceService
 from odradek.node.gateway import named_producers
 from odradek.node.groups.shard import GroupShard
 from odradek.node.partition.replica import Replica
@@ -104,24 +104,26 @@ def recovery_cuts_the_last_batch(patch: Patches) -> None:
 
 def acknowledged_by_the_leader_alone(patch: Patches) -> None:
     """acks=all is served as acks=1: nobody waits for the followers, nor asks how many are in sync."""
-    append = Produces.append
+    append = ProduceService.append
 
-    def alone(self: Produces, waiter: Any, partition: Any, records: Any, acks: int, *rest: int) -> Any:
+    def alone(self: ProduceService, waiter: Any, partition: Any, records: Any, acks: int, *rest: int) -> Any:
         return append(self, waiter, partition, records, abs(acks), *rest)
 
-    patch.setattr(Produces, "append", alone)
+    patch.setattr(ProduceService, "append", alone)
 
 
 def stale_leader_acknowledges(patch: Patches) -> None:
     """A leader that may have been replaced takes what it is sent, and acknowledges what its own disk has."""
-    is_held, append = Lease.is_held, Produces.append
+    is_held, append = Lease.is_held, ProduceService.append
     patch.setattr(Lease, "is_held", lambda self: True)
 
-    def careless(self: Produces, waiter: Any, partition: Any, records: Any, acks: int, *rest: int) -> Any:
+    def careless(
+        self: ProduceService, waiter: Any, partition: Any, records: Any, acks: int, *rest: int
+    ) -> Any:
         lease = self._replicas._ports.is_lease_held.__self__
         return append(self, waiter, partition, records, acks if is_held(lease) else 1, *rest)
 
-    patch.setattr(Produces, "append", careless)
+    patch.setattr(ProduceService, "append", careless)
 
 
 def high_watermark_does_not_wait_for_the_next_leader(patch: Patches) -> None:

@@ -21,7 +21,7 @@ from hypothesis.stateful import (
 from tests.scenarios.group.interpreter import subscription
 from tests.support.group_world import World
 
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (
     CommitOffsets,
     DeleteGroup,
@@ -61,7 +61,7 @@ class Shard(RuleBasedStateMachine):
     @initialize(delay_ms=st.sampled_from([0, 3000]), max_size=st.sampled_from([2, 100]))
     def start(self, delay_ms: int, max_size: int) -> None:
         self.world = World(
-            GroupConfig(
+            CoordinatorConfig(
                 initial_rebalance_delay_ms=delay_ms,
                 max_size=max_size,
                 offsets_retention_ms=60_000,

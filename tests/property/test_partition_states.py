@@ -20,7 +20,7 @@ from odradek.common.slices import finish
 from odradek.node.controller.balance import balance_leaders
 from odradek.node.controller.brokers import settle_heard, unregister_broker
 from odradek.node.controller.directories import AssignReplicas, DirectoryAssignment, assign_replicas
-from odradek.node.controller.elections import Electorate, elect_leaders, has_directory
+from odradek.node.controller.elections import EligibleBrokers, elect_leaders, has_directory
 from odradek.node.controller.features import update_features
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal, alter_partitions
 from odradek.node.controller.reassignment import alter_reassignments
@@ -86,15 +86,15 @@ class Partitions(RuleBasedStateMachine):
         assert {*one.adding_replicas, *one.removing_replicas} <= replicas, told
         if len(isr) >= min(self.world.rules.min_insync_replicas, len(replicas)):
             assert not elr and not one.last_known_elr, told
-        electorate = Electorate.of(self.world.image)
+        eligible_brokers = EligibleBrokers.of(self.world.image)
         places = dict(zip(one.replicas, one.directories))
         if one.leader >= 0:
             assert one.leader in isr, told
-            assert electorate.may_lead(one.leader, places[one.leader]), told
+            assert eligible_brokers.may_lead(one.leader, places[one.leader]), told
         else:
             could = replicas if self.world.rules.unclean else isr | elr
-            assert not any(electorate.may_lead(member, places[member]) for member in could), told
-        if not electorate.uses_elr:
+            assert not any(eligible_brokers.may_lead(member, places[member]) for member in could), told
+        if not eligible_brokers.uses_elr:
             assert isr and not elr, told
 
     def check_layouts(self, image: MetadataImage) -> None:

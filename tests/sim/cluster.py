@@ -1,7 +1,7 @@
 """Real brokers on simulated machines: started, stopped, killed, frozen, cut off from power, and started again.
 
 Decides what a node is given (`NodePorts`: disk, syncs, clock, chance, Raft's transport) and how it is configured. The
-node itself is `odradek.node.server.server.Broker`, unchanged. A node that gives up (its disk failed, its configuration
+node itself is `odradek.node.server.server.Server`, unchanged. A node that gives up (its disk failed, its configuration
 is refused) has ended; starting it again is the caller's business.
 """
 
@@ -24,7 +24,7 @@ from tests.sim.raft_link import RaftDirectory, RaftLink
 from odradek.node.config import NodeConfig
 from odradek.node.ports import Address, Batch, NodePorts, OnAsk
 from odradek.node.quorum import quorum as quorum_module
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.raft.host import HostSettings
 from odradek.storage.limits import StorageLimits
 
@@ -81,9 +81,9 @@ class Node:
         self.machine = machine
         self.clock = WallClock(cluster.scheduler)
         self.disk = machine.disk = SimDisk(cluster.new_random(f"disk {node_id}"))
-        self.broker: Broker | None = None
+        self.broker: Server | None = None
         self.is_started = False
-        """`Broker.start` has returned."""
+        """`Server.start` has returned."""
         self.is_stopping = False
         """It was told to stop, and has not ended yet."""
         self.incarnation = 0
@@ -137,7 +137,7 @@ class Node:
         """A Raft group or a partition is led here, as far as this node knows."""
         if self.broker is None:
             return False
-        opened = self.broker._services.replicas.opened().values()
+        opened = self.broker._node.replicas.opened().values()
         return any(group.is_leader for group in self.groups.values()) or any(
             partition.replica.is_leader for partition in opened
         )
@@ -169,7 +169,7 @@ class Node:
 
     async def _main(self, loop: HostLoop) -> None:
         try:
-            broker = self.broker = Broker(self._cluster.config(self), self._ports())
+            broker = self.broker = Server(self._cluster.config(self), self._ports())
             failed = loop.create_task(broker.failed())
             started = loop.create_task(broker.start())
             await asyncio.wait([started, failed], return_when=asyncio.FIRST_COMPLETED)

@@ -41,8 +41,8 @@ def lose_of_partition(disk: SimDisk, random: Random, tp: tuple[str, int]) -> str
 
 def _recovery_point(disk: SimDisk, log: str) -> int:
     """That of the log with this file, as a power cut leaves it."""
-    home, name, _ = log.rsplit("/", 2)
-    path = f"{home}/{RECOVERY_POINTS}"
+    log_dir, name, _ = log.rsplit("/", 2)
+    path = f"{log_dir}/{RECOVERY_POINTS}"
     if disk.durable_view(path) != disk.view(path):
         return 0
     return (read_offsets(disk, path) or {}).get(name, 0)

@@ -146,8 +146,8 @@ def duplicates_not_recognised(patch: Patches) -> None:
 def leader_elected_outside_the_isr(patch: Patches) -> None:
     original = elections._elect
 
-    def careless(current: int, candidates: Any, electorate: Any, election: Any) -> int:
-        return original(current, candidates, electorate, elections.Election.UNCLEAN)
+    def careless(current: int, candidates: Any, eligible_brokers: Any, election: Any) -> int:
+        return original(current, candidates, eligible_brokers, elections.Election.UNCLEAN)
 
     patch.setattr(elections, "_elect", careless)
 

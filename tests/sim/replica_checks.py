@@ -124,7 +124,7 @@ class ReplicaChecks:
     def on_turn(self, node: Node) -> None:
         """A node has had a turn."""
         assert node.broker is not None
-        services = node.broker._services
+        services = node.broker._node
         image = services.controller.image
         if image is not self._images.get(node.node_id):
             self._images[node.node_id] = image
@@ -260,7 +260,7 @@ class ReplicaChecks:
         """A broker that the metadata has fenced takes no records any more, whether it knows of it or not."""
         broker = None if self._image is None else self._image.brokers.get(node.node_id)
         assert node.broker is not None
-        if broker is not None and broker.epoch == node.broker._services.broker_epoch():
+        if broker is not None and broker.epoch == node.broker._node.broker_epoch():
             self._verdict.check(
                 not broker.fenced, "P9 a broker without a lease takes no records", node, tp, broker
             )
@@ -271,7 +271,7 @@ class ReplicaChecks:
             broker, was = (one and one.brokers.get(node.node_id) for one in (image, before))
             if not broker or not was or was.fenced or not broker.fenced or node.broker is None:
                 continue
-            services = node.broker._services
+            services = node.broker._node
             leads = any(each.replica.is_leader for each in services.replicas.opened().values())
             if leads and broker.epoch == was.epoch == services.broker_epoch():
                 self._verdict.check(
@@ -405,7 +405,7 @@ class ReplicaChecks:
         for node in self._cluster.nodes:
             if place is None or place.leader != node.node_id or node.broker is None or node.is_stopping:
                 continue
-            led = node.broker._services.replicas.get(*tp)
+            led = node.broker._node.replicas.get(*tp)
             if led is not None and led.replica.is_leader and led.replica.leader_epoch == place.leader_epoch:
                 own = range(led.replica.epoch_start_offset, led.replica.log_end_offset)
                 kept = [

@@ -37,7 +37,7 @@ class Bootstrapped(EditedSettings):
         self.until(is_so, 30, f"the voters are {voters} and the observers {observers}")
 
     def cluster_ids(self) -> set[str]:
-        return {node.broker._services.image.cluster_id for node in self.cluster.running()}
+        return {node.broker._node.image.cluster_id for node in self.cluster.running()}
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ def test_fresh_nodes_found_one_cluster_and_emptied_ones_no_second(world, caplog)
     third = world.launch(3, 1, 2, 3)
     world.until_members({1, 2, 3})
     (founded,) = world.cluster_ids()
-    assert third.broker._services.image.features["kraft.version"] == 1
+    assert third.broker._node.image.features["kraft.version"] == 1
 
     third.kill()
     for node in (first, second):

@@ -40,7 +40,7 @@ def led(world: World, node: Node) -> list[tuple[str, int]]:
     """What the node leads as far as it knows."""
     if node.broker is None:
         return []
-    opened = node.broker._services.replicas.opened().values()
+    opened = node.broker._node.replicas.opened().values()
     return [(each.topic, each.index) for each in opened if each.replica.is_leader]
 
 
@@ -69,7 +69,7 @@ def relax_flushes(world: World) -> None:
 
 def replica(node: Node, tp: tuple[str, int]) -> Replica:
     assert node.broker is not None
-    opened = node.broker._services.replicas.get(*tp)
+    opened = node.broker._node.replicas.get(*tp)
     assert opened is not None, f"{node} has not opened {tp}"
     return opened.replica
 

@@ -34,7 +34,7 @@ def world() -> Iterator[World]:
 def leader(world: World) -> Node | None:
     """As the nodes know it that lead it."""
     for node in world.cluster.nodes:
-        opened = node.broker and node.broker._services.replicas.get(*TP)
+        opened = node.broker and node.broker._node.replicas.get(*TP)
         if opened and opened.replica.is_leader:
             return node
     return None
@@ -50,9 +50,9 @@ def hang(node: Node) -> None:
 
 def break_directory(node: Node) -> None:
     assert node.broker is not None
-    opened = node.broker._services.replicas.get(*TP)
+    opened = node.broker._node.replicas.get(*TP)
     assert opened is not None
-    opened.log.home.fail(DiskError(opened.log.home.path, "the device is gone"))
+    opened.log.log_dir.fail(DiskError(opened.log.log_dir.path, "the device is gone"))
 
 
 @pytest.mark.parametrize(("spoil", "within_s"), [(fill, 1), (hang, 7), (break_directory, 1)])

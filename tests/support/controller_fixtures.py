@@ -14,7 +14,7 @@ from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import EMPTY_IMAGE, BrokerImage, Endpoint
 from odradek.node.metadata.records import ClusterRecord, RegisterBrokerRecord
-from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 
 
 class SteppedLog:
@@ -54,8 +54,8 @@ class SteppedLog:
         self.waiting.pop(0)[1].set_exception(error)
 
 
-def new_alarm(on_due):
-    return Alarm(asyncio.get_running_loop(), on_due)
+def new_timer(on_due):
+    return DeadlineTimer(asyncio.get_running_loop(), on_due)
 
 
 def broker(broker_id, rack=None, *, fenced=False, directories=1):
@@ -111,8 +111,8 @@ def effective():
 
 
 @pytest.fixture
-def make_alarm():
-    return new_alarm
+def make_timer():
+    return new_timer
 
 
 @pytest.fixture
@@ -123,7 +123,7 @@ def stepped():
 @pytest.fixture
 async def controller(effective):
     """Started, on a log that commits by itself."""
-    controller = Controller(1, effective, Random(7), new_alarm)
+    controller = Controller(1, effective, Random(7), new_timer)
     controller.attach(SteppedLog(controller.machine))
     await controller.start("a-cluster", broker(1))
     return controller

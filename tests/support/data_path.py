@@ -9,8 +9,8 @@ from types import SimpleNamespace
 from odradek.node.api.kafka.handlers.fetch import fetch
 from odradek.node.api.kafka.handlers.produce import produce
 from odradek.node.config import NodeConfig
-from odradek.node.dataplane.fetch import Fetches
-from odradek.node.dataplane.produce import Produces
+from odradek.node.dataplane.fetch import FetchService
+from odradek.node.dataplane.produce import ProduceService
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replicas import Partition
 from odradek.node.replication.config import ReplicationConfig
@@ -69,7 +69,7 @@ class Topics:
 
 
 class Bell:
-    """An `Alarm` whose time passes when the test says so."""
+    """An `DeadlineTimer` whose time passes when the test says so."""
 
     def __init__(self, world, on_due):
         self._world = world
@@ -95,16 +95,16 @@ class Held:
         return self.held
 
 
-def parts(replication, topic_name, new_alarm, place=lambda topic, index: None):
+def parts(replication, topic_name, new_timer, place=lambda topic, index: None):
     """What the handlers of records use of a node."""
     no_internal = SimpleNamespace(has=lambda *place: False, topic=lambda *names: None)
     return SimpleNamespace(
         replicas=replication.replicas,
         access=Access(NodeConfig(), lambda: None, int),
-        produce=Produces(replication.replicas, lambda: NOW_MS, new_alarm),
+        produce=ProduceService(replication.replicas, lambda: NOW_MS, new_timer),
         internal_topics=no_internal,
-        fetch=Fetches(
-            replication, topic_name, no_internal, 1 << 24, 100, 1 << 30, count(1).__next__, new_alarm
+        fetch=FetchService(
+            replication, topic_name, no_internal, 1 << 24, 100, 1 << 30, count(1).__next__, new_timer
         ),
         topic_name=topic_name,
         image=SimpleNamespace(partition=place),
@@ -147,7 +147,7 @@ class World:
             clock=lambda: NOW_MS,
             monotonic=lambda: self.now_ms,
             call_soon=self._soon.append,
-            new_alarm=self._bell,
+            new_timer=self._bell,
             is_lease_held=self.lease.is_held,
             broker_epoch=lambda: 1,
             directory_ids=dict,
@@ -167,8 +167,8 @@ class World:
         self._bells.append(Bell(self, on_due))
         return self._bells[-1]
 
-    def _failed(self, home, error):
-        self.replicas.on_log_dir_failure(self.dirs.logs_in(home))
+    def _failed(self, log_dir, error):
+        self.replicas.on_log_dir_failure(self.dirs.logs_in(log_dir))
 
     def flush(self):
         """One round of the group commit, and what the loop does next."""

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from odradek.common.slices import finish
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.records import encode_entry, record_types, replay_entry
-from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.classic.group import ClassicGroup, GroupState
 from odradek.node.groups.records import GroupTombstone
 from odradek.node.groups.shard import GroupShard
@@ -49,8 +49,8 @@ class Answer:
 class World:
     """`hold = True` keeps proposals from committing until `release()`."""
 
-    def __init__(self, config: GroupConfig | None = None) -> None:
-        self.config = config or GroupConfig(initial_rebalance_delay_ms=0)
+    def __init__(self, config: CoordinatorConfig | None = None) -> None:
+        self.config = config or CoordinatorConfig(initial_rebalance_delay_ms=0)
         self.now_ms = 0
         self.hold = False
         self.refused = False
@@ -68,12 +68,12 @@ class World:
         self._ids += 1
         return f"{prefix}-{self._ids}"
 
-    def now(self) -> Instant:
-        return Instant(self.now_ms, WALL_MS + self.now_ms, EMPTY_IMAGE)
+    def now(self) -> MachineContext:
+        return MachineContext(self.now_ms, WALL_MS + self.now_ms, EMPTY_IMAGE)
 
     # What the runtime does
 
-    def do(self, operation: Callable[[GroupShard, C, Token, Instant], Result[R]], command: C) -> Token:
+    def do(self, operation: Callable[[GroupShard, C, Token, MachineContext], Result[R]], command: C) -> Token:
         """Carry out a command; its answer is in `answers` now, or later."""
         self._tokens += 1
         self.due[self._tokens] = type(command).__name__
@@ -82,7 +82,7 @@ class World:
         self.check()
         return self._tokens
 
-    def ask(self, operation: Callable[[GroupShard, C, Token, Instant], Result[R]], command: C) -> R:
+    def ask(self, operation: Callable[[GroupShard, C, Token, MachineContext], Result[R]], command: C) -> R:
         """A command that is answered at once."""
         token = self.do(operation, command)
         return self.answer(token)  # type: ignore[return-value]  # the operation's type says what it answers

@@ -46,7 +46,10 @@ class Node:
         node = self.world.node
         self.routes = {
             api.key: Route(
-                api, partial(api.handler, node), new_durations(), api.lane and partial(api.lane, node)
+                api,
+                partial(api.handler, node),
+                new_durations(),
+                api.fast_path and partial(api.fast_path, node),
             )
             for api in TABLE
         }

@@ -123,7 +123,7 @@ class Node:
             clock=lambda: NOW_MS,
             monotonic=lambda: cluster.now_ms,
             call_soon=loop.call_soon,
-            new_alarm=self._bell,
+            new_timer=self._bell,
             is_lease_held=self.lease.is_held,
             broker_epoch=lambda: self.image.brokers[node_id].epoch,
             peers=Link(cluster, node_id),
@@ -134,8 +134,8 @@ class Node:
             report_directory=lambda *told, is_damaged=False: cluster.told.append((node_id, *told)),
         )
         self.replication = Replication(node_id, self.dirs, cluster.config, ports)
-        for home in self.dirs.dirs:
-            home.on_damage = self.replication.on_damage
+        for log_dir in self.dirs.dirs:
+            log_dir.on_damage = self.replication.on_damage
         self.replicas = self.replication.replicas
         self.node = parts(self.replication, self.topic_name, self._bell)
         self.fetches = self.node.fetch
@@ -144,8 +144,8 @@ class Node:
         self.bells.append(Bell(self.cluster, on_due))
         return self.bells[-1]
 
-    def _failed(self, home, error):
-        self.replication.on_log_dir_failure(self.dirs.logs_in(home))
+    def _failed(self, log_dir, error):
+        self.replication.on_log_dir_failure(self.dirs.logs_in(log_dir))
 
     # -- metadata
 
@@ -318,8 +318,8 @@ class ClusterWorld:
         node = self.nodes.pop(node_id)
         node.replication.stop()
         self._break_links()
-        for home in node.dirs.dirs:
-            home.release_lock()
+        for log_dir in node.dirs.dirs:
+            log_dir.release_lock()
         self.disks[node_id].crash(rng)
 
     def restart(self, node_id):

@@ -44,7 +44,7 @@ class Storage:
             self.paths,
             lambda step: None,
             flusher=SteppedFlusher,
-            on_log_dir_failure=lambda home, error: self.failures.append((home, error)),
+            on_log_dir_failure=lambda log_dir, error: self.failures.append((log_dir, error)),
         )
         dirs.start(NOW_MS)
         return dirs
@@ -54,8 +54,8 @@ class Storage:
 
     def flush(self):
         """One round of every flusher."""
-        for home in self.dirs.dirs:
-            flusher = home.flusher
+        for log_dir in self.dirs.dirs:
+            flusher = log_dir.flusher
             assert isinstance(flusher, SteppedFlusher)
             flusher.step()
 

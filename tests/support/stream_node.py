@@ -14,7 +14,7 @@ from odradek.node.api.grpc.methods import Call
 from odradek.node.config import load_config
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
@@ -32,10 +32,10 @@ def on_node(test):
         ports = replace(
             memory_ports(VolatileDisk()), wall_ms=lambda: 1_700_000_000_000 + int(after(0) * 1000)
         )
-        broker = Broker(config, ports)
+        broker = Server(config, ports)
         await broker.start()
         try:
-            node = Node(broker._services)
+            node = Node(broker._node)
             await node.create("t", 2)
             await asyncio.wait_for(test(node, **arguments), 600)
         finally:
@@ -58,7 +58,7 @@ class Node:
         self.sent = defaultdict(list)
         self.errors = defaultdict(list)
         self._gates = {}
-        self._here, services.calls.here = services.calls.here, self._intercept
+        self._here, services.router.handle_locally = services.router.handle_locally, self._intercept
 
     def _intercept(self, context, request, version=None):
         name = type(request).__name__.removesuffix("Request")
@@ -85,12 +85,12 @@ class Node:
         topic.configs = [
             CreateTopicsRequest.CreatableTopicConfig(name=key, value=value) for key, value in configs
         ]
-        calls = self.services.calls
-        await calls.call(calls.own, CreateTopicsRequest(topics=[topic]), after(5))
+        router = self.services.router
+        await router.send(router.own, CreateTopicsRequest(topics=[topic]), after(5))
         await settle()
 
     def call(self, timeout_s=None):
-        return Call(self.services, self.services.calls.own, None if timeout_s is None else after(timeout_s))
+        return Call(self.services, self.services.router.own, None if timeout_s is None else after(timeout_s))
 
     async def publish(self, *records, topic="t", timeout_s=None, **fields):
         request = pb.PublishRequest(topic=topic, records=records, **fields)

@@ -166,9 +166,9 @@ def _start(options: argparse.Namespace) -> int:
 
 
 def _open_broker(config: NodeConfig, *, force_voters: bool, lost_directories: Sequence[str]) -> Node:
-    from odradek.node.server.server import Broker
+    from odradek.node.server.server import Server
 
-    return Broker(config, force_voters=force_voters, lost_directories=lost_directories)
+    return Server(config, force_voters=force_voters, lost_directories=lost_directories)
 
 
 def run_node(

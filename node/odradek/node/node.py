@@ -11,23 +11,23 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any
 
 from odradek.common import slices
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.addresses import ClusterService
 from odradek.node.cluster.auto_topics import AutoTopics
 from odradek.node.cluster.broker_endpoints import BrokerEndpoints
 from odradek.node.cluster.data_format import DataFormat
 from odradek.node.cluster.directory_reports import DirectoryReports
 from odradek.node.cluster.lease import Lease
-from odradek.node.cluster.lifecycle import Lifecycle, Obstacles
+from odradek.node.cluster.lifecycle import BrokerHealth, Lifecycle
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.settings import ControllerSettings
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.runtime import CoordinatorRuntime
-from odradek.node.dataplane.fetch import Fetches
+from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.internal_topics import InternalTopics
-from odradek.node.dataplane.produce import Produces
+from odradek.node.dataplane.produce import ProduceService
 from odradek.node.gateway.consume.service import ConsumeService
 from odradek.node.gateway.publish import PublishService
 from odradek.node.groups.shard import GroupShard, member_ids
@@ -49,9 +49,9 @@ from odradek.node.replication.config import replication_config
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.api import Api
 from odradek.node.requests.context import greeting_of
-from odradek.node.requests.router import Calls, after
-from odradek.node.runtime.deadline_timer import Alarm
-from odradek.node.security.authentication.authenticator import Logins
+from odradek.node.requests.router import Router, after
+from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.node.security.authentication.authenticator import Authenticator
 from odradek.node.security.authorization.access import Access
 from odradek.node.security.dialer import Dialer
 from odradek.node.security.tls.certificates import Certificates
@@ -67,16 +67,16 @@ from odradek.storage.manager.log_dirs import LogDirs
 
 ALTER_PARTITION_TIMEOUT_S = 2
 
-NewAlarm = Callable[[Callable[[int], int | None]], Alarm]
+NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]
 
 
-class Services:
+class Node:
     def __init__(
         self,
         config: NodeConfig,
         log_dirs: LogDirs,
         ports: NodePorts,
-        new_alarm: NewAlarm,
+        new_timer: NewTimer,
         quorum: Quorum | None,
         table: Iterable[Api],
     ) -> None:
@@ -92,7 +92,7 @@ class Services:
         self.memory = memory_limit(config)
         self.connections = NodeConnections()
         self.client_metrics = ClientMetrics()
-        self.warnings = Repeats(logging.getLogger(__name__))
+        self.warnings = RateLimitedLog(logging.getLogger(__name__))
         self.directory_ids: Mapping[str, bytes] = {}
         """Of the log directories by path, once they are known."""
         self.lifecycle: Lifecycle | None = None
@@ -106,16 +106,16 @@ class Services:
         self.quotas = Quotas(
             lambda: self.node_config, lambda: self.image, self.monotonic_ms, self.access.is_node
         )
-        self._make_call_path(config, ports, new_alarm, table)
-        self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.calls)
-        self.auto_topics = AutoTopics(self.calls, lambda: self.node_config)
+        self._make_call_path(config, ports, new_timer, table)
+        self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.router)
+        self.auto_topics = AutoTopics(self.router, lambda: self.node_config)
         self.producer_id_block = ProducerIdBlock(
-            self.calls, self.node_id if config.is_broker else -1, self.broker_epoch
+            self.router, self.node_id if config.is_broker else -1, self.broker_epoch
         )
         self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)
-        self._markers = Markers(self.calls, self.coordinators, self.current)
-        self.data_format = DataFormat(self.calls, lambda: self.image)
-        self.logins = Logins(
+        self._markers = Markers(self.router, self.coordinators, self.current)
+        self.data_format = DataFormat(self.router, lambda: self.image)
+        self.authenticator = Authenticator(
             lambda: self.node_config,
             self.controller,
             self.data_format,
@@ -123,17 +123,17 @@ class Services:
             ports.wall_ms,
             self.access.audit,
         )
-        self._make_data_path(config, log_dirs, ports, new_alarm)
+        self._make_data_path(config, log_dirs, ports, new_timer)
         self.cluster = ClusterService(config.node_id, config.advertised_listeners, lambda: self.image)
         self.publish = PublishService(
-            self.calls, self.access, self.controller, self.auto_topics, self.log_config, ports.random
+            self.router, self.access, self.controller, self.auto_topics, self.log_config, ports.random
         )
         self.consume = ConsumeService()
         self.controller.subscribe(self._on_image)
         self.controller.subscribe(self.quotas.on_image)
 
     def _make_call_path(
-        self, config: NodeConfig, ports: NodePorts, new_alarm: NewAlarm, table: Iterable[Api]
+        self, config: NodeConfig, ports: NodePorts, new_timer: NewTimer, table: Iterable[Api]
     ) -> None:
         """The controller, the coordinators, and the ways to those of other nodes."""
         settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
@@ -149,9 +149,9 @@ class Services:
             self._ask, lambda one: self.quorum.address_of(one), self._peers
         )
         self.controller = Controller(
-            config.node_id, self._effective, ports.random, new_alarm, settings, probe
+            config.node_id, self._effective, ports.random, new_timer, settings, probe
         )
-        limits = self.group_config = GroupConfig()
+        limits = self.group_config = CoordinatorConfig()
         limits.follow(config, self.image)
         self.coordinators = CoordinatorRuntime(
             config.node_id,
@@ -174,9 +174,9 @@ class Services:
             voters: dict[int, Address] = {}
             to_voters = Peers(voters.get, dialer.connect)
             self.remote_quorum = RemoteQuorum(
-                config, voters, to_voters, self.controller, self.coordinators, self.hurry
+                config, voters, to_voters, self.controller, self.coordinators, self.heartbeat_now
             )
-        self.calls = Calls(
+        self.router = Router(
             table,
             self,
             self.controller,
@@ -189,10 +189,10 @@ class Services:
         )
 
     def _make_data_path(
-        self, config: NodeConfig, log_dirs: LogDirs, ports: NodePorts, new_alarm: NewAlarm
+        self, config: NodeConfig, log_dirs: LogDirs, ports: NodePorts, new_timer: NewTimer
     ) -> None:
-        for home in self.log_dirs.dirs:
-            home.on_full = self.hurry
+        for log_dir in self.log_dirs.dirs:
+            log_dir.on_full = self.heartbeat_now
         self.replication = Replication(
             config.node_id,
             log_dirs,
@@ -204,7 +204,7 @@ class Services:
                 clock=ports.wall_ms,
                 monotonic=self.monotonic_ms,
                 call_soon=self._loop.call_soon,
-                new_alarm=new_alarm,
+                new_timer=new_timer,
                 is_lease_held=self.lease.is_held,
                 broker_epoch=self.broker_epoch,
                 peers=self._peers,
@@ -215,12 +215,12 @@ class Services:
                 report_directory=self._directory_reports.report,
             ),
         )
-        for home in self.log_dirs.dirs:
-            home.on_damage = self.replication.on_damage
+        for log_dir in self.log_dirs.dirs:
+            log_dir.on_damage = self.replication.on_damage
         self.replicas = self.replication.replicas
         self.lease.on_renewed = self.replicas.acknowledgements.on_lease_renewed
-        self.produce = Produces(self.replicas, ports.wall_ms, new_alarm)
-        self.fetch = Fetches(
+        self.produce = ProduceService(self.replicas, ports.wall_ms, new_timer)
+        self.fetch = FetchService(
             self.replication,
             self.topic_name,
             self.internal_topics,
@@ -228,7 +228,7 @@ class Services:
             config.max_incremental_fetch_session_cache_slots,
             self.memory.limit_bytes // 2,
             lambda: ports.random.randrange(1, 2**31),
-            new_alarm,
+            new_timer,
         )
         self.log_moves = LogDirsService(
             self.replicas,
@@ -271,7 +271,7 @@ class Services:
         self._peers.close()
         if self.remote_quorum is not None:
             self.remote_quorum.stop()
-        self.logins.stop()
+        self.authenticator.stop()
         self.certificates.stop()
         self.access.stop()
         self.quotas.stop()
@@ -296,25 +296,25 @@ class Services:
         broker = self.broker(self.node_id)
         return -1 if broker is None else broker.epoch
 
-    def hurry(self) -> None:
-        """See `Lifecycle.hurry`."""
+    def heartbeat_now(self) -> None:
+        """See `Lifecycle.heartbeat_now`."""
         if self.lifecycle is not None:
-            self.lifecycle.hurry()
+            self.lifecycle.heartbeat_now()
 
     async def alter_partition(self, request: AlterPartitionRequest) -> Any:
         """One attempt, because the leader must know when the outcome is unknown. Raises ConnectionError."""
-        return await self.calls.attempt(self.calls.own, request, after(ALTER_PARTITION_TIMEOUT_S))
+        return await self.router.attempt(self.router.own, request, after(ALTER_PARTITION_TIMEOUT_S))
 
     def monotonic_ms(self) -> int:
         return int(self._loop.time() * 1000)
 
-    def obstacles(self) -> Obstacles:
+    def health(self) -> BrokerHealth:
         """Why others should lead what is led here, or some of it."""
         ids, now_ms = self.directory_ids, self.monotonic_ms()
-        known = [home for home in self.log_dirs.dirs if home.path in ids]
-        return Obstacles(
-            [ids[home.path] for home in known if home.error is not None],
-            [ids[home.path] for home in known if home.obstacle(now_ms) is not None],
+        known = [log_dir for log_dir in self.log_dirs.dirs if log_dir.path in ids]
+        return BrokerHealth(
+            [ids[log_dir.path] for log_dir in known if log_dir.error is not None],
+            [ids[log_dir.path] for log_dir in known if log_dir.obstacle(now_ms) is not None],
             is_blind=self.config.is_controller and self.quorum.metadata.is_installing,
         )
 
@@ -330,7 +330,7 @@ class Services:
 
     def _on_leadership(self) -> None:
         self.feed.wake()
-        self.calls.order.on_leadership_change()
+        self.router.order.on_leadership_change()
 
     def _send_markers(self, transactional_id: str, transaction: Transaction) -> None:
         self._markers.send(transactional_id, transaction)

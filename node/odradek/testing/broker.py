@@ -20,7 +20,7 @@ from odradek.node.config.names import note_on_unknown
 from odradek.node.ports import NodePorts
 from odradek.node.requests.api import Route, settled
 from odradek.node.requests.context import RequestContext
-from odradek.node.server.server import Broker as Node
+from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
@@ -88,7 +88,7 @@ class Broker:
         self._has_grpc = grpc
         self._port = port
         self._grpc_port = grpc_port
-        self._node: Node | None = None
+        self._server: Server | None = None
         self._seam: _Seam | None = None
         self.faults: Final = Faults(has_grpc=grpc)
         """Sets errors, delays and broken connections."""
@@ -109,24 +109,24 @@ class Broker:
 
     async def start(self) -> None:
         """Return when clients can connect. Raises ValueError if the ports or the data are in use."""
-        if self._node is not None:
+        if self._server is not None:
             raise RuntimeError("the broker is already running")
         ports = self._ports()
         seam = _Seam(self.faults, lambda topic_id: node.topic_name(topic_id))
-        node: Node = Node(self._config(), ports, seam)
+        node: Server = Server(self._config(), ports, seam)
         try:
             await node.start()
         except ConfigError as error:
             raise ValueError(str(error)) from error
-        self._node, self._seam = node, seam
+        self._server, self._seam = node, seam
         self._port = int(node.addresses[0].rpartition(":")[2])
         if node.grpc_address is not None:
             self._grpc_port = int(node.grpc_address.rpartition(":")[2])
 
     async def stop(self) -> None:
         """Stop properly: the data has all acknowledged records, and every connection is closed."""
-        node, seam = self._node, self._seam
-        self._node = self._seam = None
+        node, seam = self._server, self._seam
+        self._server = self._seam = None
         if node is None or seam is None:
             return
         seam.pauses.end()
@@ -260,7 +260,7 @@ class Broker:
 
 
 class _Seam:
-    """`odradek.node.server.server.Between`: faults in both listeners, and a way in that they do not affect. For one
+    """`odradek.node.server.server.Interceptor`: faults in both listeners, and a way in that they do not affect. For one
     start."""
 
     def __init__(self, faults: Faults, topic_name: TopicName) -> None:

@@ -43,7 +43,7 @@ class KafkaFaults:
         if name not in CLIENT_APIS:
             return route
         call = self._metadata if name == "Metadata" else partial(self._call, name)
-        return route._replace(call=partial(call, route), lane=None)
+        return route._replace(call=partial(call, route), fast_path=None)
 
     # -- a request
 

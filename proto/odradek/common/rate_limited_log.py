@@ -23,7 +23,7 @@ def _now_s() -> float:
         return time.monotonic()
 
 
-class Repeats:
+class RateLimitedLog:
     """Call it for every refusal. `kind` says which of them are the same to an operator."""
 
     def __init__(self, logger: logging.Logger, now_s: Callable[[], float] = _now_s) -> None:

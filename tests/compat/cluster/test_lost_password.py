@@ -99,11 +99,9 @@ def test_one_controller_brings_the_super_user_back(tmp_path, layout):
 async def test_without_a_quorum_a_first_user_counts_that_another_controller_names(cluster):
     await asyncio.gather(*cluster.start(1, 2, 3))
     await cluster.alter(upsertions=[in_process.upsertion("seen")])
-    await in_process.until(lambda: "seen" in cluster.nodes[3]._services.image.scram)
+    await in_process.until(lambda: "seen" in cluster.nodes[3]._node.image.scram)
     await cluster.stop(3)
-    await in_process.until(
-        lambda: any(node._services.controller.is_active for node in cluster.nodes.values())
-    )
+    await in_process.until(lambda: any(node._node.controller.is_active for node in cluster.nodes.values()))
     await cluster.alter(upsertions=[in_process.upsertion("one")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     more = {"odradek.scram.users": "SCRAM-SHA-256=[name=one,password=new]"}

@@ -133,8 +133,8 @@ def test_kills_while_replicas_move_leave_one_whole_log_of_each(node: Server) -> 
     until(lambda: len(places(node, topic)) == PARTITIONS, 30, lambda: str(places(node, topic)))
     audit(node, topic, load)
     for index in range(PARTITIONS):
-        homes = [path for path in "ab" if (node.folder / path / f"{topic}-{index}").exists()]
-        assert len(homes) == 1, homes
+        paths = [path for path in "ab" if (node.folder / path / f"{topic}-{index}").exists()]
+        assert len(paths) == 1, paths
 
 
 @pytest.mark.clients

@@ -148,7 +148,7 @@ async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_pa
 
     async with Broker(settings=settings, data=tmp_path, grpc=False) as broker:
         for level in (4, 6):
-            node = broker._node._services
+            node = broker._server._node
             assert node.image.features[DATA_VERSION] == level
             assert sorted(finish(acls.find(node.image, everything))) == sorted(wanted)
             assert {login: await seen_by(*login) for login in topics_by_login} == topics_by_login

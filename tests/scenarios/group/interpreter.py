@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from tests.support.group_world import World
 
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import Token
 from odradek.node.groups.commands import (
     CommitOffsets,
@@ -109,7 +109,7 @@ class Interpreter:
 
     def do_config(self, names: list[str], options: dict[str, str]) -> None:
         values = {"initial_rebalance_delay_ms": 0, **{key: int(value) for key, value in options.items()}}
-        self.world = World(GroupConfig(**values))
+        self.world = World(CoordinatorConfig(**values))
 
     def do_join(self, names: list[str], options: dict[str, str]) -> None:
         client = self._client(names[0])

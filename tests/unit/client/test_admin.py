@@ -14,7 +14,7 @@ from odradek.client.errors import (
 )
 from odradek.client.records import Position, TopicPartition
 from odradek.node.config import load_config
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 
 NOBODY = "127.0.0.1:1"
 
@@ -22,7 +22,7 @@ NOBODY = "127.0.0.1:1"
 @pytest.fixture
 async def address(tmp_path):
     settings = ["odradek.grpc.listener=127.0.0.1:0"]
-    broker = Broker(
+    broker = Server(
         load_config(data=str(tmp_path / "data"), listen="127.0.0.1:0", assignments=settings).config
     )
     await broker.start()

@@ -134,15 +134,15 @@ async def test_a_consumer_outlives_its_tokens(ca):
 
     async with Broker(settings=secured(ca)) as broker:
         await create(broker.grpc_servers, login(ca, "root"))
-        node = broker._node._services
+        node = broker._server._node
         wall_ms = node.wall_ms
-        node.logins._wall_ms = lambda: wall_ms() + 99_700
+        node.authenticator._wall_ms = lambda: wall_ms() + 99_700
         async with Consumer(
             broker.grpc_servers, topics=["t"], security=Security(tls_ca=ca.file, token=issue)
         ) as consumer:
             while len(tokens) < 5:  # each stream also looks up the nodes
                 assert not await consumer.poll(timeout_ms=20)
-            node.logins._wall_ms = wall_ms
+            node.authenticator._wall_ms = wall_ms
             await write(broker.grpc_servers, login(ca, "root"))
             assert (await anext(consumer)).value == b"v"
 

@@ -1,11 +1,11 @@
 import logging
 
-from odradek.common.rate_limited_log import INTERVAL_S, Repeats
+from odradek.common.rate_limited_log import INTERVAL_S, RateLimitedLog
 
 
 def test_the_first_line_comes_at_once_and_the_others_as_a_count(caplog):
     now_s = [5.0]
-    refusals = Repeats(logging.getLogger("test"), lambda: now_s[0])
+    refusals = RateLimitedLog(logging.getLogger("test"), lambda: now_s[0])
     for number in range(4):
         refusals.warn("full", "refused: %d", number)
     refusals.warn("other", "another kind")

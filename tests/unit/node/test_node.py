@@ -9,7 +9,7 @@ from odradek.proto.kafka.messages.configs import AlterConfigsRequest, AlterConfi
 async def test_changed_configs_of_all_topics_and_of_one_reach_an_open_log(tmp_path):
     broker = await started(tmp_path)
     await make_topic(broker, 1, written=[0])
-    log = broker._services.replicas.find("t", 0).log
+    log = broker._node.replicas.find("t", 0).log
     for kind, name, setting, value in (4, "", "log.retention.ms", 2000), (2, "t", "retention.ms", 1000):
         change = AlterConfigsRequest.AlterableConfig(name=setting, value=str(value))
         resource = AlterConfigsRequest.AlterConfigsResource(

@@ -195,7 +195,7 @@ class TestReads:
     async def test_reads_of_one_turn_cost_one_round(self):
         cluster, leader = await three_nodes()
         await asyncio.gather(*(cluster.groups[leader].read_index() for _ in range(500)))
-        office = cluster.groups[leader].raft._office
+        office = cluster.groups[leader].raft._leadership
         assert office is not None and office.reads.number == 1
 
     @in_virtual_time

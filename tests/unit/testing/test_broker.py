@@ -196,7 +196,7 @@ async def test_nothing_is_left_when_it_ends(tmp_path, on_disk):
             await use(broker)
             _, writer = await asyncio.open_connection(HOST, port)
             broker.faults.delay("RecordService/Publish", seconds=1000)
-            nodes.append(weakref.ref(broker._node))
+            nodes.append(weakref.ref(broker._server))
             await broker.restart()
         writer.close()
         with pytest.raises(ConnectionRefusedError):
@@ -269,8 +269,8 @@ async def test_a_peer_that_does_not_read_does_not_hold_up_the_end():
             topics=[FetchRequest.FetchTopic(topic="orders", partitions=[part])],
         )
         writer.writelines(encode_request_frame(RequestHeader(ApiKey.FETCH, 11, 1, "test"), fetch))
-        assert broker._node is not None
-        listener = broker._node._listeners[0]
+        assert broker._server is not None
+        listener = broker._server._listeners[0]
         async with asyncio.timeout(WAIT_S):
             while not any(connection._choked for connection in listener._connections):
                 await asyncio.sleep(0.001)

@@ -13,12 +13,12 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import NodeConfig
 from odradek.node.controller.operations import TIMEOUT_MS
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 
@@ -36,11 +36,11 @@ log = logging.getLogger(__name__)
 
 
 class AutoTopics:
-    def __init__(self, calls: Calls, config: Callable[[], NodeConfig]) -> None:
-        self._calls = calls
+    def __init__(self, router: Router, config: Callable[[], NodeConfig]) -> None:
+        self._router = router
         self._config = config
         self._creating: dict[str, asyncio.Task[None]] = {}
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
 
     def is_creating(self, name: str) -> bool:
         return name in self._creating
@@ -62,7 +62,7 @@ class AutoTopics:
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
         context = replace(context, presence=None)  # the client has its response, and need not stay
         try:
-            response = await self._calls.attempt(context, request, after(TIMEOUT_MS / 1000))
+            response = await self._router.attempt(context, request, after(TIMEOUT_MS / 1000))
             for result in response.topics:
                 if result.error_code not in _EXPECTED:
                     text = (

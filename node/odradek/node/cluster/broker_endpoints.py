@@ -10,7 +10,7 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.metadata.image import BrokerImage
 from odradek.node.net.peer import Address
@@ -26,7 +26,7 @@ class BrokerEndpoints:
     def __init__(self, listener: str, broker: Callable[[int], BrokerImage | None]) -> None:
         self._listener = listener
         self._broker = broker
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
 
     def __call__(self, node_id: int) -> Address | None:
         broker = self._broker(node_id)

@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.controller.features import (
     ACL_CHANGES_LEVEL,
     DATA_VERSION,
@@ -23,7 +23,7 @@ from odradek.node.controller.features import (
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tables import AclPattern
-from odradek.node.requests.router import Calls, after
+from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 
@@ -37,12 +37,12 @@ log = logging.getLogger(__name__)
 
 
 class DataFormat:
-    def __init__(self, calls: Calls, image: Callable[[], MetadataImage]) -> None:
-        self._calls = calls
+    def __init__(self, router: Router, image: Callable[[], MetadataImage]) -> None:
+        self._router = router
         self._image = image
         self._raising: asyncio.Task[None] | None = None
         self._next_attempt_at = 0.0
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
 
     def require(self) -> bool:
         """Whether transactions and compacted logs may be written. If not, the controller is asked: call again later."""
@@ -88,5 +88,5 @@ class DataFormat:
             request.FeatureUpdateKey(feature=name, max_version_level=to, upgrade_type=UpgradeType.UPGRADE)
             for name, to in levels.items()
         ]
-        response = await self._calls.call(self._calls.own, request, after(TIMEOUT_MS / 1000))
+        response = await self._router.send(self._router.own, request, after(TIMEOUT_MS / 1000))
         return str(response.error_message) if response.error_code else None

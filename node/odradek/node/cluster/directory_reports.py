@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from itertools import islice
 from typing import Final
 
-from odradek.node.requests.router import Calls, after
+from odradek.node.requests.router import Router, after
 from odradek.node.runtime.attempts import attempt_until_done
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.log_dirs import AssignReplicasToDirsRequest
@@ -30,10 +30,10 @@ log = logging.getLogger(__name__)
 
 
 class DirectoryReports:
-    def __init__(self, broker_id: int, broker_epoch: Callable[[], int], calls: Calls) -> None:
+    def __init__(self, broker_id: int, broker_epoch: Callable[[], int], router: Router) -> None:
         self._broker_id = broker_id
         self._broker_epoch = broker_epoch
-        self._calls = calls
+        self._router = router
         self._waiting: dict[Replica, tuple[bytes, bool]] = {}
         """Directory ids, and whether the replica is damaged."""
         self._work: asyncio.Task[None] | None = None
@@ -63,7 +63,7 @@ class DirectoryReports:
         batch = {replica: told for replica, told in oldest if told[1] is are_damaged}
         request = _request(self._broker_id, self._broker_epoch(), {at: told[0] for at, told in batch.items()})
         request.are_damaged = are_damaged
-        response = await self._calls.call(self._calls.own, request, after(_TIMEOUT_S))
+        response = await self._router.send(self._router.own, request, after(_TIMEOUT_S))
         if response.error_code:  # errors of single replicas are final
             log.debug("AssignReplicasToDirs: %s", ErrorCode(response.error_code).name)
             return False

@@ -14,12 +14,12 @@ import logging
 from collections.abc import Callable
 from typing import NamedTuple
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.lease import Lease
 from odradek.node.config import NodeConfig
 from odradek.node.controller.settings import heartbeat_interval_ms
 from odradek.node.coordinator.shard_count import other_count
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.controller import (
     BrokerHeartbeatRequest,
@@ -41,7 +41,7 @@ class RegistrationRefusedError(Exception):
     """The cluster does not take this node; the text is a sentence for the operator."""
 
 
-class Obstacles(NamedTuple):
+class BrokerHealth(NamedTuple):
     """Why others should lead: the ids of log directories that failed, and of those that take no writes for now.
     `is_blind`: this node does not follow the metadata, and would not hear that it leads no more."""
 
@@ -56,10 +56,10 @@ class Lifecycle:
     def __init__(
         self,
         config: NodeConfig,
-        calls: Calls,
+        router: Router,
         lease: Lease,
         registration: BrokerRegistrationRequest,
-        obstacles: Callable[[], Obstacles],
+        health: Callable[[], BrokerHealth],
         metadata_offset: Callable[[], int],
         elapsed_ms: Callable[[], int],
         is_in_image: Callable[[], bool],
@@ -75,19 +75,19 @@ class Lifecycle:
                 config.broker_session_timeout_ms,
                 self._interval_ms,
             )
-        self._calls = calls
+        self._router = router
         self._lease = lease
         self._registration = registration
-        self._obstacles = obstacles
+        self._health = health
         self._metadata_offset = metadata_offset
         self._elapsed_ms = elapsed_ms
         self._is_in_image = is_in_image
         self._serving = asyncio.Event()
         self._let_go = asyncio.Event()
         self._wants_to_leave = self._has_given_up = False
-        self._hurry = asyncio.Event()
+        self._heartbeat_now = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
         self._is_cut_off = False
         """No heartbeat was confirmed for a whole lease."""
         self.broker_epoch = -1
@@ -102,8 +102,8 @@ class Lifecycle:
         deadline_ms = self._elapsed_ms() + self._config.initial_broker_registration_timeout_ms
         while True:
             try:
-                answer: BrokerRegistrationResponse = await self._calls.attempt(
-                    self._calls.own, self._registration, after(_REGISTRATION_TIMEOUT_S)
+                answer: BrokerRegistrationResponse = await self._router.attempt(
+                    self._router.own, self._registration, after(_REGISTRATION_TIMEOUT_S)
                 )
             except NoAnswerError as error:
                 reason = str(error)
@@ -143,14 +143,14 @@ class Lifecycle:
         """Return when the controller has unfenced this node."""
         await self._serving.wait()
 
-    def hurry(self) -> None:
+    def heartbeat_now(self) -> None:
         """Something changed (another controller, a failed or full directory): do not wait for the interval."""
-        self._hurry.set()
+        self._heartbeat_now.set()
 
     async def leave(self, timeout_ms: int) -> bool:
         """Have others lead what this node leads (controlled shutdown). False when that was not confirmed in time."""
         self._wants_to_leave = True
-        self.hurry()
+        self.heartbeat_now()
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 await self._let_go.wait()
@@ -172,30 +172,30 @@ class Lifecycle:
                 pause_ms = _FAILED_MS
             try:
                 async with asyncio.timeout(pause_ms / 1000):
-                    await self._hurry.wait()
+                    await self._heartbeat_now.wait()
             except TimeoutError:
                 continue
-            self._hurry.clear()
+            self._heartbeat_now.clear()
 
     async def _beat_once(self) -> int:
         """One heartbeat; how long to wait for the next, in ms."""
         sent_ms = self._elapsed_ms()
-        obstacles = self._obstacles()
-        if obstacles.is_blind:
+        health = self._health()
+        if health.is_blind:
             self._lease.drop()  # others lead as soon as the controller reads this
         request = BrokerHeartbeatRequest(
             broker_id=self._registration.broker_id,
             broker_epoch=self.broker_epoch,
             current_metadata_offset=self._metadata_offset(),
-            want_fence=obstacles.is_blind,
+            want_fence=health.is_blind,
             want_shut_down=self._wants_to_leave,
-            offline_log_dirs=obstacles.offline,
-            unwritable_log_dirs=obstacles.unwritable,
+            offline_log_dirs=health.offline,
+            unwritable_log_dirs=health.unwritable,
             lease_ms=self._lease.length_ms,
         )
         timeout_s = max(_HEARTBEAT_TIMEOUT_S_MIN, self._lease.length_ms / 2 / 1000)
         try:
-            answer = await self._calls.attempt(self._calls.own, request, after(timeout_s))
+            answer = await self._router.attempt(self._router.own, request, after(timeout_s))
         except NoAnswerError as error:
             self._on_silence(str(error))
             return _RETRY_MS
@@ -205,11 +205,11 @@ class Lifecycle:
         if error_code is not ErrorCode.NONE:
             self._on_silence(_sentence(error_code))
             return _RETRY_MS
-        if answer.is_fenced or obstacles.is_blind:
+        if answer.is_fenced or health.is_blind:
             if self._serving.is_set():
                 why = (
                     "its disk cannot store the metadata"
-                    if obstacles.is_blind
+                    if health.is_blind
                     else "the active controller fenced it"
                 )
                 log.warning("this node is fenced, and other nodes lead its partitions: %s", why)
@@ -223,7 +223,7 @@ class Lifecycle:
                 log.info("the active controller confirms heartbeats again: this node accepts writes")
         if answer.should_shut_down:
             self._let_go.set()
-        is_near = answer.is_fenced and not obstacles.is_blind
+        is_near = answer.is_fenced and not health.is_blind
         if is_near or self._wants_to_leave:
             return _SOON_MS
         # The lease counts from `sent_ms`, so a slow answer has used up a part of it.

@@ -116,5 +116,5 @@ def _built_in(name: str) -> str:
         from getpass import getuser
 
         return getuser()
-    home = os.path.expanduser("~")
-    return {"/": os.sep, "file.separator": os.sep, "path.separator": os.pathsep, "user.home": home}[name]
+    log_dir = os.path.expanduser("~")
+    return {"/": os.sep, "file.separator": os.sep, "path.separator": os.pathsep, "user.home": log_dir}[name]

@@ -12,7 +12,7 @@ from collections import Counter
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.node.controller.elections import Election, Electorate, RulesOf, next_state
+from odradek.node.controller.elections import Election, EligibleBrokers, RulesOf, next_state
 from odradek.node.metadata.image import PARTITIONS_PER_STEP, MetadataImage
 from odradek.node.metadata.partition_changes import PartitionChanges
 from odradek.node.metadata.records import Result
@@ -32,13 +32,15 @@ def balance_leaders(
 
     At most `limit` partitions; the response says whether there is more to do.
     """
-    electorate = Electorate.of(image)
+    eligible_brokers = EligibleBrokers.of(image)
     wanted: Counter[int] = Counter()
     lost: Counter[int] = Counter()
     for (replicas, leader, _), count in image.layouts.items():
         wanted[replicas[0]] += count
         lost[replicas[0]] += count * (leader != replicas[0])
-    over = {one for one in lost if lost[one] * 100 > percentage * wanted[one] and electorate.is_active(one)}
+    over = {
+        one for one in lost if lost[one] * 100 > percentage * wanted[one] and eligible_brokers.is_active(one)
+    }
     changes = PartitionChanges()
     for topic in image.topics_by_id.values() if over else ():
         for number, partition in enumerate(topic.partitions):
@@ -49,7 +51,7 @@ def balance_leaders(
                 continue
             if changes.count == limit:
                 return Result(changes.records, True)
-            after = next_state(partition, electorate, rules_of(topic.name), election=Election.PREFERRED)
+            after = next_state(partition, eligible_brokers, rules_of(topic.name), election=Election.PREFERRED)
             changes.add(topic.topic_id, number, partition, after)
             yield
     return Result(changes.records, False)

@@ -32,7 +32,7 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.controller.elections import (
-    Electorate,
+    EligibleBrokers,
     RulesOf,
     Target,
     TopicRules,
@@ -251,13 +251,13 @@ def asks_for_fence(broker: BrokerImage, heartbeat: BrokerHeartbeat) -> bool:
 def settle_heard(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Steps[Result[None]]:
     """A broker was heard of for the first time: who was left in its ISRs, or in those without a leader, but is not
     there goes out now."""
-    electorate = Electorate.of(image)
+    eligible_brokers = EligibleBrokers.of(image)
 
     def settle(before: PartitionImage, rules: TopicRules) -> PartitionImage:
-        if not electorate.may_lead_partition(broker_id, before):
+        if not eligible_brokers.may_lead_partition(broker_id, before):
             return before
-        isr = tuple(member for member in before.isr if electorate.is_active(member))
-        return next_state(before, electorate, rules, Target(isr=isr))
+        isr = tuple(member for member in before.isr if eligible_brokers.is_active(member))
+        return next_state(before, eligible_brokers, rules, Target(isr=isr))
 
     changes = yield from change_partitions(image.topics_by_id.values(), rules_of, settle, member=broker_id)
     return Result(changes, None)
@@ -320,16 +320,16 @@ def _leave_isrs(
     but: Container[bytes] = frozenset(),
 ) -> Steps[list[Record]]:
     """`gone` is not active any more: it leaves ISRs and leadership, except in the topics `but`."""
-    electorate = Electorate.of(image, gone)
+    eligible_brokers = EligibleBrokers.of(image, gone)
     broker_id = gone.broker_id
 
     def leave(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         rest = tuple(member for member in before.isr if member != broker_id)
         others_unknown = rest and not any(
-            member in heard and electorate.may_lead_partition(member, before) for member in rest
+            member in heard and eligible_brokers.may_lead_partition(member, before) for member in rest
         )
         target = Target() if others_unknown else Target(isr=rest)
-        return next_state(before, electorate, rules, target, unclean_if_allowed(rules))
+        return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
     topics = (topic for topic in image.topics_by_id.values() if topic.topic_id not in but)
     return (yield from change_partitions(topics, rules_of, leave, member=broker_id))
@@ -339,17 +339,17 @@ def _yield_to_others(
     image: MetadataImage, back: BrokerImage, rules_of: RulesOf, shortened: Container[bytes]
 ) -> Steps[list[Record]]:
     """`back` may lack committed records of these topics: others of their ISR and ELR lead, if there are any."""
-    electorate = Electorate.of(image, back)
+    eligible_brokers = EligibleBrokers.of(image, back)
     broker_id = back.broker_id
 
     def leave(before: PartitionImage, rules: TopicRules) -> PartitionImage:
-        eligible = before.eligible_leader_replicas if electorate.uses_elr else ()
+        eligible = before.eligible_leader_replicas if eligible_brokers.uses_elr else ()
         if broker_id not in before.isr and broker_id not in eligible:
             return before
         isr = tuple(member for member in before.isr if member != broker_id)
         has_others = any(member != broker_id for member in (*isr, *eligible))
         target = Target(isr=isr, ineligible=broker_id if has_others else None)
-        return next_state(before, electorate, rules, target, unclean_if_allowed(rules))
+        return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
     topics = (topic for topic in image.topics_by_id.values() if topic.topic_id in shortened)
     return (yield from change_partitions(topics, rules_of, leave))
@@ -359,14 +359,14 @@ def _serve(image: MetadataImage, back: BrokerImage, rules_of: RulesOf) -> Steps[
     """`back` is active: it leads what nobody leads, if it may."""
     if not any(leader == NO_LEADER and back.broker_id in replicas for replicas, leader, _ in image.layouts):
         return []
-    electorate = Electorate.of(image, back)
+    eligible_brokers = EligibleBrokers.of(image, back)
 
     def serve(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         if before.leader != NO_LEADER or back.broker_id not in before.replicas:
             return before
-        active = tuple(member for member in before.isr if electorate.is_active(member))
+        active = tuple(member for member in before.isr if eligible_brokers.is_active(member))
         target = Target(isr=active or None)
-        after = next_state(before, electorate, rules, target, unclean_if_allowed(rules))
+        after = next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
         return before if after.leader == NO_LEADER else after
 
     return (yield from change_partitions(image.topics_by_id.values(), rules_of, serve))
@@ -376,7 +376,7 @@ def _leave_directories(
     image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf
 ) -> Steps[list[Record]]:
     """Replicas in directories that `after` has lost leave their ISRs."""
-    electorate = Electorate.of(image, after)
+    eligible_brokers = EligibleBrokers.of(image, after)
     lost = set(before.directories).difference(after.directories)
     broker_id = after.broker_id
 
@@ -384,7 +384,7 @@ def _leave_directories(
         if not _is_in(partition, broker_id, lost):
             return partition
         rest = tuple(member for member in partition.isr if member != broker_id)
-        return next_state(partition, electorate, rules, Target(isr=rest), unclean_if_allowed(rules))
+        return next_state(partition, eligible_brokers, rules, Target(isr=rest), unclean_if_allowed(rules))
 
     return (yield from change_partitions(image.topics_by_id.values(), rules_of, leave, member=broker_id))
 
@@ -399,13 +399,13 @@ def leave_to_writers(
     """Replicas of `full` in directories that take no writes leave ISRs of which another member can write."""
     if not full.unwritable or not full.is_active or not _has_heard_all(image, heard):
         return []
-    electorate = Electorate.of(image, full)
+    eligible_brokers = EligibleBrokers.of(image, full)
 
     def leave(partition: PartitionImage, rules: TopicRules) -> PartitionImage:
         if not _is_in(partition, full.broker_id, full.unwritable):
             return partition
-        writers = electorate.writers(partition, partition.isr)
-        return next_state(partition, electorate, rules, Target(isr=writers or None))
+        writers = eligible_brokers.writers(partition, partition.isr)
+        return next_state(partition, eligible_brokers, rules, Target(isr=writers or None))
 
     topics = image.topics_by_id.values()
     return (yield from change_partitions(topics, rules_of, leave, member=full.broker_id))

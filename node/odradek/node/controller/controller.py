@@ -32,7 +32,7 @@ from odradek.node.controller import (
 from odradek.node.controller.balance import balance_leaders, needs_balance
 from odradek.node.controller.effective import EffectiveConfigs
 from odradek.node.controller.elections import RulesOf
-from odradek.node.controller.membership import Membership, NewAlarm
+from odradek.node.controller.membership import Membership, NewTimer
 from odradek.node.controller.operations import (
     ENTRY_BYTES_MAX,
     TIMEOUT_MS,
@@ -76,7 +76,7 @@ class Controller:
         node_id: int,
         policy: EffectiveConfigs,
         random: Random,
-        new_alarm: NewAlarm,
+        new_timer: NewTimer,
         settings: ControllerSettings | None = None,
         probe: ControllerRequests | None = None,
     ) -> None:
@@ -94,10 +94,10 @@ class Controller:
             self.machine,
             self.rules_of,
             self._operations,
-            new_alarm,
+            new_timer,
             probe,
         )
-        self._balance_alarm = new_alarm(self._on_balance_due)
+        self._balance_timer = new_timer(self._on_balance_due)
         self._balance_due_ms: int | None = None
         self._balancing: asyncio.Task[None] | None = None
         self.told_leader_id: int | None = None
@@ -347,8 +347,8 @@ class Controller:
         if self._settings.is_alone or not self._settings.balances_leaders or not self.is_active:
             return
         if self._balance_due_ms is None and needs_balance(self.image):
-            self._balance_due_ms = self._balance_alarm.monotonic_ms() + self._settings.balance_interval_ms
-            self._balance_alarm.announce(self._balance_due_ms)
+            self._balance_due_ms = self._balance_timer.monotonic_ms() + self._settings.balance_interval_ms
+            self._balance_timer.announce(self._balance_due_ms)
 
     def _on_balance_due(self, now_ms: int) -> int | None:
         self._balancing = asyncio.get_running_loop().create_task(self._balance())
@@ -372,7 +372,7 @@ class Controller:
         self._watch_balance()
 
     def _stop_balancing(self) -> None:
-        self._balance_alarm.cancel()
+        self._balance_timer.cancel()
         self._balance_due_ms = None
         if self._balancing is not None:
             self._balancing.cancel()

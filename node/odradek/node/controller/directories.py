@@ -21,7 +21,7 @@ from operator import attrgetter
 
 from odradek.common.slices import Steps, in_order
 from odradek.node.controller.elections import (
-    Electorate,
+    EligibleBrokers,
     RulesOf,
     Target,
     has_directory,
@@ -75,7 +75,7 @@ def assign_replicas(
     """One outcome per assignment, by topic id and partition; the last of several for one replica counts."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
         return Result([], AssignReplicasOutcome(ErrorCode.STALE_BROKER_EPOCH))
-    electorate = Electorate.of(image)
+    eligible_brokers = EligibleBrokers.of(image)
     broker_id = request.broker_id
     changes = PartitionChanges()
     outcomes: list[DirectoryOutcome] = []
@@ -102,13 +102,13 @@ def assign_replicas(
             continue
         start = before
         if LOST_DIRECTORY in (directory, _known_directory(before, broker_id)):
-            start = _without(before, broker_id, electorate)
+            start = _without(before, broker_id, eligible_brokers)
             if broker_id in start.isr and len(start.replicas) > 1 and directory != LOST_DIRECTORY:
                 outcomes.append(DirectoryOutcome(directory, topic_id, number, ErrorCode.INELIGIBLE_REPLICA))
                 continue
         target = Target(_isr_with(image, start, broker_id, directory), directories={broker_id: directory})
         rules = rules_of(topic.name)
-        after = next_state(start, electorate, rules, target, unclean_if_allowed(rules))
+        after = next_state(start, eligible_brokers, rules, target, unclean_if_allowed(rules))
         if after is start and start != before:
             after = start._replace(partition_epoch=before.partition_epoch + 1)
         changes.add(topic_id, number, before, after)
@@ -128,7 +128,7 @@ def _known_directory(partition: PartitionImage, broker_id: int) -> bytes | None:
     return partition.directories[partition.replicas.index(broker_id)] if partition.directories else None
 
 
-def _without(partition: PartitionImage, broker_id: int, electorate: Electorate) -> PartitionImage:
+def _without(partition: PartitionImage, broker_id: int, eligible_brokers: EligibleBrokers) -> PartitionImage:
     """The partition if that replica had never been in sync, as far as an ISR allows it."""
     if len(partition.replicas) == 1:
         return partition
@@ -136,6 +136,6 @@ def _without(partition: PartitionImage, broker_id: int, electorate: Electorate) 
         tuple(member for member in members if member != broker_id)
         for members in (partition.isr, partition.eligible_leader_replicas, partition.last_known_elr)
     )
-    if not isr and not electorate.uses_elr:
+    if not isr and not eligible_brokers.uses_elr:
         isr = partition.isr
     return partition._replace(isr=isr, eligible_leader_replicas=elr, last_known_elr=last_known)

@@ -85,7 +85,7 @@ class Target(NamedTuple):
 _NO_TARGET: Final = Target()
 
 
-class Electorate:
+class EligibleBrokers:
     """Who may lead, and by which features, as `brokers` and `features` will stand."""
 
     def __init__(self, brokers: Mapping[int, BrokerImage], features: Mapping[str, int]) -> None:
@@ -94,7 +94,7 @@ class Electorate:
         self.uses_elr = features.get(ELR_FEATURE, 0) > 0
 
     @classmethod
-    def of(cls, image: MetadataImage, *changed: BrokerImage) -> Electorate:
+    def of(cls, image: MetadataImage, *changed: BrokerImage) -> EligibleBrokers:
         """`changed`: brokers that are about to become this."""
         brokers = image.brokers
         if changed:
@@ -143,7 +143,7 @@ def has_directory(broker: BrokerImage, directory: bytes) -> bool:
 
 def next_state(
     before: PartitionImage,
-    electorate: Electorate,
+    eligible_brokers: EligibleBrokers,
     rules: TopicRules,
     target: Target = _NO_TARGET,
     election: Election = Election.CLEAN,
@@ -156,25 +156,25 @@ def next_state(
     if adding or removing:
         wanted = tuple(broker for broker in replicas if broker not in removing)
         # Nobody is let go while none of those that stay could lead.
-        if set(wanted) <= set(isr) and any(electorate.is_active(broker) for broker in wanted):
+        if set(wanted) <= set(isr) and any(eligible_brokers.is_active(broker) for broker in wanted):
             replicas, adding, removing = wanted, (), ()
             isr = tuple(broker for broker in isr if broker in wanted)
-    if not isr and not electorate.uses_elr:
+    if not isr and not eligible_brokers.uses_elr:
         last = before.isr or before.eligible_leader_replicas  # the latter while the feature is switched off
         isr = tuple(broker for broker in last if broker in replicas)
     directories = before.directories
     if replicas != before.replicas or target.directories:
-        directories = _directories(before, electorate, replicas, target.directories)
+        directories = _directories(before, eligible_brokers, replicas, target.directories)
     least = min(rules.min_insync_replicas, len(replicas))
     elr: Ids = ()
     last_known: Ids = ()
-    if electorate.uses_elr and len(isr) < least:
+    if eligible_brokers.uses_elr and len(isr) < least:
         elr = tuple(one for one in _eligible(before, replicas, isr) if one != target.ineligible)
         last_known = before.last_known_elr
     candidates = Candidates(
         replicas, directories or (UNASSIGNED_DIRECTORY,) * len(replicas), isr, elr, last_known
     )
-    leader = _elect(before.leader, candidates, electorate, election)
+    leader = _elect(before.leader, candidates, eligible_brokers, election)
     if leader != NO_LEADER and leader not in isr:
         others = tuple(one for one in (*isr, *elr) if one != leader) if leader in elr else ()
         isr, elr = (leader,), others
@@ -183,7 +183,7 @@ def next_state(
     elif leader == NO_LEADER and not isr:
         if elr and before.leader != NO_LEADER:
             last_known = (before.leader,)
-        elif not electorate.uses_elr:
+        elif not eligible_brokers.uses_elr:
             isr = replicas  # an unclean change without anybody to lead: whoever comes back first
     # Whoever is let go deletes its log, and may be back before its last fetches arrive: the epoch tells them apart.
     is_new_epoch = leader != before.leader or not set(before.replicas) <= set(replicas)
@@ -284,7 +284,7 @@ def elect_leaders(
     outcome. Outcomes are by topic as asked, and by number.
     """
     election = Election.UNCLEAN if unclean else Election.PREFERRED
-    electorate = Electorate.of(image)
+    eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     outcomes: list[ElectionOutcome] = []
     if partitions is not None:
@@ -303,7 +303,7 @@ def elect_leaders(
                 outcomes.append(ElectionOutcome(name, number, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message))
                 continue
             before = topic.partitions[number]
-            error, after = _elect_one(before, election, electorate, rules)
+            error, after = _elect_one(before, election, eligible_brokers, rules)
             changes.add(topic.topic_id, number, before, after)
             outcomes.append(ElectionOutcome(name, number, error, _SENTENCES.get(error)))
     return Result(changes.records, outcomes)
@@ -317,18 +317,18 @@ _SENTENCES: Final = {
 
 
 def _elect_one(
-    before: PartitionImage, election: Election, electorate: Electorate, rules: TopicRules
+    before: PartitionImage, election: Election, eligible_brokers: EligibleBrokers, rules: TopicRules
 ) -> tuple[ErrorCode, PartitionImage]:
     if election is Election.PREFERRED:
         if before.leader == before.replicas[0]:
             return ErrorCode.ELECTION_NOT_NEEDED, before
-        after = next_state(before, electorate, rules, election=election)
+        after = next_state(before, eligible_brokers, rules, election=election)
         # Another than the preferred one, where nobody led, is progress too; Kafka counts it as success.
         done = after.leader != before.leader
         return (ErrorCode.NONE, after) if done else (ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, before)
     if before.leader != NO_LEADER:
         return ErrorCode.ELECTION_NOT_NEEDED, before
-    after = next_state(before, electorate, rules, election=election)
+    after = next_state(before, eligible_brokers, rules, election=election)
     if after.leader == NO_LEADER:
         return ErrorCode.ELIGIBLE_LEADERS_NOT_AVAILABLE, before
     return ErrorCode.NONE, after
@@ -347,7 +347,7 @@ def _by_topic(partitions: Sequence[tuple[str, int]]) -> Steps[list[tuple[str, li
     return ordered
 
 
-def _elect(current: int, among: Candidates, electorate: Electorate, election: Election) -> int:
+def _elect(current: int, among: Candidates, eligible_brokers: EligibleBrokers, election: Election) -> int:
     """The leader, or NO_LEADER. One that is neither in the ISR nor eligible may lack committed records."""
     replicas, directories, isr, elr, last_known = among
     order = [current] if current in isr else []
@@ -362,13 +362,13 @@ def _elect(current: int, among: Candidates, electorate: Electorate, election: El
                 return broker
         return NO_LEADER
 
-    leader = first(order, electorate.can_write)
+    leader = first(order, eligible_brokers.can_write)
     if leader == NO_LEADER:
-        leader = first(order, electorate.may_lead)
-    if leader == NO_LEADER and electorate.uses_elr and not isr and not elr and len(last_known) == 1:
-        leader = first((broker for broker in last_known if broker in replicas), electorate.may_lead)
+        leader = first(order, eligible_brokers.may_lead)
+    if leader == NO_LEADER and eligible_brokers.uses_elr and not isr and not elr and len(last_known) == 1:
+        leader = first((broker for broker in last_known if broker in replicas), eligible_brokers.may_lead)
     if leader == NO_LEADER and election is Election.UNCLEAN:
-        leader = first(replicas, electorate.may_lead)
+        leader = first(replicas, eligible_brokers.may_lead)
     return leader
 
 
@@ -379,10 +379,13 @@ def _eligible(before: PartitionImage, replicas: Ids, isr: Ids) -> Ids:
 
 
 def _directories(
-    before: PartitionImage, electorate: Electorate, replicas: Ids, given: Mapping[int, bytes] | None
+    before: PartitionImage,
+    eligible_brokers: EligibleBrokers,
+    replicas: Ids,
+    given: Mapping[int, bytes] | None,
 ) -> tuple[bytes, ...]:
     known = dict(zip(before.replicas, before.directories))
     if not known:
         known = dict.fromkeys(before.replicas, UNASSIGNED_DIRECTORY)
     known.update(given or {})
-    return tuple(known[one] if one in known else electorate.directory(one) for one in replicas)
+    return tuple(known[one] if one in known else eligible_brokers.directory(one) for one in replicas)

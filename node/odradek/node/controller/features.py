@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 from odradek.common.slices import Steps
 from odradek.node.controller.elections import (
     ELR_FEATURE,
-    Electorate,
+    EligibleBrokers,
     RulesOf,
     TopicRules,
     change_partitions,
@@ -144,11 +144,11 @@ def _wrong(update: FeatureUpdate, current: int) -> str | None:
 
 
 def _without_elr(image: MetadataImage, features: Mapping[str, int], rules_of: RulesOf) -> Steps[list[Record]]:
-    electorate = Electorate(image.brokers, features)
+    eligible_brokers = EligibleBrokers(image.brokers, features)
 
     def clear(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         if before.isr and not before.eligible_leader_replicas:
             return before
-        return next_state(before, electorate, rules)
+        return next_state(before, eligible_brokers, rules)
 
     return (yield from change_partitions(image.topics_by_id.values(), rules_of, clear))

@@ -18,7 +18,7 @@ from typing import Final
 
 from odradek.common.slices import Steps, in_order
 from odradek.node.controller.elections import (
-    Electorate,
+    EligibleBrokers,
     RulesOf,
     Target,
     has_directory,
@@ -87,7 +87,7 @@ def alter_partitions(
     partition is refused."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
         return Result([], AlterPartitionsOutcome(ErrorCode.STALE_BROKER_EPOCH))
-    electorate = Electorate.of(image)
+    eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     previous = None
     outcomes: list[IsrOutcome] = []
@@ -104,14 +104,14 @@ def alter_partitions(
         before = topic.partitions[proposal.partition]
         error = ErrorCode.INVALID_REQUEST
         if place != previous:
-            error = _error(image, electorate, before, request.broker_id, proposal)
+            error = _error(image, eligible_brokers, before, request.broker_id, proposal)
         previous = place
         if error is not ErrorCode.NONE:
             outcomes.append(IsrOutcome(*place, error))
             continue
         isr = tuple(member.broker_id for member in proposal.new_isr)
         target = Target(isr=before.isr if set(isr) == set(before.isr) else isr)
-        after = next_state(before, electorate, rules_of(topic.name), target)
+        after = next_state(before, eligible_brokers, rules_of(topic.name), target)
         changes.add(*place, before, after)
         # A reassignment that this proposal ended let replicas go: there is a new epoch, perhaps a new leader.
         if after.leader_epoch != before.leader_epoch:
@@ -133,7 +133,7 @@ def broker_epoch_error(image: MetadataImage, broker_id: int, epoch: int) -> str 
 
 def _error(
     image: MetadataImage,
-    electorate: Electorate,
+    eligible_brokers: EligibleBrokers,
     partition: PartitionImage,
     broker_id: int,
     proposal: IsrProposal,
@@ -157,7 +157,7 @@ def _error(
         return ErrorCode.INVALID_REQUEST
     if not all(_is_eligible(image, partition, member) for member in proposal.new_isr):
         return ErrorCode.INELIGIBLE_REPLICA
-    writers = electorate.writers(partition, tuple(members))
+    writers = eligible_brokers.writers(partition, tuple(members))
     if writers and not set(members) <= {*partition.isr, *writers}:
         return ErrorCode.INELIGIBLE_REPLICA
     return ErrorCode.NONE

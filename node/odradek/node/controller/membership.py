@@ -36,13 +36,13 @@ from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.records import Result
 from odradek.node.net.controller_requests import ControllerRequests
-from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.proto.kafka.errors import ErrorCode
 
 log = logging.getLogger(__name__)
 
 
-NewAlarm = Callable[[Callable[[int], int | None]], Alarm]
+NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]
 
 
 class Trial(NamedTuple):
@@ -61,7 +61,7 @@ class Membership:
         state: MetadataState,
         rules_of: Callable[[MetadataImage], RulesOf],
         operations: Operations,
-        new_alarm: NewAlarm,
+        new_timer: NewTimer,
         probe: ControllerRequests | None,
     ) -> None:
         self.settings = settings
@@ -71,7 +71,7 @@ class Membership:
         self._operations = operations
         self._probe = probe
         self._sessions = Sessions(settings.session_timeout_ms, settings.heartbeat_interval_ms)
-        self._alarm = new_alarm(self._on_due)
+        self._timer = new_timer(self._on_due)
         self._tasks: set[asyncio.Task[None]] = set()
         self._probed: set[int] = set()
         self._leaving: dict[int, asyncio.Task[None]] = {}
@@ -87,15 +87,15 @@ class Membership:
             return
         image = self._state.image
         serving = [(broker.broker_id, broker.epoch, broker.lease_ms) for broker in image.live_brokers]
-        self._sessions.begin(serving, self._alarm.monotonic_ms())
-        self._alarm.announce(self._sessions.next_deadline_ms())
+        self._sessions.begin(serving, self._timer.monotonic_ms())
+        self._timer.announce(self._sessions.next_deadline_ms())
         for broker_id, epoch, _ in serving:
             if broker_id != self._node_id:
                 self._start_probe(broker_id, epoch)
 
     def end(self) -> None:
         """Not active any more: nothing of the soft state holds."""
-        self._alarm.cancel()
+        self._timer.cancel()
         self._sessions.clear()
         self._owes_settling = False
         for task in self._tasks:
@@ -138,8 +138,8 @@ class Membership:
             return _duplicate(wanted.broker_id)  # another one came right behind
         session = self._sessions.get(broker.broker_id)
         if not is_alone and (session is None or session.epoch != broker.epoch):
-            self._sessions.open(broker.broker_id, broker.epoch, self._alarm.monotonic_ms())
-            self._alarm.announce(self._sessions.next_deadline_ms())
+            self._sessions.open(broker.broker_id, broker.epoch, self._timer.monotonic_ms())
+            self._timer.announce(self._sessions.next_deadline_ms())
         return RegistrationOutcome(
             broker_epoch=broker.epoch, coordinator_shards=self.settings.coordinator_shards
         )
@@ -158,10 +158,10 @@ class Membership:
             broker_id,
             broker.epoch,
             heartbeat.metadata_offset,
-            self._alarm.monotonic_ms(),
+            self._timer.monotonic_ms(),
             heartbeat.lease_ms,
         )
-        self._alarm.announce(self._sessions.next_deadline_ms())
+        self._timer.announce(self._sessions.next_deadline_ms())
         if session.trial is not None:
             self._end_trials(broker_id)
         if is_first and self._owes_settling:
@@ -295,13 +295,13 @@ class Membership:
             broker = self._state.image.brokers.get(broker_id)
             if broker is None or broker.incarnation_id == incarnation_id:
                 return True
-            now_ms = max(now_ms, self._alarm.monotonic_ms())
+            now_ms = max(now_ms, self._timer.monotonic_ms())
             claim = self._sessions.claim(broker_id, incarnation_id, now_ms)
             if claim.retry_ms is None:
                 return claim.is_granted
             over: asyncio.Future[int] = asyncio.get_running_loop().create_future()
             self._trials.append(Trial(broker_id, claim.retry_ms, over))
-            self._alarm.announce(claim.retry_ms)
+            self._timer.announce(claim.retry_ms)
             now_ms = await over  # the alarm's time, which may be a little ahead of the clock
 
     def _end_trials(self, broker_id: int | None, now_ms: int | None = None) -> None:
@@ -386,7 +386,7 @@ class Membership:
         """`certainly`: why the broker is gone; None if its session has lapsed, unless it is heard of meanwhile."""
 
         def fence(image: MetadataImage) -> Steps[Result[bool]]:
-            if certainly is None and not self._sessions.is_lapsed(broker_id, self._alarm.monotonic_ms()):
+            if certainly is None and not self._sessions.is_lapsed(broker_id, self._timer.monotonic_ms()):
                 return Result([], False)
             self._note_unheard(image)
             return (
@@ -417,8 +417,8 @@ class Membership:
             self._sessions.remove(broker_id)
             self._end_trials(broker_id)
         else:
-            self._sessions.watch(broker_id, self._alarm.monotonic_ms())
-            self._alarm.announce(self._sessions.next_deadline_ms())
+            self._sessions.watch(broker_id, self._timer.monotonic_ms())
+            self._timer.announce(self._sessions.next_deadline_ms())
 
     def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from odradek.common.slices import Steps, collect, in_order
 from odradek.node.controller.elections import (
-    Electorate,
+    EligibleBrokers,
     RulesOf,
     Target,
     TopicRules,
@@ -88,7 +88,7 @@ def alter_reassignments(
 
     A partition that is named twice is refused.
     """
-    electorate = Electorate.of(image)
+    eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     outcomes: list[ReassignmentOutcome] = []
     grouped: dict[str, list[Move]] = {}
@@ -112,10 +112,10 @@ def alter_reassignments(
                 before = topic.partitions[number]
                 wanted = asked[0].replicas
                 if wanted is None:
-                    after = _cancel(before, electorate, rules)
+                    after = _cancel(before, eligible_brokers, rules)
                 else:
                     _check_wanted(image, before, wanted, allow_replication_factor_change)
-                    after = _begin(before, tuple(wanted), electorate, rules)
+                    after = _begin(before, tuple(wanted), eligible_brokers, rules)
             except _Refused as refused:
                 outcomes.append(ReassignmentOutcome(name, number, refused.error, refused.message))
                 continue
@@ -174,7 +174,9 @@ def _original(partition: PartitionImage) -> Ids:
     return tuple(broker for broker in partition.replicas if broker not in partition.adding_replicas)
 
 
-def _begin(before: PartitionImage, wanted: Ids, electorate: Electorate, rules: TopicRules) -> PartitionImage:
+def _begin(
+    before: PartitionImage, wanted: Ids, eligible_brokers: EligibleBrokers, rules: TopicRules
+) -> PartitionImage:
     original = _original(before)
     removing = tuple(broker for broker in original if broker not in wanted)
     staying = {*original, *wanted}
@@ -189,10 +191,10 @@ def _begin(before: PartitionImage, wanted: Ids, electorate: Electorate, rules: T
         adding=tuple(broker for broker in wanted if broker not in original),
         removing=removing,
     )
-    return next_state(before, electorate, rules, target, unclean_if_allowed(rules))
+    return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
 
-def _cancel(before: PartitionImage, electorate: Electorate, rules: TopicRules) -> PartitionImage:
+def _cancel(before: PartitionImage, eligible_brokers: EligibleBrokers, rules: TopicRules) -> PartitionImage:
     if not before.is_reassigning:
         raise _Refused(
             ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "no reassignment of this partition is under way"
@@ -207,6 +209,6 @@ def _cancel(before: PartitionImage, electorate: Electorate, rules: TopicRules) -
                 "none of the original replicas is in sync: going back would need an unclean election",
             )
         # One of them leads now, alone in sync; if none can, the first that comes back.
-        isr = () if any(electorate.is_active(broker) for broker in original) else original
+        isr = () if any(eligible_brokers.is_active(broker) for broker in original) else original
     target = Target(isr=isr, replicas=original, adding=(), removing=())
-    return next_state(before, electorate, rules, target, unclean_if_allowed(rules))
+    return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))

@@ -14,7 +14,7 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.controller.elections import (
-    Electorate,
+    EligibleBrokers,
     RulesOf,
     TopicRules,
     change_partitions,
@@ -41,12 +41,12 @@ def touched_topics(records: Sequence[Record]) -> Steps[list[str] | None]:
 
 def follow_rules(image: MetadataImage, names: Iterable[str] | None, rules_of: RulesOf) -> Steps[list[Record]]:
     """The changes of partitions in `names`, None for all; `image` and `rules_of` are those after the change."""
-    electorate = Electorate.of(image)
+    eligible_brokers = EligibleBrokers.of(image)
     topics = image.topics_by_id.values() if names is None else (image.topics_by_name[name] for name in names)
 
     def follow(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         if before.leader >= 0 and not before.eligible_leader_replicas:
             return before
-        return next_state(before, electorate, rules, election=unclean_if_allowed(rules))
+        return next_state(before, eligible_brokers, rules, election=unclean_if_allowed(rules))
 
     return (yield from change_partitions(topics, rules_of, follow))

@@ -28,7 +28,7 @@ _FIELDS: Final = {
 
 
 @dataclass(slots=True)
-class GroupConfig:
+class CoordinatorConfig:
     """All shards of a node share one."""
 
     min_session_timeout_ms: int = 6_000

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import ClassVar
 
 from odradek.common.slices import Steps
-from odradek.node.coordinator.result import Instant, Result
+from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
@@ -47,7 +47,7 @@ class Machine(ABC):
         yield from ()
 
     @abstractmethod
-    def lead(self, clock: Callable[[], Instant]) -> Steps[Result[None]]:
+    def lead(self, clock: Callable[[], MachineContext]) -> Steps[Result[None]]:
         """Build the live half. Everything that earlier leaders committed is applied."""
 
     @abstractmethod
@@ -60,18 +60,20 @@ class Machine(ABC):
         """Monotonic; may be early, never late. None without a live half."""
 
     @abstractmethod
-    def on_deadline(self, now: Instant) -> Result[None]:
+    def on_deadline(self, now: MachineContext) -> Result[None]:
         """`next_deadline_ms` has passed. Do one step: the runtime calls again while it is due."""
 
-    def on_image(self, delta: MetadataDelta, now: Instant) -> Result[None]:
+    def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
         """The metadata has changed. `now.image` is the image after `delta`."""
         return Result()
 
-    def on_committed(self, stored: object, now: Instant) -> Result[None]:
+    def on_committed(self, stored: object, now: MachineContext) -> Result[None]:
         """Take one value of `Result.then`, after the records of that result are committed and applied."""
         raise AssertionError(f"{type(self).__name__} does not expect {stored!r}")
 
-    def on_refused(self, result: Result[object], error: ErrorCode, now: Instant) -> Result[None] | None:
+    def on_refused(
+        self, result: Result[object], error: ErrorCode, now: MachineContext
+    ) -> Result[None] | None:
         """Undo a result whose records the log rejected. The runtime answers its replies with `error`.
 
         None: it cannot be undone, so all machines of the shard resign and lead again.

@@ -26,7 +26,7 @@ Token = int
 """Names one request of this shard whose answer is still due; answered exactly once."""
 
 
-class Instant(NamedTuple):
+class MachineContext(NamedTuple):
     """What a machine knows of the world. Timers follow the monotonic clock, records carry the wall clock."""
 
     monotonic_ms: int

@@ -30,11 +30,11 @@ from typing import Any, Final, TypeVar
 from odradek.common.slices import Steps, finish, spawn
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.records import encode_entry, encode_entry_steps, record_types, replay_entry
-from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.coordinator.timers import Timers
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
-from odradek.node.runtime.deadline_timer import LATE_MS, Alarm
+from odradek.node.runtime.deadline_timer import LATE_MS, DeadlineTimer
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.codec import EncodeError
 from odradek.proto.kafka.errors import ErrorCode
@@ -47,7 +47,7 @@ C = TypeVar("C")
 M = TypeVar("M", bound=Machine)
 R = TypeVar("R")
 
-Operation = Callable[[M, C, Token, Instant], Result[R] | Steps[Result[R]]]
+Operation = Callable[[M, C, Token, MachineContext], Result[R] | Steps[Result[R]]]
 """A command method of a machine, unbound."""
 
 _CACHED_KEY_LENGTH_MAX: Final = 255
@@ -380,7 +380,7 @@ class CoordinatorRuntime:
         self._deleted_topics: dict[bytes, str] = {}
         self._shards = [Shard(i, self) for i in range(shards)]
         self._deadlines: Timers[int] = Timers()
-        self._alarm = Alarm(loop, self._on_due)
+        self._timer = DeadlineTimer(loop, self._on_due)
         self.is_stopped = False
         self.told_leaders: list[int | None] | None = None
         """By shard, on a node that is only a broker. Its shards have no logs and stay empty."""
@@ -401,7 +401,7 @@ class CoordinatorRuntime:
         self.is_stopped = True
         for shard in self._shards:
             shard.stop()
-        self._alarm.cancel()
+        self._timer.cancel()
 
     # Operations
 
@@ -447,11 +447,11 @@ class CoordinatorRuntime:
 
     # Time
 
-    def now(self) -> Instant:
-        return Instant(self._alarm.monotonic_ms(), self._wall_ms(), self._image, self._deleted_topics)
+    def now(self) -> MachineContext:
+        return MachineContext(self._timer.monotonic_ms(), self._wall_ms(), self._image, self._deleted_topics)
 
     def monotonic_ms(self) -> int:
-        return self._alarm.monotonic_ms()
+        return self._timer.monotonic_ms()
 
     def schedule(self, shard: Shard) -> None:
         """Look at the shard's next deadline again."""
@@ -461,7 +461,7 @@ class CoordinatorRuntime:
         elif self._deadlines.deadline_of(shard.index) != deadline_ms:
             self._deadlines.set(shard.index, deadline_ms)
             if not self.is_stopped:
-                self._alarm.announce(deadline_ms)
+                self._timer.announce(deadline_ms)
 
     def _on_due(self, now_ms: int) -> int | None:
         due: list[int] = []

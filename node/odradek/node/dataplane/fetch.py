@@ -37,7 +37,7 @@ from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.runtime.deadlines import Deadlines
 from odradek.node.security.authorization.access import Access
 from odradek.node.security.authorization.check import Refusal
@@ -62,7 +62,7 @@ _UNKNOWN: Final = frozenset(
 )
 
 
-class Fetches:
+class FetchService:
     """What the Fetch requests of a node share. `bytes_max` is `fetch.max.bytes`."""
 
     def __init__(
@@ -74,7 +74,7 @@ class Fetches:
         sessions_max: int,
         session_bytes_max: int,
         new_session_id: Callable[[], int],
-        new_alarm: Callable[[Callable[[int], int | None]], Alarm],
+        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
     ) -> None:
         self.reader = FetchReader(replication, topic_name, internal_topics)
         self.bytes_max = bytes_max
@@ -86,7 +86,7 @@ class Fetches:
             sessions_max, session_bytes_max, SESSION_EVICTION_MS_MIN, new_session_id, self._on_session_end
         )
         self.deadlines: Deadlines[Fetch] = Deadlines()
-        self.alarm = new_alarm(self._on_due)
+        self.timer = new_timer(self._on_due)
         self._watches: dict[FetchSession, _SessionWatch] = {}
 
     def watch_of(self, session: FetchSession) -> _SessionWatch:
@@ -126,7 +126,12 @@ class Fetch:
     _pending_reads = _found_bytes = 0
 
     def start(
-        self, fetches: Fetches, access: Access, context: RequestContext, request: FetchRequest, version: int
+        self,
+        fetches: FetchService,
+        access: Access,
+        context: RequestContext,
+        request: FetchRequest,
+        version: int,
     ) -> bool:
         """True if the answer is there. Otherwise `on_answer` follows."""
         self._fetches = fetches
@@ -139,7 +144,7 @@ class Fetch:
         if access.is_enabled or (self.replica_id >= 0 and not access.is_node(context)):
             self._authorize(access, context)
         self.reads: list[PartitionRead] = []
-        self._started_ms = fetches.alarm.monotonic_ms()
+        self._started_ms = fetches.timer.monotonic_ms()
         size, by_id = 0, version >= FIRST_WITH_TOPIC_IDS
         for topic in request.topics:
             size += len(topic.partitions)
@@ -342,7 +347,7 @@ class Fetch:
 
     def _wait_until(self, deadline_ms: int) -> None:
         self._fetches.deadlines.add(self, deadline_ms)
-        self._fetches.alarm.announce(deadline_ms)
+        self._fetches.timer.announce(deadline_ms)
 
     def on_change(self, partition: Partition, change: int) -> bool:
         if change & BROKEN:
@@ -433,7 +438,7 @@ class Fetch:
 class _SessionWatch:
     """The `FetchWaiter` that keeps `session.dirty` up to date, with or without a parked request."""
 
-    def __init__(self, fetches: Fetches, session: FetchSession) -> None:
+    def __init__(self, fetches: FetchService, session: FetchSession) -> None:
         self.session = session
         self.fetch: Fetch | None = None
         self.is_ended = False

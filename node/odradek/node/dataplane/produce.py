@@ -18,7 +18,7 @@ from odradek.common.slices import Steps
 from odradek.node.partition.partition import OffsetWaiter
 from odradek.node.partition.replicas import ACKS_ALL, Partition, Replicas
 from odradek.node.partition.work_queue import WorkQueue
-from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.transactions.verification import RETRY, Verified, admit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, TRANSACTIONAL, parse_header
@@ -55,18 +55,18 @@ class WaitingProduce(OffsetWaiter, Protocol):
         """The request's `timeout_ms` has passed."""
 
 
-class Produces:
+class ProduceService:
     """`clock` gives the wall-clock ms that record timestamps are checked against."""
 
     def __init__(
         self,
         replicas: Replicas,
         clock: Callable[[], int],
-        new_alarm: Callable[[Callable[[int], int | None]], Alarm],
+        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
     ) -> None:
         self._replicas = replicas
         self._clock = clock
-        self._alarm = new_alarm(self._sweep)
+        self._timer = new_timer(self._sweep)
         self._deadlines_ms: dict[WaitingProduce, int] = {}
         self._drained: asyncio.Event | None = None
         self.appending: dict[str, WorkQueue] = {}
@@ -161,9 +161,9 @@ class Produces:
         if result.error or end <= safe_end:
             return result, False
         waiters.add(end, waiter)
-        deadline_ms = self._alarm.monotonic_ms() + (timeout_ms if timeout_ms > SWEEP_MS_MIN else SWEEP_MS_MIN)
+        deadline_ms = self._timer.monotonic_ms() + (timeout_ms if timeout_ms > SWEEP_MS_MIN else SWEEP_MS_MIN)
         self._deadlines_ms[waiter] = deadline_ms
-        self._alarm.announce(deadline_ms)
+        self._timer.announce(deadline_ms)
         return result, True
 
     def finish(self, waiter: WaitingProduce) -> bool:

@@ -36,7 +36,7 @@ from odradek.node.metadata.image import TopicImage
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS, name_error
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
@@ -128,14 +128,14 @@ class _Job(NamedTuple):
 class PublishService:
     def __init__(
         self,
-        calls: Calls,
+        router: Router,
         access: Access,
         controller: Controller,
         auto_topics: AutoTopics,
         log_config: Callable[[str], LogConfig],
         random: Random,
     ) -> None:
-        self._calls = calls
+        self._router = router
         self._access = access
         self._controller = controller
         self._auto_topics = auto_topics
@@ -274,7 +274,7 @@ class PublishService:
             building = _request(job, writes)
             request = finish(building) if job.is_short else await run(building)
             try:
-                response = await self._calls.attempt(job.context, request, job.deadline + GRACE_S)
+                response = await self._router.attempt(job.context, request, job.deadline + GRACE_S)
             except NoAnswerError as failure:
                 response = await run(error_response_steps(request, failure.error))
             answers = {one.index: one for one in response.responses[0].partition_responses}

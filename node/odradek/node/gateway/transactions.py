@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 from odradek.common.slices import Steps, run
 from odradek.node.gateway.own_requests import drained
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.transactions.states import Producer
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import (
@@ -52,10 +52,10 @@ class TransactionError(Exception):
         self.error = error
 
 
-class TransactionCalls(NamedTuple):
+class TransactionRequests(NamedTuple):
     """All methods raise TransactionError. After a retriable one, the request may have been carried out."""
 
-    calls: Calls
+    router: Router
     context: RequestContext
     deadline: float
 
@@ -98,11 +98,11 @@ class TransactionCalls(NamedTuple):
         return Transaction(name, Producer(given.producer_id, given.producer_epoch), {})
 
     async def _ask(self, request: Message) -> Any:
-        """Not `Calls.call`, which would report a commit as fenced although an earlier attempt may have succeeded."""
+        """Not `Router.send`, which would report a commit as fenced although an earlier attempt may have succeeded."""
         may_be_committed = False
         while True:
             try:
-                response = await self.calls.attempt(self.context, request, self.deadline)
+                response = await self.router.attempt(self.context, request, self.deadline)
                 error = await run(_error_of(response))
             except NoAnswerError as failure:
                 error = failure.error

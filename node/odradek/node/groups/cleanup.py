@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, finish
-from odradek.node.coordinator.config import GroupConfig
-from odradek.node.coordinator.result import Instant, Result
+from odradek.node.coordinator.config import CoordinatorConfig
+from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.rebalance import DEAD, EMPTY, STABLE, Rebalances
 from odradek.node.groups.commands import CommittedOffset
@@ -32,12 +32,12 @@ _Job = Iterator[int]
 
 class Cleanup:
     # Those of the current step.
-    _now: Instant
+    _now: MachineContext
     _out: Result[None]
 
     def __init__(
         self,
-        config: GroupConfig,
+        config: CoordinatorConfig,
         groups: dict[str, ClassicGroup],
         stored: StoredGroups,
         rebalances: Rebalances,
@@ -64,7 +64,7 @@ class Cleanup:
         topics = zip(list(names.values()), list(names), strict=True)
         self.jobs.append(self._delete_topics(topics, may_be_in_flight=False))
 
-    def step(self, now: Instant, out: Result[None]) -> None:
+    def step(self, now: MachineContext, out: Result[None]) -> None:
         self._now, self._out = now, out
         items = 0
         while self.jobs and items < STEP_ITEMS:

@@ -19,8 +19,8 @@ from copy import copy
 from typing import NamedTuple
 
 from odradek.common.slices import Steps
-from odradek.node.coordinator.config import GroupConfig
-from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.coordinator.config import CoordinatorConfig
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
 from odradek.node.groups.commands import (
@@ -71,7 +71,7 @@ class GroupOffsets:
         command: CommitOffsets,
         prepared: PreparedCommit,
         token: Token,
-        now: Instant,
+        now: MachineContext,
         out: Result[CommitResult],
     ) -> None:
         group = self._groups.get(command.group_id)
@@ -98,7 +98,11 @@ class GroupOffsets:
         out.reply(token, prepared.result)
 
     def end_transaction(
-        self, marker: OffsetMarkerRecord, group_ids: Iterable[str], now: Instant, out: Result[ErrorCode]
+        self,
+        marker: OffsetMarkerRecord,
+        group_ids: Iterable[str],
+        now: MachineContext,
+        out: Result[ErrorCode],
     ) -> None:
         """`group_ids`: the groups for which the producer has pending offsets."""
         out.records.append(marker)
@@ -133,7 +137,7 @@ class GroupOffsets:
     # Deletion
 
     def delete(
-        self, command: DeleteOffsets, pending: PendingOffsets, now: Instant, out: Result[object]
+        self, command: DeleteOffsets, pending: PendingOffsets, now: MachineContext, out: Result[object]
     ) -> Steps[DeleteOffsetsResult]:
         """Begins again if the subscriptions of the group change between two steps."""
         while (group := self._groups.get(command.group_id)) is not None:
@@ -156,7 +160,9 @@ class GroupOffsets:
             return DeleteOffsetsResult(ErrorCode.NONE, errors)
         return DeleteOffsetsResult(ErrorCode.GROUP_ID_NOT_FOUND)
 
-    def delete_group(self, command: DeleteGroup, token: Token, now: Instant, out: Result[ErrorCode]) -> None:
+    def delete_group(
+        self, command: DeleteGroup, token: Token, now: MachineContext, out: Result[ErrorCode]
+    ) -> None:
         group = self._groups.get(command.group_id)
         if group is None:
             out.reply(token, ErrorCode.GROUP_ID_NOT_FOUND)
@@ -202,7 +208,9 @@ def _prepare_deletion(
     return OffsetTombstone(group_id=command.group_id, topics=topics), tuple(errors)
 
 
-def prepare_commit(command: CommitOffsets, config: GroupConfig, now_wall_ms: int) -> Steps[PreparedCommit]:
+def prepare_commit(
+    command: CommitOffsets, config: CoordinatorConfig, now_wall_ms: int
+) -> Steps[PreparedCommit]:
     topics: dict[tuple[str, bytes], OffsetCommitRecord.Topic] = {}
     errors = [ErrorCode.NONE] * len(command.offsets)
     for place, offset in enumerate(command.offsets):

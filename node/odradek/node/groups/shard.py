@@ -17,9 +17,9 @@ from random import Random
 from uuid import UUID
 
 from odradek.common.slices import Steps
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
-from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.coordinator.timers import Timers
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.protocol import AssignmentStored, ClassicProtocol, StaticMemberStored
@@ -75,7 +75,7 @@ class GroupShard(Machine):
         OffsetMarkerRecord,
     )
 
-    def __init__(self, config: GroupConfig, new_member_id: Callable[[str], str]) -> None:
+    def __init__(self, config: CoordinatorConfig, new_member_id: Callable[[str], str]) -> None:
         self._config = config
         self.stored = StoredGroups()
         self._new_member_id = new_member_id
@@ -104,7 +104,7 @@ class GroupShard(Machine):
 
     # Leadership
 
-    def lead(self, clock: Callable[[], Instant]) -> Steps[Result[None]]:
+    def lead(self, clock: Callable[[], MachineContext]) -> Steps[Result[None]]:
         out: Result[None] = Result()
         now, with_members = clock(), []
         for group_id, stored in self.stored.groups.copy().items():
@@ -141,7 +141,7 @@ class GroupShard(Machine):
     def next_deadline_ms(self) -> int | None:
         return self._cleanup_ms if self._cleanup.jobs else self._timers.next_deadline_ms
 
-    def on_deadline(self, now: Instant) -> Result[None]:
+    def on_deadline(self, now: MachineContext) -> Result[None]:
         out: Result[None] = Result()
         self._cleanup_ms = now.monotonic_ms
         key = self._timers.pop_due(now.monotonic_ms)
@@ -163,7 +163,7 @@ class GroupShard(Machine):
             self._cleanup.expire(group)
         return out
 
-    def on_committed(self, stored: object, now: Instant) -> Result[None]:
+    def on_committed(self, stored: object, now: MachineContext) -> Result[None]:
         out: Result[None] = Result()
         match stored:
             case OffsetsStored():
@@ -181,7 +181,9 @@ class GroupShard(Machine):
                 raise AssertionError(f"nobody asked to hear of {stored!r}")
         return out
 
-    def on_refused(self, result: Result[object], error: ErrorCode, now: Instant) -> Result[None] | None:
+    def on_refused(
+        self, result: Result[object], error: ErrorCode, now: MachineContext
+    ) -> Result[None] | None:
         if any(isinstance(record, GroupTombstone) for record in result.records):
             return None  # the group is gone from the live half, and is not gone
         out: Result[None] = Result()
@@ -199,22 +201,24 @@ class GroupShard(Machine):
 
     # Commands
 
-    def join(self, command: JoinGroup, token: Token, now: Instant) -> Result[JoinResult]:
+    def join(self, command: JoinGroup, token: Token, now: MachineContext) -> Result[JoinResult]:
         out: Result[JoinResult] = Result()
         self._protocol.join(command, token, now, out)
         return out
 
-    def sync(self, command: SyncGroup, token: Token, now: Instant) -> Result[SyncResult]:
+    def sync(self, command: SyncGroup, token: Token, now: MachineContext) -> Result[SyncResult]:
         out: Result[SyncResult] = Result()
         self._protocol.sync(command, token, now, out)
         return out
 
-    def leave(self, command: LeaveGroup, token: Token, now: Instant) -> Result[LeaveResult]:
+    def leave(self, command: LeaveGroup, token: Token, now: MachineContext) -> Result[LeaveResult]:
         out: Result[LeaveResult] = Result()
         self._protocol.leave(command, token, now, out)
         return out
 
-    def commit(self, command: CommitOffsets, token: Token, now: Instant) -> Steps[Result[CommitResult]]:
+    def commit(
+        self, command: CommitOffsets, token: Token, now: MachineContext
+    ) -> Steps[Result[CommitResult]]:
         out: Result[CommitResult] = Result()
         prepared = yield from prepare_commit(command, self._config, now.wall_ms)
         is_overtaken = command.admit is not None and not command.admit()
@@ -225,7 +229,9 @@ class GroupShard(Machine):
             self._offsets.commit(command, prepared, token, now, out)
         return out
 
-    def end_transaction(self, marker: OffsetMarkerRecord, token: Token, now: Instant) -> Result[ErrorCode]:
+    def end_transaction(
+        self, marker: OffsetMarkerRecord, token: Token, now: MachineContext
+    ) -> Result[ErrorCode]:
         out: Result[ErrorCode] = Result()
         pending = self.stored.pending
         # A repetition must not wait for a record of its own: the log may be slower than its request.
@@ -235,21 +241,21 @@ class GroupShard(Machine):
         return out
 
     def delete_offsets(
-        self, command: DeleteOffsets, token: Token, now: Instant
+        self, command: DeleteOffsets, token: Token, now: MachineContext
     ) -> Steps[Result[DeleteOffsetsResult]]:
         out: Result[DeleteOffsetsResult] = Result()
         out.reply(token, (yield from self._offsets.delete(command, self.stored.pending, now, out)))
         return out
 
-    def delete_group(self, command: DeleteGroup, token: Token, now: Instant) -> Result[ErrorCode]:
+    def delete_group(self, command: DeleteGroup, token: Token, now: MachineContext) -> Result[ErrorCode]:
         out: Result[ErrorCode] = Result()
         self._offsets.delete_group(command, token, now, out)
         return out
 
-    def on_image(self, delta: MetadataDelta, now: Instant) -> Result[None]:
+    def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
         return self.on_topics_deleted(delta.deleted_ids, now) if delta.deleted_topics else Result()
 
-    def on_topics_deleted(self, topics: Mapping[str, bytes], now: Instant) -> Result[None]:
+    def on_topics_deleted(self, topics: Mapping[str, bytes], now: MachineContext) -> Result[None]:
         """Drop the committed and pending offsets of these topics, given as ids by name."""
         out: Result[None] = Result()
         self._cleanup_ms = now.monotonic_ms

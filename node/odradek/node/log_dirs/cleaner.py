@@ -19,7 +19,7 @@ from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
 from odradek.node.log_dirs.maintenance import run_in_worker
 from odradek.node.partition.replicas import Partition, Replicas
-from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.storage.compaction.compaction import Compaction
 from odradek.storage.compaction.plan import Plan, plan_compaction
 from odradek.storage.disk.port import DiskError
@@ -47,14 +47,14 @@ class Cleaner:
         config: Callable[[], NodeConfig],
         may_write_format: Callable[[], bool],
         clock: Callable[[], int],
-        new_alarm: Callable[[Callable[[int], int | None]], Alarm],
+        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
     ) -> None:
         self._logs = logs
         self._replicas = replicas
         self._config = config
         self._may_write_format = may_write_format
         self._clock = clock
-        self._alarm = new_alarm(self._on_due)
+        self._timer = new_timer(self._on_due)
         self._task: asyncio.Task[None] | None = None
         self._is_running = False
         self.compactions = self.failures = self.read_bytes = self.written_bytes = 0
@@ -74,7 +74,7 @@ class Cleaner:
         """There is another compacted log, or the settings have changed."""
         if self._is_running and self._task is None and self._logs.schedule.compacted:
             backoff_ms = min(max(self._config().log_cleaner_backoff_ms, _BACKOFF_MS_MIN), _BACKOFF_MS_MAX)
-            self._alarm.announce(self._alarm.monotonic_ms() + backoff_ms)
+            self._timer.announce(self._timer.monotonic_ms() + backoff_ms)
 
     def _on_due(self, now_ms: int) -> None:
         if self._is_running and self._task is None:
@@ -98,7 +98,7 @@ class Cleaner:
         for log in list(compacted):
             if log.is_offline or not log.config.is_compacted:
                 compacted.pop(log, None)
-            elif compacted.get(log, 0) <= self._alarm.monotonic_ms():
+            elif compacted.get(log, 0) <= self._timer.monotonic_ms():
                 plan = yield from self._plan(log)
                 highest = max(highest, plan.dirty_ratio)
                 if plan.is_due:
@@ -108,7 +108,7 @@ class Cleaner:
         return sorted(due, key=due.__getitem__, reverse=True)
 
     def _plan(self, log: PartitionLog) -> Steps[Plan]:
-        if not self._is_wanted(log) or not log.home.responds:
+        if not self._is_wanted(log) or not log.log_dir.responds:
             return Plan()
         partition = self._replicas.find_own(log.topic, log.partition)  # it knows the high watermark
         if not isinstance(partition, Partition) or partition.log is not log or partition.place is None:
@@ -120,7 +120,7 @@ class Cleaner:
         try:
             return (yield from plan_compaction(log, self._clock(), may_forget=may_forget))
         except DiskError as error:
-            log.home.on_error(error)
+            log.log_dir.on_error(error)
             return Plan()
 
     def _is_wanted(self, log: PartitionLog) -> bool:
@@ -142,7 +142,7 @@ class Cleaner:
         until, allowed_at = clock() + _SLICE_S, loop.time()
         for chore in work.chores():
             if chore is not None:
-                await run_in_worker(log.home, chore)
+                await run_in_worker(log.log_dir, chore)
                 until = clock() + _SLICE_S
             elif (paused := clock()) >= until:
                 allowed_at = max(allowed_at, loop.time() - _PAUSE_S_MAX) + self._count(work)
@@ -156,7 +156,7 @@ class Cleaner:
         self.compactions += 1
         if work.has_failed:
             self.failures += 1
-            self._logs.schedule.compacted[log] = self._alarm.monotonic_ms() + _RETRY_MS
+            self._logs.schedule.compacted[log] = self._timer.monotonic_ms() + _RETRY_MS
 
     def _count(self, work: Compaction) -> float:
         """Take the bytes that it has read and written since the last call. Returns the seconds that they may take."""

@@ -82,5 +82,5 @@ class Directories:
         found = self._logs.where(topic, index)
         if found is None and not may_wait:
             log = self._replicas.find_log(topic, index)
-            return None if log is None else (log.home.path, False)
+            return None if log is None else (log.log_dir.path, False)
         return found

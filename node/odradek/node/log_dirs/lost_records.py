@@ -27,7 +27,7 @@ def topics_that_may_lack_records(
     log_config: Callable[[str], LogConfig],
 ) -> list[bytes]:
     """Their ids."""
-    has_lost_logs = any(home.lost_names for home in log_dirs.dirs)
+    has_lost_logs = any(log_dir.lost_names for log_dir in log_dirs.dirs)
     if not log_dirs.have_lost_writes and not has_lost_logs:
         return []
 

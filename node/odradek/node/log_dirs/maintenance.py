@@ -9,8 +9,8 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.runtime.deadline_timer import FAILED_MS, Alarm
-from odradek.storage.disk.maintenance_steps import Blocking, Chores
+from odradek.node.runtime.deadline_timer import FAILED_MS, DeadlineTimer
+from odradek.storage.disk.maintenance_steps import Blocking, MaintenanceSteps
 from odradek.storage.disk.port import DiskSyncError
 from odradek.storage.log.log_dir import LogDir
 from odradek.storage.manager.log_schedule import LogSchedule
@@ -25,29 +25,29 @@ class Maintenance:
         self,
         logs: LogSchedule,
         clock: Callable[[], int],
-        new_alarm: Callable[[Callable[[int], int | None]], Alarm],
+        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
     ) -> None:
         self._logs = logs
         self._clock = clock
-        self._alarm = new_alarm(self._on_due)
+        self._timer = new_timer(self._on_due)
         self._task: asyncio.Task[None] | None = None
         self._is_stopped = False
 
     def announce(self, due_ms: int) -> None:
         """A log wants to be looked after at `due_ms` (wall clock)."""
-        self._alarm.announce(self._monotonic(due_ms))
+        self._timer.announce(self._monotonic(due_ms))
 
     def start(self) -> None:
-        self._alarm.announce(self._monotonic(self._logs.next_deadline_ms()))
+        self._timer.announce(self._monotonic(self._logs.next_deadline_ms()))
 
     def stop(self) -> None:
         self._is_stopped = True
-        self._alarm.cancel()
+        self._timer.cancel()
         if self._task is not None:
             self._task.cancel()
 
     def _monotonic(self, due_ms: int) -> int:
-        return self._alarm.monotonic_ms() + max(0, due_ms - self._clock())
+        return self._timer.monotonic_ms() + max(0, due_ms - self._clock())
 
     def _on_due(self, now_ms: int) -> None:
         if self._task is None and not self._is_stopped:
@@ -59,18 +59,18 @@ class Maintenance:
         if not task.cancelled() and not self._is_stopped:
             # A deadline in the past must not become a busy loop.
             earliest_ms = began_ms + (FAILED_MS if task.exception() else 1)
-            self._alarm.announce(max(self._monotonic(self._logs.next_deadline_ms()), earliest_ms))
+            self._timer.announce(max(self._monotonic(self._logs.next_deadline_ms()), earliest_ms))
             task.result()
 
     async def _run(self) -> None:
         chores = self._logs.chores(self._clock())
         while (blocking := await slices.run(self._until_blocking(chores))) is not None:
             await run_in_worker(
-                next(home for home in self._logs.dirs if home.path == blocking.directory), blocking
+                next(log_dir for log_dir in self._logs.dirs if log_dir.path == blocking.directory), blocking
             )
 
     @staticmethod
-    def _until_blocking(chores: Chores) -> Steps[Blocking | None]:
+    def _until_blocking(chores: MaintenanceSteps) -> Steps[Blocking | None]:
         for chore in chores:
             if chore is not None:
                 return chore
@@ -78,7 +78,7 @@ class Maintenance:
         return None
 
 
-async def run_in_worker(home: LogDir, blocking: Blocking) -> None:
+async def run_in_worker(log_dir: LogDir, blocking: Blocking) -> None:
     """Return early if the disk hangs. The caller then goes on with the other directories."""
     ended = asyncio.get_running_loop().create_future()
 
@@ -86,8 +86,8 @@ async def run_in_worker(home: LogDir, blocking: Blocking) -> None:
         blocking.error = error
         ended.set_result(None)
         if isinstance(error, DiskSyncError):  # also if the caller has gone on
-            home.fail(error)
+            log_dir.fail(error)
 
-    home.worker.run(blocking.job, on_done)
-    while not ended.done() and home.responds:
+    log_dir.worker.run(blocking.job, on_done)
+    while not ended.done() and log_dir.responds:
         await asyncio.wait([ended], timeout=_HANG_CHECK_S)

@@ -57,13 +57,13 @@ def look_for_missing_logs(
     # A node that loses the directory of the metadata loses the notes too, so its logs get none.
     own = ids.get(identity.metadata_dir)
     is_all_here = noted == {} and all(
-        ids.get(home.path, UNASSIGNED_DIRECTORY) == own or not home.names for home in log_dirs.dirs
+        ids.get(log_dir.path, UNASSIGNED_DIRECTORY) == own or not log_dir.names for log_dir in log_dirs.dirs
     )
     found, missing = compare(() if is_all_here else topics, node_id, ids, log_dirs.where, noted)
     if identity.failed:
         found += missing  # they may be in the directory that cannot be read, and are offline
     elif missing:
-        refuse_to_hide(missing, given_up, {home.path: not home.names for home in log_dirs.dirs})
+        refuse_to_hide(missing, given_up, {log_dir.path: not log_dir.names for log_dir in log_dirs.dirs})
         log.warning(
             "the logs of %d partitions, such as %s, are missing from log.dirs. Other replicas fill them again; without"
             " one, the partition is empty",
@@ -77,9 +77,9 @@ def look_for_missing_logs(
         log.warning("the list of the logs in other directories could not be written: %s", error)
         if noted is None:
             return
-    for home in log_dirs.dirs:
-        if ids.get(home.path, own) != own:
-            home.note = partial(notes.add, ids[home.path])
+    for log_dir in log_dirs.dirs:
+        if ids.get(log_dir.path, own) != own:
+            log_dir.note = partial(notes.add, ids[log_dir.path])
 
 
 class LogNotes:

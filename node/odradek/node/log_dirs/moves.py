@@ -71,10 +71,10 @@ class LogDirsService:
         self, directories: Sequence[DescribedDir], wanted: Collection[tuple[str, int]] | None
     ) -> Steps[None]:
         """Replicas without a log, which is made when it is first written to: they are empty, where it will be."""
-        by_path = {home.path: home.partitions for home in directories if home.online}
+        by_path = {log_dir.path: log_dir.partitions for log_dir in directories if log_dir.online}
         known: defaultdict[str, set[int]] = defaultdict(set)
-        for home in directories:
-            for name, index, _ in home.partitions:
+        for log_dir in directories:
+            for name, index, _ in log_dir.partitions:
                 known[name].add(index)
                 yield
         for topic in self._topics():
@@ -95,7 +95,7 @@ class LogDirsService:
         path = self._replicas.wanted_path(place)
         if path is None and assigned_directory(place, self._replicas.node_id) == UNASSIGNED_DIRECTORY:
             log = self._replicas.find_log(topic.name, index)
-            path = None if log is None else log.home.path
+            path = None if log is None else log.log_dir.path
         return path or ""
 
     def move(self, path: str, topic: str, index: int) -> ErrorCode:
@@ -107,7 +107,9 @@ class LogDirsService:
         """
         if len(future_name(f"{topic}-{index}", "0" * _UNIQUE_LENGTH)) > NAME_MAX:
             return ErrorCode.INVALID_TOPIC_EXCEPTION
-        target = next((home for home in self._log_dirs.dirs if os.path.abspath(home.path) == path), None)
+        target = next(
+            (log_dir for log_dir in self._log_dirs.dirs if os.path.abspath(log_dir.path) == path), None
+        )
         if target is None:
             return ErrorCode.LOG_DIR_NOT_FOUND
         if target.error is not None:
@@ -124,9 +126,9 @@ class LogDirsService:
         if under_way is not None and under_way.target is target:
             return ErrorCode.NONE
         self._log_dirs.cancel_move(source.topic, source.partition)
-        if source.home is target:
+        if source.log_dir is target:
             return ErrorCode.NONE
-        if source.is_offline or any(home.error is not None for home in self._log_dirs.dirs):
+        if source.is_offline or any(log_dir.error is not None for log_dir in self._log_dirs.dirs):
             return ErrorCode.KAFKA_STORAGE_ERROR  # the replica might be in the directory that is away
         if source.is_blank:
             self._replace(self._log_dirs.place(source, target))
@@ -161,7 +163,7 @@ class LogDirsService:
             log.exception("%s could not be moved to %s", source.name, path)
             self._log_dirs.cancel_move(source.topic, source.partition)
         else:
-            log.info("%s was moved from %s to %s", source.name, source.home.path, path)
+            log.info("%s was moved from %s to %s", source.name, source.log_dir.path, path)
             self._replace(moved)
 
     def _replace(self, moved: PartitionLog) -> None:

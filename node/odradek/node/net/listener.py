@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from time import perf_counter
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.net.connection import Connection, FrameHandler
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.runtime.token_bucket import TokenBucket
@@ -131,7 +131,7 @@ class Listener:
         # Counters for /metrics, since the start.
         self.accepted = 0
         self.refused = 0
-        self.refusals = Repeats(log)
+        self.refusals = RateLimitedLog(log)
         self.bytes_in = 0
         self.bytes_out = 0
         self._connections: dict[Connection, None] = {}  # in the order of their coming

@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, cast
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import run
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.controller import Controller
@@ -75,7 +75,7 @@ class RemoteQuorum:
         self._tasks: set[asyncio.Task[None]] = set()
         self._applying = asyncio.Lock()
         self._news = asyncio.Event()
-        self._failures = Repeats(log)
+        self._failures = RateLimitedLog(log)
 
     def start(self, answer: OnAsk, on_failure: Callable[[BaseException], None]) -> None:
         """`answer` serves the requests that controllers relay."""

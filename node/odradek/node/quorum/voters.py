@@ -18,7 +18,7 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.controller.controller import ControllerError
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -44,7 +44,7 @@ class VoterChanges:
         self._known = known
         self._shards = shards
         self._work: asyncio.Task[None] | None = None
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
 
     @property
     def is_busy(self) -> bool:

@@ -67,7 +67,7 @@ class Assignments:
         self._parked_followers = parked_followers
         self._directories = directories
         self._image = ports.image
-        self._alarm = ports.new_alarm(self._on_retry)
+        self._timer = ports.new_timer(self._on_retry)
         self._to_open: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._failed_to_open: dict[tuple[str, int], None] = {}
         self._misplaced: set[Partition] = set()
@@ -90,7 +90,7 @@ class Assignments:
     def stop(self) -> None:
         """Place and open nothing more."""
         self._is_stopped = True
-        self._alarm.cancel()
+        self._timer.cancel()
         self._replicas.stop()
         if self._opening is not None:
             self._opening.cancel()
@@ -122,7 +122,7 @@ class Assignments:
             if delta.changed_brokers:
                 self._in_sync.on_brokers_changed(delta.changed_brokers.keys())
             expected, self._expected = self._expected - {self._node_id}, set()
-            self._parked_followers.expect(expected, self._alarm.monotonic_ms())
+            self._parked_followers.expect(expected, self._timer.monotonic_ms())
         finally:
             self._deltas.popleft()
         self._begin_opening()
@@ -254,7 +254,7 @@ class Assignments:
                 found = self._replicas.find_log(*key)
                 if found is not None and not found.is_offline:  # what is in a failed directory stays closed
                     self._failed_to_open[key] = None
-                    self._alarm.announce(self._alarm.monotonic_ms() + _RETRY_MS)
+                    self._timer.announce(self._timer.monotonic_ms() + _RETRY_MS)
             yield
         self._fetchers.hurry(None)
 

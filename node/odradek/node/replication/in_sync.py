@@ -35,7 +35,7 @@ class InSync:
         self._broker_epoch = ports.broker_epoch
         self._lag_ms_max = lag_ms_max
         self._deadlines: Deadlines[Partition] = Deadlines()
-        self._alarm = ports.new_alarm(self._on_due)
+        self._timer = ports.new_timer(self._on_due)
         self._is_stopped = False
         self.publisher = IsrPublisher(
             replicas.node_id, ports.broker_epoch, ports.alter_partition, self.on_answer
@@ -55,7 +55,7 @@ class InSync:
     ) -> None:
         """A follower known to the replica has everything below `fetch_offset`."""
         replica = partition.replica
-        now_ms = self._alarm.monotonic_ms()
+        now_ms = self._timer.monotonic_ms()
         if replica.on_follower_fetch(broker_id, fetch_offset, log_start_offset, now_ms, broker_epoch):
             self._replicas.advance(partition)
         if not replica.is_maximal_member(broker_id):
@@ -67,7 +67,7 @@ class InSync:
         """Something that decides who may join has changed."""
         replica = partition.replica
         if replica.is_leader and len(replica.isr) <= len(replica.followers):
-            now_ms = self._alarm.monotonic_ms()
+            now_ms = self._timer.monotonic_ms()
             for broker_id in replica.followers:
                 if broker_id not in replica.isr:
                     self._consider(partition, broker_id, now_ms, is_asking=False)
@@ -113,7 +113,7 @@ class InSync:
             )
             if replica.advance():
                 self._replicas.advance(partition)
-            self._look_again(partition, self._alarm.monotonic_ms() + _REFUSED_AGAIN_MS)
+            self._look_again(partition, self._timer.monotonic_ms() + _REFUSED_AGAIN_MS)
         elif outcome is IsrOutcome.WAIT_FOR_IMAGE:
             log.debug(
                 "%s: the controller rejected the ISR %s: %s", partition, list(proposal.isr), answer.error.name
@@ -123,7 +123,7 @@ class InSync:
     def watch(self, partition: Partition) -> None:
         """Followers have something to fetch: look whether they did when the time is up."""
         if not partition.is_lag_watched:
-            now_ms = self._alarm.monotonic_ms()
+            now_ms = self._timer.monotonic_ms()
             due_ms = partition.replica.lag_deadline_ms(self._lag_ms_max)
             self._look_again(partition, now_ms + self._lag_ms_max if due_ms is None else max(due_ms, now_ms))
 
@@ -136,7 +136,7 @@ class InSync:
         self._deadlines.discard(partition)
         partition.is_lag_watched = True
         self._deadlines.add(partition, due_ms)
-        self._alarm.announce(due_ms)
+        self._timer.announce(due_ms)
 
     def _consider(self, partition: Partition, broker_id: int, now_ms: int, *, is_asking: bool = True) -> None:
         replica = partition.replica

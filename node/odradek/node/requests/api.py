@@ -94,8 +94,9 @@ class Api(NamedTuple):
     """The request is not sent again when its outcome is unknown: a second DeleteTopics could delete a new topic."""
     own_version: int | None = None
     """The version of this node's own requests, if that is not the newest."""
-    lane: Callable[[Any, Any], Any] | None = None
-    """`lane(node, route)` makes a connection's short cut past `Calls` and the handler: see `api/kafka/replies`."""
+    fast_path: Callable[[Any, Any], Any] | None = None
+    """`fast_path(node, route)` makes a connection's short cut past `Router` and the handler: see
+    `api/kafka/replies`."""
     precheck: Callable[[Any, RequestContext, Any], Any] | None = None
     """`await precheck(node, context, request)` runs on the node that the client asked, and on the one that it meant
     (`received_by`). It returns a refusal or None."""
@@ -117,7 +118,7 @@ class Route(NamedTuple):
     api: Api
     call: Callable[[RequestContext, Any, int], Any]
     durations: Durations
-    lane: Callable[[Any], Any] | None = None
+    fast_path: Callable[[Any], Any] | None = None
     """`odradek.testing` drops it when it replaces `call`, because a lane would bypass its faults."""
 
 

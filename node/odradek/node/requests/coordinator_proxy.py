@@ -46,8 +46,8 @@ def front_of(image: MetadataImage, leader_id: int | None) -> int | None:
     return active[leader_id % len(active)] if active else None
 
 
-class Fronts:
-    """`call` is that of `Calls`. The client's access is checked before, so the coordinator does not check it again."""
+class CoordinatorProxy:
+    """`call` is that of `Router`. The client's access is checked before, so the coordinator does not check it again."""
 
     def __init__(
         self, controller: Controller, coordinators: CoordinatorRuntime, call: Callable[..., Awaitable[Any]]

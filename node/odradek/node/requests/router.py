@@ -38,7 +38,7 @@ from odradek.node.requests.api import (
     settled,
 )
 from odradek.node.requests.context import RequestContext, Stamp
-from odradek.node.requests.coordinator_proxy import BATCHES, LISTINGS, Fronts
+from odradek.node.requests.coordinator_proxy import BATCHES, LISTINGS, CoordinatorProxy
 from odradek.node.requests.envelope import unwrap_response, wrap
 from odradek.node.requests.request_order import MAY_BE_LATE, RequestOrder, subjects_of
 from odradek.proto.kafka.api import ApiKey
@@ -102,7 +102,7 @@ def after(seconds: float) -> float:
     return asyncio.get_running_loop().time() + seconds
 
 
-class Calls:
+class Router:
     def __init__(
         self,
         table: Iterable[Api],
@@ -127,7 +127,7 @@ class Calls:
         self._is_broker = config.is_broker
         self._has_authorizer = bool(config.value("authorizer.class.name"))
         self.order = RequestOrder(self._node_id)
-        self._fronts = Fronts(controller, coordinators, self.call)
+        self._proxy = CoordinatorProxy(controller, coordinators, self.send)
         self.apis: dict[int | None, Api] = {int(api.key): api for api in table}
         self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
         """By API key: from the arrival of a request on a socket to its response."""
@@ -148,14 +148,14 @@ class Calls:
         return {
             int(api.key): Route(
                 api,
-                self._forward if _is_forwarded(api) else self.here,
+                self._forward if _is_forwarded(api) else self.handle_locally,
                 self.durations[api.key],
-                api.lane and partial(api.lane, self._node),
+                api.fast_path and partial(api.fast_path, self._node),
             )
             for api in self.apis.values()
         }
 
-    async def call(
+    async def send(
         self,
         context: RequestContext,
         request: Message,
@@ -218,7 +218,7 @@ class Calls:
         version: int | None = None,
         encoded: bool = False,
     ) -> Any:
-        """One attempt of `call`, for callers whose next request depends on their state. Raises NoAnswerError."""
+        """One attempt of `send`, for callers whose next request depends on their state. Raises NoAnswerError."""
         api = self.apis[request.INFO.key]
         version = _version(api, version)
         target = self.owner(request) if to is None else to
@@ -239,8 +239,8 @@ class Calls:
         try:
             if target == self._node_id:
                 async with asyncio.timeout_at(deadline):
-                    return await settled(self.here(context, request, version))
-            sending = self._send(target, context, request, version, deadline, is_direct, is_wrapped)
+                    return await settled(self.handle_locally(context, request, version))
+            sending = self._transmit(target, context, request, version, deadline, is_direct, is_wrapped)
             response = await (self._unless_replaced(sending, target, request) if to is None else sending)
             if not is_wrapped:
                 return response
@@ -278,7 +278,7 @@ class Calls:
             and self._controller.image.features.get(DATA_VERSION, 0) >= _ALL_TAKE_ENVELOPES_LEVEL
         )
 
-    def here(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
+    def handle_locally(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
         """Check the access and the order, and run the handler on this node. Returns an `Answer`."""
         api = self.apis[request.INFO.key]
         return self._guard(api, context, request, _version(api, version), self._carry_out)
@@ -295,17 +295,12 @@ class Calls:
         if api.owner is Owner.CONTROLLER:
             return self._as_controller(api, context, request, version)
         is_of_shards = api.owner is Owner.COORDINATOR or api.key in LISTINGS
-        if (
-            is_of_shards
-            and not context.is_node
-            and self._fronts.are_needed
-            and self._is_fronted(api, request)
-        ):
-            return self._fronts.pass_on(context, request, version)
+        if is_of_shards and not context.is_node and self._proxy.are_needed and self._is_proxied(api, request):
+            return self._proxy.pass_on(context, request, version)
         answer = api.handler(self._node, context, request, version)
         return answer_of(answer) if isinstance(answer, GeneratorType) else answer
 
-    def _is_fronted(self, api: Api, request: Message) -> bool:
+    def _is_proxied(self, api: Api, request: Message) -> bool:
         return (
             api.key in LISTINGS
             or api.key in BATCHES
@@ -335,9 +330,9 @@ class Calls:
 
     def _forward(self, context: RequestContext, request: Message, version: int) -> Any:
         if self._controller.is_active and not self.apis[request.INFO.key].precheck:
-            return self.here(context, request, version)
+            return self.handle_locally(context, request, version)
         wait_ms = min(max(getattr(request, "timeout_ms", WAIT_MS_MAX), WAIT_MS_MIN), WAIT_MS_MAX)
-        return self.call(context, request, after(wait_ms / 1000), version=version, encoded=True)
+        return self.send(context, request, after(wait_ms / 1000), version=version, encoded=True)
 
     async def _as_controller(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
         try:
@@ -349,7 +344,7 @@ class Calls:
             error = ErrorCode.REQUEST_TIMED_OUT if failure.is_undecided and api.once else failure.error
             return await run(error_response_steps(request, error, str(failure)))
 
-    async def _send(
+    async def _transmit(
         self,
         target: int,
         context: RequestContext,

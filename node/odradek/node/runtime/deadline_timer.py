@@ -12,7 +12,7 @@ FAILED_MS: Final = 1_000
 """When an alarm rings again after an exception."""
 
 
-class Alarm:
+class DeadlineTimer:
     """Calls `on_due(now_ms)` on the loop when the earliest announced deadline has come.
 
     `on_due` returns the next deadline in ms, or None for none. Times are those of `monotonic_ms`.

@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from queue import SimpleQueue
 from typing import Any, Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.requests.api import Operation, Resource
@@ -215,7 +215,7 @@ class _Writer:
         self._lines: SimpleQueue[bytes] = SimpleQueue()
         self._added_bytes = self._dropped = 0  # only the event loop changes these
         self._taken_bytes = self._failed = self._reported = 0  # and only the thread these
-        self._warnings = Repeats(log)
+        self._warnings = RateLimitedLog(log)
         self._thread = threading.Thread(target=self._run, name="audit", daemon=True)
         self._thread.start()
 

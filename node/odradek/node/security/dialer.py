@@ -6,7 +6,7 @@ import asyncio
 import logging
 from typing import Any
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.net.peer import Address, PeerConnection
 from odradek.node.security.authentication.own_login import OwnLogin
@@ -31,7 +31,7 @@ class Dialer:
         self._security = config.security_of(listener)
         self._certificates = certificates
         self._login: OwnLogin | None = None
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
 
     def prepare(self) -> None:
         """Reads the settings, before the first connection. Raises ConfigError."""

@@ -15,13 +15,13 @@ from functools import partial
 from typing import Final, cast
 
 from odradek.common.durations import new_durations
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.api.kafka.handlers.cluster import is_served_by_controllers
-from odradek.node.api.kafka.replies import Lane, Reply, SessionRoute
+from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.config.listeners import cannot_listen, format_address
 from odradek.node.net.connection import Connection
 from odradek.node.net.listener import Listener
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.quorum.raft_relay import RaftRelay
 from odradek.node.requests.api import Api, Owner, Route
 from odradek.node.requests.context import RequestContext
@@ -41,18 +41,18 @@ log = logging.getLogger(__name__)
 class ControllerListeners:
     """Use: `await open(routes)` before the quorum starts, `close()` after it has stopped."""
 
-    def __init__(self, node: Services, relay: RaftRelay) -> None:
+    def __init__(self, node: Node, relay: RaftRelay) -> None:
         self._node = node
         self._relay = relay
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
         self.listeners: list[Listener] = []
 
     async def open(self, routes: Mapping[int, Route]) -> None:
         """`routes`: all that the node has. Raises ConfigError."""
         node, config = self._node, self._node.config
         served = {key: route for key, route in routes.items() if is_served_by_controllers(route.api)}
-        row = Api(ApiKey.OPEN_RAFT_STREAM, 0, 0, _refuse, Owner.ANY, lane=self._lane)
-        served[row.key] = Route(row, _refuse, new_durations(), partial(self._lane, node))
+        row = Api(ApiKey.OPEN_RAFT_STREAM, 0, 0, _refuse, Owner.ANY, fast_path=self._fast_path)
+        served[row.key] = Route(row, _refuse, new_durations(), partial(self._fast_path, node))
         for configured in config.controller_listeners:
             listener = kafka_listener(node, configured.name, served)
             listener.limits = replace(
@@ -85,7 +85,7 @@ class ControllerListeners:
         refusal = self._refusal(context_of(listener, connection, None))
         return self._relay.accept(_source(connection), refusal, _HTTP2_FIRST_BYTE)
 
-    def _lane(self, node: Services, route: SessionRoute) -> Lane:
+    def _fast_path(self, node: Node, route: SessionRoute) -> FastPath:
         """A lane, because a handler does not get the connection."""
         return partial(self._open_stream, route)
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.data_format import TABLES_LEVEL
 from odradek.node.config import ConfigError
 from odradek.node.config.bootstrap import other_controllers
@@ -26,7 +26,7 @@ from odradek.node.log_dirs.identity import Identity
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tables import ControllerRecord
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.ports import Address
 from odradek.node.quorum.voters import listed
 from odradek.node.requests.router import after
@@ -50,12 +50,12 @@ log = logging.getLogger(__name__)
 class DynamicQuorum:
     """Use: `await find_quorum(identity)` between `Quorum.start` and `Quorum.open`, then `start()`, `stop()`."""
 
-    def __init__(self, node: Services) -> None:
+    def __init__(self, node: Node) -> None:
         config = self._config = node.config
         self._node_id = config.node_id
         self._quorum = node.quorum
         self._controller = node.controller
-        self._calls = node.calls
+        self._router = node.router
         self._others = other_controllers(config)
         self._silent: dict[Address, str] = {}
         """Addresses that did not answer last time, with the reason."""
@@ -63,9 +63,9 @@ class DynamicQuorum:
         """None until the metadata here is that of the cluster."""
         self._has_news = asyncio.Event()
         self._wants_to_vote = bool(config.value("controller.quorum.auto.join.enable"))
-        self._users = node.logins.users
+        self._users = node.authenticator.users
         self._tasks: list[asyncio.Task[None]] = []
-        self._warnings = Repeats(log)
+        self._warnings = RateLimitedLog(log)
 
     # -- before the groups are open
 
@@ -222,7 +222,7 @@ class DynamicQuorum:
             voter_id=self._node_id,
             voter_directory_id=self._quorum.directory_id,
         )
-        response = await self._calls.call(self._calls.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
+        response = await self._router.send(self._router.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
         self._wants_to_vote = bool(response.error_code)
         return str(response.error_message) if response.error_code else None
 
@@ -280,7 +280,7 @@ class DynamicQuorum:
             ],
         )
         if leader is None:
-            response = await self._calls.call(self._calls.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
+            response = await self._router.send(self._router.own, request, after(_REQUEST_TIMEOUT_MS / 1000))
         else:
             try:
                 response = await self._quorum.relay.request(leader, request, 0, _REQUEST_TIMEOUT_MS)

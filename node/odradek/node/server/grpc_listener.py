@@ -14,7 +14,7 @@ from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.listeners import cannot_listen, format_address
 from odradek.node.metadata.image import Endpoint
 from odradek.node.net.own_host import EVERYWHERE, own_host
-from odradek.node.node import Services
+from odradek.node.node import Node
 
 if TYPE_CHECKING:
     from odradek.node.api.grpc.methods import Servicer
@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 def bind_grpc_listener(
     config: NodeConfig,
-    services: Services,
+    node: Node,
     between: Callable[[Servicer], Servicer] | None = None,
 ) -> GrpcServer | None:
     """The server, bound to its port but not started; None without `odradek.grpc.listener` or the broker role.
@@ -43,7 +43,7 @@ def bind_grpc_listener(
     from odradek.node.api.grpc.services import servicers
 
     served = servicers() if between is None else [between(servicer) for servicer in servicers()]
-    server: GrpcServer = GrpcServer(services, served, lambda: _advertised(config, server))
+    server: GrpcServer = GrpcServer(node, served, lambda: _advertised(config, server))
     host, port = config.grpc_listener
     try:
         server.bind(host, port)

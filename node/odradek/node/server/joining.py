@@ -24,7 +24,7 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, Endpoint, MetadataImage
 from odradek.node.net.listener import Listener
 from odradek.node.net.own_host import EVERYWHERE, own_host
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest
 from odradek.storage.disk.port import Disk, make_directory
@@ -34,7 +34,7 @@ FOUNDING_RETRY_S: Final = 0.02
 log = logging.getLogger(__name__)
 
 
-async def find_cluster(node: Services, disk: Disk, identity: Identity) -> Identity:
+async def find_cluster(node: Node, disk: Disk, identity: Identity) -> Identity:
     """With the id of the cluster, which the first active controller gives it. Raises ConfigError for another one's."""
     controller = node.controller
     founded = identity.cluster_id or format_uuid(random_uuid(node.random.randbytes))
@@ -69,7 +69,7 @@ def advertised_endpoints(config: NodeConfig, listeners: Sequence[Listener]) -> d
 
 
 async def register_broker(
-    node: Services,
+    node: Node,
     disk: Disk,
     identity: Identity,
     endpoints: Mapping[str, Endpoint],
@@ -99,10 +99,10 @@ async def register_broker(
         applied_index = node.replication.assignments.applied_index
         node.lifecycle = Lifecycle(
             config,
-            node.calls,
+            node.router,
             node.lease,
             request,
-            node.obstacles,
+            node.health,
             applied_index,
             node.elapsed_ms,
             lambda: node.node_id in node.image.brokers,
@@ -130,14 +130,14 @@ async def register_broker(
     node.controller.open()
 
 
-async def give_up_broker_role(node: Services) -> None:
+async def give_up_broker_role(node: Node) -> None:
     """For a node that is only a controller. Clients would look for its coordinators at its former listeners."""
     while node.node_id in node.image.brokers:
         log.warning(
             "this node was a broker and is unregistered: its replicas stay offline until they are reassigned"
         )
         request = UnregisterBrokerRequest(broker_id=node.node_id)
-        await node.calls.call(node.calls.own, request, after(TIMEOUT_MS / 1000))
+        await node.router.send(node.router.own, request, after(TIMEOUT_MS / 1000))
         await node.current()
 
 
@@ -159,7 +159,7 @@ def warn_of_stranded_partitions(image: MetadataImage, former: frozenset[int]) ->
         )
 
 
-def _has_others(node: Services) -> bool:
+def _has_others(node: Node) -> bool:
     others = (node.image.brokers.keys() | node.image.controllers.keys()) - {node.node_id}
     return bool(others and node.config.controller_listeners)
 
@@ -172,7 +172,7 @@ def _with_folder_for_notes(disk: Disk, identity: Identity) -> Identity:
     return identity._replace(metadata_dir=holder)
 
 
-def _refuse_new_controllers(node: Services) -> None:
+def _refuse_new_controllers(node: Node) -> None:
     """Controllers that have lost their disks found the cluster again, with the same id if a setting names it.
 
     The broker would take all its partitions for those of deleted topics.

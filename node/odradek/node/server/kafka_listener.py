@@ -5,24 +5,24 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from odradek.node.api.kafka.login import Gate
+from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import Session
 from odradek.node.net.connection import Connection, FrameHandler
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import Listener
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.tls import transport as tls
 
 
-def kafka_listener(node: Services, name: str, routes: Mapping[int, Route]) -> Listener:
+def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Listener:
     """Not bound yet. Raises ConfigError."""
     security = node.config.security_of(name)
 
     def open_session(connection: Connection) -> FrameHandler:
         session = partial(Session, connection, make_context=partial(context_of, name), quotas=node.quotas)
-        return Gate(node, name, connection, routes, session) if security.uses_sasl else session(routes)
+        return SaslGate(node, name, connection, routes, session) if security.uses_sasl else session(routes)
 
     limits = connection_limits(node.config, name)
     if name in node.config.controller_listener_names:  # no quota may keep a voter out
@@ -33,7 +33,7 @@ def kafka_listener(node: Services, name: str, routes: Mapping[int, Route]) -> Li
         node.certificates.of(name)
         listener.wrap = partial(tls.serve, node.certificates, name)
     if security.uses_sasl:
-        node.logins.prepare(name)
+        node.authenticator.prepare(name)
     return listener
 
 

@@ -25,12 +25,12 @@ from odradek.node.log_dirs.identity import Identity, claim_directories
 from odradek.node.log_dirs.maintenance import Maintenance
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import Listener as NetListener
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.ports import NodePorts, system_ports
 from odradek.node.quorum.known_voters import KnownVoters, read_known_voters
 from odradek.node.quorum.quorum import Quorum
 from odradek.node.requests.api import Route
-from odradek.node.runtime.deadline_timer import Alarm
+from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.server.controller_listener import ControllerListeners
 from odradek.node.server.dynamic_quorum import DynamicQuorum
 from odradek.node.server.grpc_listener import bind_grpc_listener, grpc_endpoints
@@ -57,7 +57,7 @@ LEAVE_TIMEOUT_MS = 5_000
 log = logging.getLogger(__name__)
 
 
-class Between(Protocol):
+class Interceptor(Protocol):
     """Replaces routes and servicers of a node, for the faults of `odradek.testing`. Called once for each."""
 
     def route(self, route: Route) -> Route:
@@ -67,14 +67,14 @@ class Between(Protocol):
         """The servicer to call in the place of this one."""
 
 
-class Broker:
+class Server:
     """One node in this process. `start`, then `addresses`; `failed` returns when the node cannot go on."""
 
     def __init__(
         self,
         config: NodeConfig,
         ports: NodePorts | None = None,
-        between: Between | None = None,
+        between: Interceptor | None = None,
         *,
         force_voters: bool = False,
         lost_directories: Collection[str] = (),
@@ -94,7 +94,7 @@ class Broker:
         self._config = config
         self._failure: asyncio.Future[BaseException] = self._loop.create_future()
         self._listeners: list[NetListener] = []
-        self._alarms: list[Alarm] = []
+        self._timers: list[DeadlineTimer] = []
         self._grpc: GrpcServer | None = None
         self._http: HttpServer | None = None
         self._is_joined = False
@@ -110,25 +110,25 @@ class Broker:
             retention_check_interval_ms=config.log_retention_check_interval_ms,
             producer_expiration_ms=config.producer_id_expiration_ms,
         )
-        self._maintenance = Maintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_alarm)
+        self._maintenance = Maintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_timer)
         self._log_dirs.schedule.on_deadline = self._maintenance.announce
         self._quorum = None if known is None else self._new_quorum(known)
-        self._services = Services(config, self._log_dirs, self._ports, self._new_alarm, self._quorum, TABLE)
-        self._log_dirs.find = self._services.replicas.find_log
+        self._node = Node(config, self._log_dirs, self._ports, self._new_timer, self._quorum, TABLE)
+        self._log_dirs.find = self._node.replicas.find_log
         self._cleaner = Cleaner(
             self._log_dirs,
-            self._services.replicas,
-            lambda: self._services.node_config,
-            self._services.data_format.require,
+            self._node.replicas,
+            lambda: self._node.node_config,
+            self._node.data_format.require,
             self._ports.wall_ms,
-            self._new_alarm,
+            self._new_timer,
         )
         self._dynamic_quorum: DynamicQuorum | None = None
         self._controller_listeners: ControllerListeners | None = None
         self._limited_by = config
-        self._services.controller.subscribe(self._on_image)
-        self._routes = self._services.calls.routes()
-        self.topic_name = self._services.topic_name
+        self._node.controller.subscribe(self._on_image)
+        self._routes = self._node.router.routes()
+        self.topic_name = self._node.topic_name
         self._between = between
         if between is not None:
             self._routes = {key: between.route(route) for key, route in self._routes.items()}
@@ -143,7 +143,7 @@ class Broker:
             self._on_peer_lost,
             self._on_ask,
             known,
-            lambda former: warn_of_stranded_partitions(self._services.image, former),
+            lambda former: warn_of_stranded_partitions(self._node.image, former),
         )
 
     # -- life
@@ -155,8 +155,8 @@ class Broker:
         except BaseException:
             for listener in self._listeners:
                 listener.stop_accepting()
-            self._services.replication.assignments.stop()
-            self._services.stop()
+            self._node.replication.assignments.stop()
+            self._node.stop()
             self._maintenance.stop()
             self._cleaner.stop()
             await self._stop_quorum()
@@ -166,26 +166,26 @@ class Broker:
             raise
 
     async def _start(self) -> None:
-        config, services = self._config, self._services
+        config, node = self._config, self._node
         identity = self._identity = self._claim_directories()
         if config.is_broker:
             await self._open_broker()
         await self._open_http_listener()
         await self._open_metadata(identity)
-        await services.current()
-        services.access.on_current()
-        services.logins.users.on_current()
-        identity = self._identity = await find_cluster(services, self._disk, identity)
-        await services.logins.users.recover(services.calls, services.access.audit, services.current)
+        await node.current()
+        node.access.on_current()
+        node.authenticator.users.on_current()
+        identity = self._identity = await find_cluster(node, self._disk, identity)
+        await node.authenticator.users.recover(node.router, node.access.audit, node.current)
         if config.is_broker:
             await self._join_as_broker(identity)
         else:
-            await give_up_broker_role(services)
-            services.controller.open()
+            await give_up_broker_role(node)
+            node.controller.open()
         if self._quorum is not None:
             self._quorum.on_joined()
         self._is_joined = True
-        services.logins.start()
+        node.authenticator.start()
 
     def _claim_directories(self) -> Identity:
         config = self._config
@@ -199,7 +199,7 @@ class Broker:
             is_alone=self._quorum is not None and (self._quorum.is_alone or self._is_forced),
             random_bytes=self._ports.random.randbytes,
         )
-        self._services.directory_ids = identity.directory_ids
+        self._node.directory_ids = identity.directory_ids
         for path, reason in identity.failed.items():
             log.error("log directory %s cannot be used: %s", path, reason)
         return identity
@@ -208,11 +208,11 @@ class Broker:
         """Bind the listeners for clients, and open the logs."""
         config = self._config
         if not config.is_alone:
-            self._services.dialer.prepare()
+            self._node.dialer.prepare()
         for listener in config.client_listeners:
             self._listeners.append(await self._bind(listener))
         between = None if self._between is None else self._between.servicer
-        self._grpc = bind_grpc_listener(config, self._services, between)
+        self._grpc = bind_grpc_listener(config, self._node, between)
         try:
             self._log_dirs.start(self._ports.wall_ms())
         except DiskLockedError:
@@ -221,9 +221,9 @@ class Broker:
             ) from None
 
     async def _open_metadata(self, identity: Identity) -> None:
-        services = self._services
-        if services.remote_quorum is not None:
-            services.remote_quorum.start(self._on_ask, self._fail)
+        node = self._node
+        if node.remote_quorum is not None:
+            node.remote_quorum.start(self._on_ask, self._fail)
         if self._quorum is None:
             return
         if identity.lost_metadata:
@@ -232,25 +232,23 @@ class Broker:
                 " for another voter that has it",
                 identity.lost_metadata,
             )
-        self._controller_listeners = ControllerListeners(services, self._quorum.relay)
+        self._controller_listeners = ControllerListeners(node, self._quorum.relay)
         await self._controller_listeners.open(self._routes)
         await self._quorum.start(identity.metadata_dir)
-        services.logins.users.has_read_log = self._quorum.has_applied_log
-        self._dynamic_quorum = DynamicQuorum(services)
+        node.authenticator.users.has_read_log = self._quorum.has_applied_log
+        self._dynamic_quorum = DynamicQuorum(node)
         may_found = await self._dynamic_quorum.find_quorum(identity)
-        self._quorum.open(
-            services.controller.machine, services.coordinators.state_machines(), may_found=may_found
-        )
-        services.attach()
+        self._quorum.open(node.controller.machine, node.coordinators.state_machines(), may_found=may_found)
+        node.attach()
         self._dynamic_quorum.start()
 
     async def _join_as_broker(self, identity: Identity) -> None:
         endpoints = advertised_endpoints(self._config, self._listeners)
         if self._grpc is not None:
             endpoints |= grpc_endpoints(self._config, self._grpc)
-        await register_broker(self._services, self._disk, identity, endpoints, self._lost_directories)
+        await register_broker(self._node, self._disk, identity, endpoints, self._lost_directories)
         await self._accept()
-        if (lifecycle := self._services.lifecycle) is not None:
+        if (lifecycle := self._node.lifecycle) is not None:
             lifecycle.begin()
             await lifecycle.serving()
         self._maintenance.start()
@@ -268,7 +266,7 @@ class Broker:
     async def stop(self) -> None:
         """Hand over, accept nothing, answer what waits, make everything durable, close."""
         self._is_joined = False
-        lifecycle = self._services.lifecycle
+        lifecycle = self._node.lifecycle
         if (
             lifecycle is not None
             and lifecycle.is_serving
@@ -283,21 +281,21 @@ class Broker:
         for listener in self._listeners:
             listener.stop_accepting()
             listener.stop_reading()
-        await self._services.consume.stop()
+        await self._node.consume.stop()
         await self._close_grpc_listener()
         self._maintenance.stop()
         self._cleaner.stop()
         try:
             async with asyncio.timeout(DRAIN_TIMEOUT_S):
-                await self._services.produce.drain()
+                await self._node.produce.drain()
         except TimeoutError:
             log.warning(
                 "shutting down, although the disk did not complete all writes within %d s", DRAIN_TIMEOUT_S
             )
-        await self._services.log_moves.stop()
-        self._services.produce.stop()
-        self._services.replication.assignments.stop()
-        self._services.stop()
+        await self._node.log_moves.stop()
+        self._node.produce.stop()
+        self._node.replication.assignments.stop()
+        self._node.stop()
         for listener in self._listeners:
             listener.close_connections()
         try:
@@ -307,8 +305,8 @@ class Broker:
         if self._config.is_broker:
             self._log_dirs.close()
         self._close_http_listener()
-        for alarm in self._alarms:
-            alarm.cancel()  # an event loop that lives on would keep the node until the last of them rings
+        for timer in self._timers:
+            timer.cancel()  # an event loop that lives on would keep the node until the last of them rings
 
     async def _stop_quorum(self) -> None:
         if self._dynamic_quorum is not None:
@@ -349,9 +347,7 @@ class Broker:
         from odradek.node.api.http.server import HttpServer
         from odradek.node.api.http.sources import Sources
 
-        sources = Sources(
-            self._services, self._cleaner, self._listeners, self._failure, lambda: self._is_joined
-        )
+        sources = Sources(self._node, self._cleaner, self._listeners, self._failure, lambda: self._is_joined)
         self._http = HttpServer(sources)
         await self._http.start(*self._config.http_listener)
 
@@ -365,11 +361,11 @@ class Broker:
 
     def _on_image(self, *_: object) -> None:
         """Limits of connections may change while the node runs; those that are open stay."""
-        config = self._services.node_config
+        config = self._node.node_config
         if config is not self._limited_by:
             self._limited_by = config
             self._cleaner.announce()
-            self._services.certificates.on_config()
+            self._node.certificates.on_config()
             try:
                 for listener in self._listeners:
                     listener.limits = connection_limits(config, listener.name)
@@ -378,7 +374,7 @@ class Broker:
 
     async def _bind(self, listener: Listener) -> NetListener:
         config = self._config
-        bound = kafka_listener(self._services, listener.name, self._routes)
+        bound = kafka_listener(self._node, listener.name, self._routes)
         try:
             await bound.bind(listener.host, listener.port, config.socket_listen_backlog_size)
         except OSError as error:
@@ -387,25 +383,25 @@ class Broker:
 
     async def _on_ask(self, frame: bytes) -> bytes:
         """Another node asks on the controller listener."""
-        return await answer_node(self._services, frame)
+        return await answer_node(self._node, frame)
 
     def _cluster_id(self) -> str:
         known = "" if self._identity is None else self._identity.cluster_id
-        return known or self._services.controller.image.cluster_id
+        return known or self._node.controller.image.cluster_id
 
     def _on_peer_lost(self, node_id: int) -> None:
-        self._services.controller.on_broker_lost(node_id)
-        self._services.hurry()
+        self._node.controller.on_broker_lost(node_id)
+        self._node.heartbeat_now()
 
-    def _new_alarm(self, on_due: Callable[[int], int | None]) -> Alarm:
-        self._alarms.append(Alarm(self._loop, on_due))
-        return self._alarms[-1]
+    def _new_timer(self, on_due: Callable[[int], int | None]) -> DeadlineTimer:
+        self._timers.append(DeadlineTimer(self._loop, on_due))
+        return self._timers[-1]
 
     # -- failures
 
-    def _on_log_dir_failure(self, home: LogDir, error: DiskError) -> None:
-        self._services.replication.on_log_dir_failure(self._log_dirs.logs_in(home))
-        self._services.hurry()
+    def _on_log_dir_failure(self, log_dir: LogDir, error: DiskError) -> None:
+        self._node.replication.on_log_dir_failure(self._log_dirs.logs_in(log_dir))
+        self._node.heartbeat_now()
         if all(each.error is not None for each in self._log_dirs.dirs):
             self._fail(error)
 

@@ -17,12 +17,12 @@ from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps, run
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.metadata.image import EMPTY_IMAGE
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
-from odradek.node.requests.router import CATCH_UP_S, Calls, NoAnswerError, after
+from odradek.node.requests.router import CATCH_UP_S, NoAnswerError, Router, after
 from odradek.node.runtime.attempts import attempt_until_done
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import State, Transaction
@@ -51,15 +51,15 @@ class Markers:
     """`catch_up` returns when this node has applied all metadata that was committed before."""
 
     def __init__(
-        self, calls: Calls, coordinators: CoordinatorRuntime, catch_up: Callable[[], Awaitable[None]]
+        self, router: Router, coordinators: CoordinatorRuntime, catch_up: Callable[[], Awaitable[None]]
     ) -> None:
-        self._calls = calls
+        self._router = router
         self._coordinators = coordinators
         self._catch_up = catch_up
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._queues: defaultdict[int, deque[_Queued]] = defaultdict(deque)
         self._senders: defaultdict[int, list[asyncio.Task[None]]] = defaultdict(list)
-        self._delays = Repeats(log)
+        self._delays = RateLimitedLog(log)
 
     def send(self, transactional_id: str, transaction: Transaction) -> None:
         if (earlier := self._tasks.pop(transactional_id, None)) is not None:
@@ -102,7 +102,7 @@ class Markers:
         parts: list[tuple[int | None, list[Key]]] = []
         filling: dict[int | None, list[Key]] = {}
         for key in keys:
-            leader = self._calls.marker_owner(*key)
+            leader = self._router.marker_owner(*key)
             if leader not in filling or len(filling[leader]) == _PARTITIONS_PER_REQUEST_MAX:
                 filling[leader] = []
                 parts.append((leader, filling[leader]))
@@ -147,7 +147,7 @@ class Markers:
     async def _ask(self, taken: list[_Queued]) -> list[set[Key]]:
         request = WriteTxnMarkersRequest(markers=[one.marker for one in taken], are_numbered=True)
         try:
-            response = await self._calls.attempt(self._calls.own, request, after(REQUEST_TIMEOUT_S))
+            response = await self._router.attempt(self._router.own, request, after(REQUEST_TIMEOUT_S))
             return [_confirmed(result) for _, result in zip(taken, response.markers, strict=True)]
         except NoAnswerError:
             pass

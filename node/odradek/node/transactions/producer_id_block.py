@@ -9,13 +9,13 @@ import asyncio
 from collections.abc import Callable, Iterator
 
 from odradek.node.controller.operations import TIMEOUT_MS
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.messages.controller import AllocateProducerIdsRequest
 
 
 class ProducerIdBlock:
-    def __init__(self, calls: Calls, broker_id: int, broker_epoch: Callable[[], int]) -> None:
-        self._calls = calls
+    def __init__(self, router: Router, broker_id: int, broker_epoch: Callable[[], int]) -> None:
+        self._router = router
         self._broker_id = broker_id
         self._broker_epoch = broker_epoch
         self._ids: Iterator[int] = iter(())
@@ -33,7 +33,7 @@ class ProducerIdBlock:
     async def _allocate(self) -> bool:
         request = AllocateProducerIdsRequest(broker_id=self._broker_id, broker_epoch=self._broker_epoch())
         try:
-            block = await self._calls.attempt(self._calls.own, request, after(TIMEOUT_MS / 1000))
+            block = await self._router.attempt(self._router.own, request, after(TIMEOUT_MS / 1000))
         except NoAnswerError:
             return False
         if not block.error_code:

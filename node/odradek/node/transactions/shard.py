@@ -19,10 +19,10 @@ from itertools import chain, starmap
 from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.records import encode_pieces
-from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.coordinator.timers import Timers
 from odradek.node.transactions import states
 from odradek.node.transactions.records import (
@@ -88,7 +88,7 @@ class TransactionShard(Machine):
 
     RECORD_TYPES = (TransactionRecord, TransactionTombstone)
 
-    def __init__(self, config: GroupConfig, send_markers: Callable[[str, Transaction], None]) -> None:
+    def __init__(self, config: CoordinatorConfig, send_markers: Callable[[str, Transaction], None]) -> None:
         self._config = config
         self._send_markers = send_markers
         self.stored: dict[str, Transaction] = {}
@@ -119,7 +119,7 @@ class TransactionShard(Machine):
 
     # Leadership and time
 
-    def lead(self, clock: Callable[[], Instant]) -> Steps[Result[None]]:
+    def lead(self, clock: Callable[[], MachineContext]) -> Steps[Result[None]]:
         now = clock()
         for transactional_id in list(self.stored):
             self._schedule(transactional_id, now)
@@ -138,7 +138,7 @@ class TransactionShard(Machine):
     def next_deadline_ms(self) -> int | None:
         return self._timers.next_deadline_ms
 
-    def on_deadline(self, now: Instant) -> Result[None]:
+    def on_deadline(self, now: MachineContext) -> Result[None]:
         out: Result[None] = Result()
         key = self._timers.pop_due(now.monotonic_ms)
         if key is None:
@@ -159,7 +159,7 @@ class TransactionShard(Machine):
             self._write(transactional_id, UNKNOWN, out)
         return out
 
-    def _schedule(self, transactional_id: str, now: Instant, not_before_ms: int = 0) -> None:
+    def _schedule(self, transactional_id: str, now: MachineContext, not_before_ms: int = 0) -> None:
         """Set the timer of the id's state. A wall clock that is behind cannot lengthen a limit."""
         transaction, now_ms = self.describe(transactional_id), now.monotonic_ms
         self._timers.cancel((_EXPIRY, transactional_id))
@@ -179,14 +179,14 @@ class TransactionShard(Machine):
 
     # Commands
 
-    def ask(self, request: Request, token: Token, now: Instant) -> Result[Answer]:
+    def ask(self, request: Request, token: Token, now: MachineContext) -> Result[Answer]:
         out: Result[Answer] = Result()
         parked = _Parked(request, token, now.monotonic_ms + PARKED_MS_MAX)
         self._parked.setdefault(request.transactional_id, []).append(parked)
         self._advance(request.transactional_id, now, out)
         return out
 
-    def complete(self, marked: tuple[str, Transaction], token: Token, now: Instant) -> Result[None]:
+    def complete(self, marked: tuple[str, Transaction], token: Token, now: MachineContext) -> Result[None]:
         """Every partition of this prepared transaction has its marker."""
         out: Result[None] = Result()
         transactional_id, transaction = marked
@@ -203,7 +203,7 @@ class TransactionShard(Machine):
             return states.completed(stored, marked[1])
         return stored
 
-    def _advance(self, transactional_id: str, now: Instant, out: Result[object]) -> None:
+    def _advance(self, transactional_id: str, now: MachineContext, out: Result[object]) -> None:
         """Decide the parked requests in their order."""
         if transactional_id in self._writing or transactional_id not in self._parked:
             return
@@ -234,7 +234,7 @@ class TransactionShard(Machine):
             self._parked[transactional_id] = waiting
             self._timers.set((_PARKED, transactional_id), waiting[0].until_ms)
 
-    def _may_be_late(self, before: Transaction, request: Request, now: Instant) -> bool:
+    def _may_be_late(self, before: Transaction, request: Request, now: MachineContext) -> bool:
         """An EndTxn of V1 does not say which transaction it means (KAFKA-17754).
 
         A client closes a connection whose request has timed out, and repeats the request on a new one. So a late
@@ -251,7 +251,7 @@ class TransactionShard(Machine):
         known.refused_id = request.connection_id
         return True
 
-    def _opened(self, transactional_id: str, transaction: Transaction, now: Instant) -> _Open:
+    def _opened(self, transactional_id: str, transaction: Transaction, now: MachineContext) -> _Open:
         known = self._open.get(transactional_id)
         if known is None or known.number != transaction.number:
             left_ms = transaction.timeout_ms - max(0, now.wall_ms - transaction.start_ms)
@@ -269,7 +269,7 @@ class TransactionShard(Machine):
             out.records.append(record_of(transactional_id, transaction))
         out.then.append((transactional_id, self.stored.get(transactional_id, UNKNOWN)))
 
-    def on_committed(self, stored: Any, now: Instant) -> Result[None]:
+    def on_committed(self, stored: Any, now: MachineContext) -> Result[None]:
         transactional_id, before = stored
         transaction = self.stored.get(transactional_id, UNKNOWN)
         if not transaction.has_markers_of(before):
@@ -283,7 +283,7 @@ class TransactionShard(Machine):
         self._advance(transactional_id, now, out)
         return out
 
-    def on_refused(self, result: Result[object], error: ErrorCode, now: Instant) -> Result[None]:
+    def on_refused(self, result: Result[object], error: ErrorCode, now: MachineContext) -> Result[None]:
         """Pauses before the next write: a parked request would ask for the same record again at once."""
         stored: Any = result.then[0]
         transactional_id, again_ms = stored[0], now.monotonic_ms + _REFUSED_MS

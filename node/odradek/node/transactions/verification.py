@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.transactions.states import Partitions, Producer
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import AddPartitionsToTxnRequest
@@ -37,7 +37,7 @@ class Verified(NamedTuple):
 
 
 async def verify(
-    calls: Calls, transactional_id: str, producer: Producer, partitions: Partitions, *, adds: bool
+    router: Router, transactional_id: str, producer: Producer, partitions: Partitions, *, adds: bool
 ) -> Verified:
     """`adds`: protocol V2. The partitions succeed or fail together."""
     request = AddPartitionsToTxnRequest(include_numbers=True)
@@ -53,7 +53,7 @@ async def verify(
     )
     request.transactions = [transaction]
     try:
-        response = await calls.attempt(calls.own, request, after(TIMEOUT_S))
+        response = await router.attempt(router.own, request, after(TIMEOUT_S))
     except NoAnswerError:
         return Verified(producer, partitions, RETRY)
     results = (one for result in response.results_by_transaction for one in result.topic_results)

@@ -84,7 +84,7 @@ class Raft:
         # Why the minimum: the commit index is noted beside entries, and the last of those writes may be torn.
         self.log.commit_to(min(hard_state.commit, log.last_index))
         self._election = Election(config, random, now_ms)
-        self._office: Leadership | None = None
+        self._leadership: Leadership | None = None
         self._reads = PendingReads(random)
         self._number = 0
         self._durable = self._handed_out = hard_state._replace(commit=0, incomplete=incomplete)
@@ -110,7 +110,7 @@ class Raft:
     @property
     def term_start_index(self) -> int | None:
         """While leading: the index of the entry that opened the term; who applied it has seen all that came before."""
-        return self._office.replication.term_start_index if self._office is not None else None
+        return self._leadership.replication.term_start_index if self._leadership is not None else None
 
     @property
     def snapshot(self) -> SnapshotMeta | None:
@@ -120,7 +120,7 @@ class Raft:
     @property
     def replication(self) -> Replication | None:
         """While leading: what is known of the followers."""
-        return self._office.replication if self._office is not None else None
+        return self._leadership.replication if self._leadership is not None else None
 
     @property
     def configuration(self) -> Configuration:
@@ -139,12 +139,12 @@ class Raft:
     @property
     def transfer_to(self) -> int:
         """While leading: the node to which the leadership is being handed over, or NO_NODE."""
-        return self._office.transfer_to if self._office is not None else NO_NODE
+        return self._leadership.transfer_to if self._leadership is not None else NO_NODE
 
     @property
     def next_deadline(self) -> int | None:
         """When `on_timer` wants to be called (ms, same clock as `now_ms`)."""
-        deadline = self._office.next_deadline if self._office is not None else self._election_deadline
+        deadline = self._leadership.next_deadline if self._leadership is not None else self._election_deadline
         read_ms = self._reads.next_deadline
         if deadline is None or read_ms is None:
             return read_ms if deadline is None else deadline
@@ -173,7 +173,7 @@ class Raft:
     def propose(self, proposals: Sequence[bytes], now_ms: int) -> int | None:
         """Append them; the index of the last. None: not leading, or more than `uncommitted_bytes_max` would wait."""
         self._check_quorum(now_ms)
-        if self._office is None or not proposals or not self._office.propose(proposals):
+        if self._leadership is None or not proposals or not self._leadership.propose(proposals):
             return None
         return self.log.last_index
 
@@ -181,12 +181,12 @@ class Raft:
         """Begin a change to these voters and learners: done when `configuration` is not joint and committed. False
         while this node does not lead, or another change or a transfer is under way. Raises as `membership.changed`."""
         self._check_quorum(now_ms)
-        return self._office is not None and self._office.change_membership(voters, learners, now_ms)
+        return self._leadership is not None and self._leadership.change_membership(voters, learners, now_ms)
 
     def transfer_leadership(self, to: int, now_ms: int) -> bool:
         """Begin to hand over: no proposals until that is done or an election timeout has passed. False: cannot be."""
         self._check_quorum(now_ms)
-        return self._office is not None and self._office.begin_transfer(to, now_ms)
+        return self._leadership is not None and self._leadership.begin_transfer(to, now_ms)
 
     def read(self, now_ms: int) -> int:
         """Begin a linearizable read; its id, which comes back in `Ready.reads`. Reads of one turn share an id."""
@@ -196,10 +196,10 @@ class Raft:
     def on_timer(self, now_ms: int) -> None:
         """Do what is due at `now_ms`; nothing when called early."""
         self._reads.on_timer(now_ms)
-        if self._office is not None:
+        if self._leadership is not None:
             self._check_quorum(now_ms)
-            if self._office is not None:
-                self._now.extend(self._office.on_timer(now_ms))
+            if self._leadership is not None:
+                self._now.extend(self._leadership.on_timer(now_ms))
         elif (deadline := self._election_deadline) is not None and now_ms >= deadline:
             self._campaign(now_ms)
 
@@ -210,13 +210,13 @@ class Raft:
 
     def on_leader_lost(self, now_ms: int) -> None:
         """A hint that the leader is gone: ask for votes soon. Those who still hear it refuse; its next word ends it."""
-        if self._office is None and self.leader_id != NO_NODE:
+        if self._leadership is None and self.leader_id != NO_NODE:
             self._reads.fail_all()
             self._election.on_leader_lost(self.leader_id, now_ms)
 
     def on_voter_found(self, now_ms: int) -> None:
         """A hint that another voter can be reached: where no leader is known, ask for votes soon."""
-        if self._office is None and self.leader_id == NO_NODE and self.role != Role.CANDIDATE:
+        if self._leadership is None and self.leader_id == NO_NODE and self.role != Role.CANDIDATE:
             self._election.on_voter_found(now_ms)
 
     def on_durable(self, number: int, now_ms: int) -> None:
@@ -228,8 +228,8 @@ class Raft:
             # The own vote counts like any other: when it can no longer be forgotten.
             self._election.record(self.node_id, True, self._following.incomplete)
             self._on_ballot(now_ms)
-        if self._office is not None:
-            self._office.maybe_commit(now_ms)
+        if self._leadership is not None:
+            self._leadership.maybe_commit(now_ms)
 
     def step(self, message: Message, now_ms: int) -> None:
         """Take one message of another node. Late, repeated, lost and reordered messages are all fine."""
@@ -263,8 +263,8 @@ class Raft:
     def ready(self) -> Ready | None:
         """What has to be done now, or None. Each part is handed out once."""
         chunks: list[ChunkToSend] = []
-        if self._office is not None:
-            self._work_in_office(self._office, chunks)
+        if self._leadership is not None:
+            self._work_in_office(self._leadership, chunks)
         self._forward_reads()
         log = self.log
         state = self.hard_state._replace(commit=0)
@@ -320,8 +320,8 @@ class Raft:
     def _forward_reads(self) -> None:
         """Have the reads of this turn asked for, and answer those that are confirmed."""
         read_id = self._reads.take_open()
-        if self._office is not None:
-            self._now.extend(self._office.serve_reads(read_id, self._reads))
+        if self._leadership is not None:
+            self._now.extend(self._leadership.serve_reads(read_id, self._reads))
         elif read_id is not None and self.leader_id != NO_NODE:
             self._now.append(ReadIndexRequest(self.node_id, self.leader_id, self._term, read_id))
         elif read_id is not None:
@@ -355,8 +355,8 @@ class Raft:
     def _become_follower(self, term: int, now_ms: int | None) -> None:
         if term > self._term:
             self._term, self._vote = term, NO_NODE
-        if self._office is not None:
-            self._office = None
+        if self._leadership is not None:
+            self._leadership = None
             if now_ms is not None:  # a node that was removed has no deadline to set
                 self._election.reset_deadline(now_ms)
         self.role = Role.FOLLOWER
@@ -409,7 +409,9 @@ class Raft:
         lacking = self._election.needed_incomplete(self.configuration)
         self.emptied_voters = lacking if self.log.last_index else frozenset()
         self._following.incomplete = False
-        self._office = Leadership(self.node_id, self._term, self.config, self.log, self._membership, now_ms)
+        self._leadership = Leadership(
+            self.node_id, self._term, self.config, self.log, self._membership, now_ms
+        )
 
     def _check_quorum(self, now_ms: int) -> None:
         """A leader that has not heard a quorum for an election timeout is one no longer (perhaps it was paused)."""
@@ -467,19 +469,19 @@ class Raft:
             self._vote = self.leader_id
 
     def _on_answer(self, message: Answer, now_ms: int) -> None:
-        if self._office is not None:
-            self._office.on_answer(message, now_ms)
+        if self._leadership is not None:
+            self._leadership.on_answer(message, now_ms)
             if self._election.is_on_trial:
-                self._election.on_heard(self._office.replication.quorum_contact_ms(now_ms))
+                self._election.on_heard(self._leadership.replication.quorum_contact_ms(now_ms))
             if not self._following.is_writable:
-                self._office.maybe_step_aside(now_ms)
+                self._leadership.maybe_step_aside(now_ms)
 
     def _on_timeout_now(self, message: TimeoutNow, now_ms: int) -> None:
         if self._may_campaign:
             self._become_candidate(now_ms, is_transfer=True)
 
     def _on_read_index_request(self, message: ReadIndexRequest, now_ms: int) -> None:
-        if self._office is None or not self._office.on_read_request(message):
+        if self._leadership is None or not self._leadership.on_read_request(message):
             self._now.append(ReadIndexRejected(self.node_id, message.sender, self._term, message.read_id))
 
     def _on_read_index(self, message: ReadIndexAccepted | ReadIndexRejected, now_ms: int) -> None:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 import grpc
 import grpc.aio
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.raft.core.messages import Message
 from odradek.raft.ports import CannotBeAskedError, NotAskedError
 from odradek.raft.transport.handshake import Address, Welcome, given_up
@@ -80,7 +80,7 @@ class PeerLink:
         self._conversation: asyncio.Task[_LinkBrokenError] | None = None
         self._was_up = False
         self._last_refusal = ""
-        self._refusals = Repeats(logger)
+        self._refusals = RateLimitedLog(logger)
 
     @property
     def address(self) -> Address:

@@ -20,7 +20,7 @@ from odradek.raft.ports import NotAskedError, Relay
 from odradek.raft.transport.handshake import (
     PROTOCOL_VERSION,
     Address,
-    Greeter,
+    Handshake,
     Hello,
     History,
     Refusal,
@@ -79,7 +79,7 @@ class GrpcTransport:
         """Where peers listened before the setting changed, as a second try; may be set until `start`."""
         self.relay: Relay | None = None
         """May be set until `start`."""
-        self._greeter = Greeter(node_id, self._peers)
+        self._handshake = Handshake(node_id, self._peers)
         self._links: dict[int, PeerLink] = {}
         self._server: RaftServer | None = None
         self._port: int | None = None
@@ -140,7 +140,7 @@ class GrpcTransport:
         """Replace the peers: streams of those that are gone or have moved end soon, new ones are dialled."""
         self._own = peers.get(self.node_id, ("", 0))
         self._peers = _others(self.node_id, peers)
-        self._greeter.set_peers(self._peers)
+        self._handshake.set_peers(self._peers)
         if self._server is not None:
             self._adjust()
 
@@ -174,16 +174,16 @@ class GrpcTransport:
     def on_link_up(self, welcome: Welcome) -> None:
         """The peer hears this node until `on_link_down`."""
         peer = welcome.node_id
-        self._greeter.on_link_up(peer, welcome.incarnation)
+        self._handshake.on_link_up(peer, welcome.incarnation)
         if self._server is not None:
             source = self._server.incarnation_of(peer)
-            if source is not None and not self._greeter.is_heard(peer, source):
+            if source is not None and not self._handshake.is_heard(peer, source):
                 self._server.end_stream(peer, f"another process answers at the address of node {peer}")
         if peer in self._links:
             self._on_peer_found(peer)
 
     def on_link_down(self, peer: int) -> None:
-        self._greeter.on_link_down(peer)
+        self._handshake.on_link_down(peer)
         if peer in self._links:
             self._on_peer_lost(peer)
 
@@ -195,7 +195,7 @@ class GrpcTransport:
         """`caller` is gRPC's name for the other end of the connection."""
         source, objection = self.relay.caller(caller) if self.relay else (caller, "")
         cluster_id, history = self._cluster_id(), self.history
-        refusal = Refusal(objection) if objection else self._greeter.judge(hello, cluster_id, history)
+        refusal = Refusal(objection) if objection else self._handshake.judge(hello, cluster_id, history)
         link = self._links.get(hello.node_id)
         if refusal is not None:
             if refusal.redial and link is not None:

@@ -99,7 +99,7 @@ class _Peer:
     impostors: dict[int, None] = field(default_factory=dict)
 
 
-class Greeter:
+class Handshake:
     """All that a node knows about the identity of its peers."""
 
     def __init__(self, node_id: int, peers: Mapping[int, Address]) -> None:

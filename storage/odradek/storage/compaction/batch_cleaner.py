@@ -32,7 +32,7 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.proto.kafka.records import RecordError
 from odradek.storage.compaction.loop import DROP, TOMBSTONE, VALUE, KeyMap, copy_records, read_keys
-from odradek.storage.disk.maintenance_steps import Blocking, Chores, beside
+from odradek.storage.disk.maintenance_steps import Blocking, MaintenanceSteps, beside
 from odradek.storage.disk.port import Buffer
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
@@ -71,7 +71,7 @@ class BatchCleaner:
         self._window = range(0)
         self._aborts: dict[int, list[range]] = {}
 
-    def add_keys(self, header: BatchHeader, batch: bytes) -> Chores:
+    def add_keys(self, header: BatchHeader, batch: bytes) -> MaintenanceSteps:
         """The next dirty batch."""
         self.mapped_end = header.base_offset + header.last_offset_delta + 1
         attributes = header.attributes
@@ -215,5 +215,5 @@ class BatchCleaner:
         def job() -> Steps[None]:
             results.append((yield from steps))
 
-        yield from beside(self._log.home.path, job())
+        yield from beside(self._log.log_dir.path, job())
         return results[0]

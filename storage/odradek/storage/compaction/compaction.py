@@ -28,7 +28,7 @@ from odradek.proto.kafka.record_batch import (
 from odradek.storage.compaction.batch_cleaner import STEP_RECORDS, BatchCleaner, Work
 from odradek.storage.compaction.plan import Plan
 from odradek.storage.compaction.segment_swap import CleanedSegment
-from odradek.storage.disk.maintenance_steps import Blocking, Chores, beside
+from odradek.storage.disk.maintenance_steps import Blocking, MaintenanceSteps, beside
 from odradek.storage.disk.port import DiskError, DiskFullError, File, NotCachedError, warming
 from odradek.storage.log.cleaner_checkpoint import Cleaned
 from odradek.storage.log.local_log import LocalLog
@@ -63,16 +63,16 @@ class Compaction:
         self.read_bytes = 0
         self.written_bytes = 0
 
-    def chores(self) -> Chores:
+    def chores(self) -> MaintenanceSteps:
         """Raises nothing. To close it leaves files that the next load deals with, like a crash."""
-        log, local, home = self._log, self._local, self._local.home
+        log, local, log_dir = self._log, self._local, self._local.log_dir
         local.is_compacting = True
         try:
             with closing(self._passes()) as passes:
                 for chore in passes:
                     yield chore
                     is_cut = self._version != (local.generation, local.segments[0].base_offset)
-                    if is_cut or self.is_cancelled or not home.responds:
+                    if is_cut or self.is_cancelled or not log_dir.responds:
                         break
         except DiskError as error:
             self._on_error(error)
@@ -80,23 +80,23 @@ class Compaction:
             local.is_compacting = False
             if self._output is not None:
                 self._output.segment.unload()
-        if home.responds and log.is_loaded and log.load() is local:
+        if log_dir.responds and log.is_loaded and log.load() is local:
             try:
                 if self._output is not None:
                     self._output.give_up()
             except DiskError as error:
                 self._on_error(error)
-            home.schedule(log, 0)
+            log_dir.schedule(log, 0)
 
     def _on_error(self, error: DiskError) -> None:
         self.has_failed = True
-        home = self._local.home
+        log_dir = self._local.log_dir
         if isinstance(error, DiskFullError):
-            home.refusals.warn("compaction", "compaction waits until the disk has free space: %s", error)
+            log_dir.refusals.warn("compaction", "compaction waits until the disk has free space: %s", error)
         else:
-            home.on_error(error)
+            log_dir.on_error(error)
 
-    def _passes(self) -> Chores:
+    def _passes(self) -> MaintenanceSteps:
         local, end = self._local, self._plan.end_offset
         yield None  # the log may have changed since the plan was made
         while True:
@@ -115,7 +115,7 @@ class Compaction:
             if cleaner.mapped_end >= end:
                 return
 
-    def _map_keys(self, cleaner: BatchCleaner, segment: Segment) -> Chores:
+    def _map_keys(self, cleaner: BatchCleaner, segment: Segment) -> MaintenanceSteps:
         for batches in self._read(segment):
             if not isinstance(batches, list):
                 yield batches
@@ -126,7 +126,7 @@ class Compaction:
             if cleaner.keys.is_full:
                 return
 
-    def _clean(self, cleaner: BatchCleaner, segment: Segment, output: CleanedSegment) -> Chores:
+    def _clean(self, cleaner: BatchCleaner, segment: Segment, output: CleanedSegment) -> MaintenanceSteps:
         for batches in self._read(segment):
             if not isinstance(batches, list):
                 yield batches
@@ -142,7 +142,7 @@ class Compaction:
                 yield from output.write()
         yield from output.write()
 
-    def _replace_some(self, cleaner: BatchCleaner, left: deque[Segment]) -> Chores:
+    def _replace_some(self, cleaner: BatchCleaner, left: deque[Segment]) -> MaintenanceSteps:
         """Take the first segments, and replace them by one."""
         output = self._output = CleanedSegment(self._log, self._local, left[0].base_offset)
         yield from output.create()
@@ -175,7 +175,7 @@ class Compaction:
     def _read(self, segment: Segment) -> Iterator[list[tuple[BatchHeader, bytes]] | Blocking | None]:
         """Checked batches, in lists of about one step's work. Between them are chores, which the caller passes on."""
         position, offset, size, wanted = 0, segment.base_offset, segment.size, _READ_BYTES
-        with closing(self._local.home.disk.open(segment.log_path)) as file:
+        with closing(self._local.log_dir.disk.open(segment.log_path)) as file:
             while size - position >= HEADER_SIZE:
                 chunk = yield from self._pread(file, position, min(wanted, size - position))
                 batches, work, at, wanted = [], 0, 0, _READ_BYTES
@@ -203,12 +203,12 @@ class Compaction:
             raise self._damage(segment, offset)
 
     def _pread(self, file: File, position: int, size: int) -> Work[bytes]:
-        home = self._local.home
+        log_dir = self._local.log_dir
         try:
             data = file.pread_cached(position, size)
         except NotCachedError as miss:
             miss.length = max(size, min(_WARMED_BYTES, file.size - position))
-            yield from beside(home.path, warming(home.disk, miss))
+            yield from beside(log_dir.path, warming(log_dir.disk, miss))
             data = file.pread(position, size)
         if len(data) < size:
             raise CorruptSegmentError(file.path, f"ends before byte {position + size}")

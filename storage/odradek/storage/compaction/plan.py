@@ -75,7 +75,7 @@ def _is_overdue(log: PartitionLog, local: LocalLog, segment: Segment, now_ms: in
 
 def may_be_due(log: PartitionLog, now_ms: int) -> bool:
     """Whether a log that is not loaded has to be, by its files. Raises DiskError."""
-    disk = log.home.disk
+    disk = log.log_dir.disk
     if not log.config.is_compacted or not disk.exists(log.path):
         return False
     first_dirty, horizon_ms = read_cleaned(disk, log.path)

@@ -17,7 +17,7 @@ from typing import Final
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import BatchHeader, parse_header
 from odradek.storage.disk.flusher import NameSync
-from odradek.storage.disk.maintenance_steps import Chores, beside
+from odradek.storage.disk.maintenance_steps import MaintenanceSteps, beside
 from odradek.storage.disk.port import Buffer, DiskError
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT, Cleaned
 from odradek.storage.log.local_log import LocalLog
@@ -40,7 +40,7 @@ class CleanedSegment:
     def __init__(self, log: PartitionLog, local: LocalLog, base_offset: int) -> None:
         self._log = log
         self._local = local
-        self._disk = local.home.disk
+        self._disk = local.log_dir.disk
         self.segment = Segment.create(self._disk, local.path, base_offset, 0)
         self.segment.suffix = _CLEANED
         self._batches: list[Buffer] = []
@@ -49,7 +49,7 @@ class CleanedSegment:
         self._gap_epoch = -1
         self._synced_bytes = self._unwritten_bytes = 0
 
-    def create(self) -> Chores:
+    def create(self) -> MaintenanceSteps:
         self._local.drop_swap_mark()
         yield from self._sync(names=True)  # an earlier mark must not come back beside an incomplete file
         self.segment.create_files()
@@ -78,7 +78,7 @@ class CleanedSegment:
     def is_due(self) -> bool:
         return self._unwritten_bytes >= _WRITE_BYTES or len(self._batches) >= _WRITE_BATCHES
 
-    def write(self) -> Chores:
+    def write(self) -> MaintenanceSteps:
         """Write what was kept so far."""
         segment = self.segment
         if self._batches:
@@ -90,7 +90,7 @@ class CleanedSegment:
             segment.write_indexes()
             yield from self._sync(segment.log_path)
 
-    def swap(self, now_ms: int, cleaned: Cleaned, purge_point: PurgePoint | None) -> Chores:
+    def swap(self, now_ms: int, cleaned: Cleaned, purge_point: PurgePoint | None) -> MaintenanceSteps:
         """Take the place of the old segments. The log has that checkpoint then, and that purge point if it is new."""
         local, segment = self._local, self.segment
         self._close_gap()
@@ -109,7 +109,7 @@ class CleanedSegment:
         try:
             self._replace_files(now_ms + self._log.config.file_delete_delay_ms)
         except DiskError as error:
-            local.home.fail(error)  # only a load can complete it
+            local.log_dir.fail(error)  # only a load can complete it
             raise
         local.cleaned, local.purge_point = cleaned, purge_point or local.purge_point
         # Without the checkpoint, a load would take the removed transaction indexes for lost.
@@ -124,7 +124,7 @@ class CleanedSegment:
         for old in local.segments.replace(new):
             path, old.suffix = old.log_path, f".{local.swaps}.deleted"
             disk.rename(path, old.log_path)
-            local.home.remove_later(remove_ms, old.log_path)
+            local.log_dir.remove_later(remove_ms, old.log_path)
             for suffix in SEGMENT_FILES[1:]:
                 disk.remove(f"{old.path}{suffix}")
         # A replay from one of these would miss the markers that are gone.
@@ -144,9 +144,9 @@ class CleanedSegment:
                 self._disk.remove(path)
             if self._disk.exists(segment.log_path):
                 self._disk.rename(segment.log_path, f"{segment.log_path}.deleted")
-                local.home.remove_later(0, f"{segment.log_path}.deleted")
+                local.log_dir.remove_later(0, f"{segment.log_path}.deleted")
 
-    def _sync(self, *paths: str, names: bool = False) -> Chores:
+    def _sync(self, *paths: str, names: bool = False) -> MaintenanceSteps:
         def syncing() -> Steps[None]:
             for path in paths:
                 NameSync(self._disk, path).sync()
@@ -154,4 +154,4 @@ class CleanedSegment:
             if names:
                 NameSync(self._disk, self._local.path, is_directory=True).sync()
 
-        return beside(self._local.home.path, syncing())
+        return beside(self._local.log_dir.path, syncing())

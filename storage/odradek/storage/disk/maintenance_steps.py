@@ -21,10 +21,10 @@ class Blocking:
     error: Exception | None = None
 
 
-Chores = Generator[Blocking | None, None, None]
+MaintenanceSteps = Generator[Blocking | None, None, None]
 
 
-def beside(directory: str, job: Steps[None]) -> Chores:
+def beside(directory: str, job: Steps[None]) -> MaintenanceSteps:
     """Pause until `job` has run in the worker of the log directory. Raises what it raised."""
     blocking = Blocking(directory, job)
     yield blocking
@@ -32,7 +32,7 @@ def beside(directory: str, job: Steps[None]) -> Chores:
         raise blocking.error
 
 
-def do_now(chores: Chores) -> None:
+def do_now(chores: MaintenanceSteps) -> None:
     """Do everything in this thread, without a pause."""
     for blocking in filter(None, chores):
         try:

@@ -23,7 +23,7 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.storage.disk.flusher import NameSync
-from odradek.storage.disk.maintenance_steps import Chores, beside, do_now
+from odradek.storage.disk.maintenance_steps import MaintenanceSteps, beside, do_now
 from odradek.storage.disk.port import Disk, MissingFileError, write_file
 
 RECOVERY_POINTS: Final = "recovery-point-offset-checkpoint"
@@ -117,7 +117,7 @@ class OffsetFile(MutableMapping[str, int]):
         self._lines = lines or {}
         return lines is not None
 
-    def write(self) -> Chores:
+    def write(self) -> MaintenanceSteps:
         """Replace the file, durably. Only `do_now` may run another write meanwhile. Raises DiskError."""
         disk, temporary = self._disk, f"{self._path}.tmp"
         self._writes = number = self._writes + 1

@@ -23,7 +23,7 @@ Nor a batch at the border of two leader epochs that has got the other one, until
 start after a crash compares it with the epoch file, which a power cut may take.
 
 The replica decides what comes of the damage (`odradek.node.partition.damaged`): it has the log cut at the first loss
-(`PartitionLog.mend`) once another replica has the records, and it fetches them again.
+(`PartitionLog.repair`) once another replica has the records, and it fetches them again.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ def _last_entry(segment: Segment) -> int:
     return 0 if entry is None else entry[1]
 
 
-def find_rot(home: LogDir, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
+def find_rot(log_dir: LogDir, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
     """The base offset of the first batch before the recovery point that is not whole, among the youngest bytes.
 
     -1 for none. Raises DiskError.
@@ -91,15 +91,15 @@ def find_rot(home: LogDir, segments: Sequence[Segment], recovery_point: int) -> 
     for segment in reversed(segments):
         if segment.base_offset >= recovery_point:
             continue
-        if home.unchecked_bytes <= 0:
+        if log_dir.unchecked_bytes <= 0:
             break
         is_active = segment is segments[-1]
         limit = recovery_point if is_active else min(recovery_point, segment.next_offset)
-        position = max(0, segment.open().size - home.unchecked_bytes)
+        position = max(0, segment.open().size - log_dir.unchecked_bytes)
         if position:
             segment.load()
             position = segment.offsets.position_before(position)
-        home.unchecked_bytes -= segment.size - position
+        log_dir.unchecked_bytes -= segment.size - position
         end = yield from end_of_whole_batches(segment, position)
         # Where the index itself is wrong, no batch begins at that position, and nothing can be said.
         if end < limit and (end > segment.base_offset or not position):

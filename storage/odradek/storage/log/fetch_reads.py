@@ -38,7 +38,7 @@ def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[
     try:
         found = log.producers.aborted(start, end)
     except DiskError as error:
-        return log.home.on_error(error)
+        return log.log_dir.on_error(error)
     return None if found is None else [txn[:2] for txn in found]
 
 

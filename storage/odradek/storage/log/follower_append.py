@@ -48,7 +48,7 @@ def append_fetched(
         whole = records if found.size == len(records) else memoryview(records)[: found.size]
         local.append_all(whole, headers, log.config.index_interval_bytes)
     except DiskError as error:
-        return AppendResult(log.home.on_write_error(error), error_message=error.reason)
+        return AppendResult(log.log_dir.on_write_error(error), error_message=error.reason)
     log.producers.take_in(records, found.headers, now_ms)
     log.update_first_unstable()
     log.after_append(local, found.size, now_ms, bulk)
@@ -63,9 +63,9 @@ def set_purge_point(log: PartitionLog, point: PurgePoint) -> ErrorCode:
     try:
         local.create_directory()
         # Segments that were cut off must not return under this purge point.
-        log.home.disk.sync_dir(local.path)
+        log.log_dir.disk.sync_dir(local.path)
         local.write_purge_point(point, sync=True)
     except DiskError as error:
-        return log.home.on_write_error(error)
+        return log.log_dir.on_write_error(error)
     local.purge_point = point
     return ErrorCode.NONE

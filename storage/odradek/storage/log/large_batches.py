@@ -31,14 +31,14 @@ def write_then(log: PartitionLog, batch: Buffer, now_ms: int, append: Callable[[
             )
             yield from local.write_ahead(batch)
         except DiskError as error:
-            log.home.on_write_error(error)  # `append` meets the error too, and reports it
+            log.log_dir.on_write_error(error)  # `append` meets the error too, and reports it
         return append()
     finally:
         if local.ahead is batch and not log.is_offline:
             try:
                 local.drop_ahead()
             except DiskError as error:
-                log.home.fail(error)
+                log.log_dir.fail(error)
 
 
 def append_as_follower(log: PartitionLog, batch: Buffer, now_ms: int) -> Steps[AppendResult]:

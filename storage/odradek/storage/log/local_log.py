@@ -57,8 +57,8 @@ class LocalLog:
         "damaged_offset",
         "flush_due_ms",
         "has_directory",
-        "home",
         "is_compacting",
+        "log_dir",
         "needs_purge_file",
         "offsets",
         "on_flush",
@@ -72,14 +72,14 @@ class LocalLog:
 
     def __init__(
         self,
-        home: LogDir,
+        log_dir: LogDir,
         found: LoadedLog,
         topic_id: bytes,
         offsets: PartitionOffsets,
         on_flush: Callable[[], None],
         is_compacted: bool,
     ) -> None:
-        self.home = home
+        self.log_dir = log_dir
         self.offsets = offsets
         self.segments = segments = found.segments
         self.path = segments.directory
@@ -146,7 +146,7 @@ class LocalLog:
             file.append((piece,))
             self.submit()  # one sync of all the bytes would be a long round for the other logs
             yield
-            if self.ahead is not batch or self.home.error is not None:
+            if self.ahead is not batch or self.log_dir.error is not None:
                 return
 
     def _rest_of(self, records: Buffer) -> Buffer:
@@ -183,42 +183,42 @@ class LocalLog:
         """Make the directory of a log that has none."""
         if self.has_directory:
             return
-        disk = self.home.disk
+        disk = self.log_dir.disk
         name = self.path.rpartition("/")[2]
-        self.home.before_directory(name)
-        self._unsynced |= dict.fromkeys(self.home.note(name, self.topic_id))
+        self.log_dir.before_directory(name)
+        self._unsynced |= dict.fromkeys(self.log_dir.note(name, self.topic_id))
         disk.makedirs(self.path)
         metadata = f"{self.path}/{PARTITION_METADATA}"
         write_file(disk, metadata, encode_partition_metadata(self.topic_id))
         # Synced with the first records: a power cut may undo a deletion, and then it tells whose records these are.
         self._unsynced[NameSync(disk, metadata)] = None
-        self._unsynced[NameSync(disk, self.home.path, is_directory=True)] = None
-        self.home.names.add(name)
+        self._unsynced[NameSync(disk, self.log_dir.path, is_directory=True)] = None
+        self.log_dir.names.add(name)
         self.has_directory = True
 
     def write_file(self, name: str, data: bytes, *, durable: bool = True) -> None:
         """Replace a small file; durable before the next offset counts as flushed, unless it can be rebuilt."""
         self.create_directory()
-        replace_file(self.home.disk, f"{self.path}/{name}", data, sync=False)
+        replace_file(self.log_dir.disk, f"{self.path}/{name}", data, sync=False)
         if durable:
             self.sync_file(name)
 
     def write_purge_point(self, point: PurgePoint, *, sync: bool = False) -> None:
         """Replace the file; durable on return with `sync`, else before the next offset counts as flushed."""
         self.create_directory()
-        replace_file(self.home.disk, f"{self.path}/{PURGE_POINT}", point.encode(), sync=sync)
+        replace_file(self.log_dir.disk, f"{self.path}/{PURGE_POINT}", point.encode(), sync=sync)
         if not sync:
             self.sync_file(PURGE_POINT)
         self.needs_purge_file = False
 
     def sync_file(self, name: str) -> None:
         """A small file and its name are durable before the next offset counts as flushed."""
-        self._unsynced[NameSync(self.home.disk, f"{self.path}/{name}")] = None
+        self._unsynced[NameSync(self.log_dir.disk, f"{self.path}/{name}")] = None
         self.sync_names()
 
     def sync_names(self) -> None:
         """The names of the log's files are durable before the next offset counts as flushed."""
-        self._unsynced[NameSync(self.home.disk, self.path, is_directory=True)] = None
+        self._unsynced[NameSync(self.log_dir.disk, self.path, is_directory=True)] = None
 
     def finish_active(self) -> None:
         """Complete the index files of the active segment, to be closed or rolled."""
@@ -226,7 +226,7 @@ class LocalLog:
         active = self.active
         active.finish_indexes()
         active.write_indexes()
-        self._unsynced |= {NameSync(self.home.disk, path): None for path in active.index_paths}
+        self._unsynced |= {NameSync(self.log_dir.disk, path): None for path in active.index_paths}
 
     def begin_segment(self, now_ms: int, bulk: Hashable) -> None:
         """Roll: the finished active segment is submitted, and a new one begins at the end.
@@ -238,7 +238,7 @@ class LocalLog:
             self.submit()
         else:
             self._unsynced[file] = None
-            self.home.backlog.add(bulk, self)
+            self.log_dir.backlog.add(bulk, self)
         self.active = self.segments.roll(self.offsets.log_end, now_ms)
         self.open_active()
 
@@ -246,7 +246,7 @@ class LocalLog:
 
     def submit(self) -> None:
         """Hand everything up to the end to the flusher."""
-        flusher = self.home.flusher
+        flusher = self.log_dir.flusher
         generation = self._generation
         self.flush_due_ms = NEVER
         if self._unsynced:
@@ -295,7 +295,7 @@ class LocalLog:
         self._generation += 1
         self.offsets.log_end, self._submitted = end, min(self._submitted, end)
         self.offsets.durable_end = min(self.offsets.durable_end, end)
-        self.cleaned = after_cut(self.home.disk, self.path, self.cleaned, self.active.base_offset)
+        self.cleaned = after_cut(self.log_dir.disk, self.path, self.cleaned, self.active.base_offset)
 
     # reading
 
@@ -309,7 +309,7 @@ class LocalLog:
                 return result
             layout, oldest = self.layout, self.segments[0]
             yield
-            if layout != self.layout or oldest is not self.segments[0] or self.home.error is not None:
+            if layout != self.layout or oldest is not self.segments[0] or self.log_dir.error is not None:
                 return otherwise
 
     def read(
@@ -347,12 +347,12 @@ class LocalLog:
             return self.read(offset, max_bytes, end_offset, min_one_batch, on_ready, None, skips_empty)
         except NotCachedError as miss:
             assert on_ready is not None
-            self.home.warm(miss, on_ready)
+            self.log_dir.warm(miss, on_ready)
             return None
         except CorruptSegmentError as error:
             return self._read_intact(offset, max_bytes, end_offset, min_one_batch, skips_empty, error)
         except DiskError as error:
-            return self.home.on_error(error)
+            return self.log_dir.on_error(error)
 
     def _read_intact(
         self, offset: int, max_bytes: int, end: int, min_one_batch: bool, skips_empty: bool, error: DiskError
@@ -361,7 +361,7 @@ class LocalLog:
         try:
             segment, intact = self._examine(offset)
             if not intact:
-                return self.home.on_error(error)
+                return self.log_dir.on_error(error)
             start = stop = intact[0][0]
             for at, header in intact:
                 is_over = at + header.size - start > max_bytes and (at > start or not min_one_batch)
@@ -370,7 +370,7 @@ class LocalLog:
                 stop = at + header.size
             data = segment.open().pread(start, stop - start)
         except DiskError as failure:
-            return self.home.on_error(failure)
+            return self.log_dir.on_error(failure)
         empty = [at - start for at, header in intact if at < stop and header.size == HEADER_SIZE]
         return without_empty(data, empty) if empty and skips_empty else data
 
@@ -389,21 +389,21 @@ class LocalLog:
         if not 0 <= self.damaged_offset <= offset:
             log.error("%s: the records from offset %d on are damaged", self.path, offset)
             self.damaged_offset = offset
-            self.home.on_damage(self.path.rpartition("/")[2])
+            self.log_dir.on_damage(self.path.rpartition("/")[2])
 
     def check(self, offset: int) -> list[BatchHeader]:
         """Look for damage from `offset` on. Returns the headers of the intact batches that were looked at."""
         try:
             return [header for _, header in self._examine(offset)[1]]
         except DiskError as error:
-            self.home.on_error(error)
+            self.log_dir.on_error(error)
             return []
 
     def on_unreadable(self, offset: int, error: DiskError) -> ErrorCode:
         """A read at `offset` has failed: what it means for the caller, and perhaps a loss that was not known."""
         if isinstance(error, CorruptSegmentError):
             self.check(offset)
-        return self.home.on_error(error)
+        return self.log_dir.on_error(error)
 
     # both ends
 
@@ -432,24 +432,24 @@ class LocalLog:
     def drop_swap_mark(self) -> None:
         """Before segments go: a load must not complete a swap that compaction has begun. The files stay as they are."""
         if self.swap_mark is not None:
-            self.home.disk.sync_dir(self.path)
-            self.home.disk.remove(self.swap_mark)
-            self.home.disk.sync_dir(self.path)
+            self.log_dir.disk.sync_dir(self.path)
+            self.log_dir.disk.remove(self.swap_mark)
+            self.log_dir.disk.sync_dir(self.path)
             self.swap_mark = None
 
     def _remove_now(self, segments: list[Segment]) -> None:
         # The newest first: a crash in between must not leave a hole.
         for segment in reversed(segments):
-            if self.home.disk.exists(segment.log_path) and segment.size > _REMOVED_AT_ONCE_BYTES:
+            if self.log_dir.disk.exists(segment.log_path) and segment.size > _REMOVED_AT_ONCE_BYTES:
                 self._remove_later(segment.log_path, 0)
             for suffix in SEGMENT_FILES:
-                self.home.disk.remove(f"{segment.path}{suffix}")
+                self.log_dir.disk.remove(f"{segment.path}{suffix}")
         if segments and self.has_directory:
             self.sync_names()
 
     def drop_oldest(self, count: int, due_ms: int) -> None:
         """Take the oldest segments out of the log; their files are removed at `due_ms`."""
-        disk = self.home.disk
+        disk = self.log_dir.disk
         self.drop_swap_mark()
         for segment in self.segments.take_oldest(count):
             for suffix in (*SEGMENT_FILES, ".snapshot"):
@@ -459,20 +459,20 @@ class LocalLog:
         self.sync_names()
 
     def _remove_later(self, path: str, due_ms: int) -> None:
-        self.home.disk.rename(path, f"{path}.deleted")
-        self.home.remove_later(due_ms, f"{path}.deleted")
+        self.log_dir.disk.rename(path, f"{path}.deleted")
+        self.log_dir.remove_later(due_ms, f"{path}.deleted")
 
     def remove_snapshots(self, offsets: Iterable[int]) -> None:
         """Remove producer snapshots by their offsets."""
         for offset in offsets:
-            self.home.disk.remove(f"{self.path}/{segment_name(offset)}.snapshot")
+            self.log_dir.disk.remove(f"{self.path}/{segment_name(offset)}.snapshot")
             self.sync_names()
 
     def summary(self, segment: Segment) -> SegmentSummary:
         """What retention looks at; a segment without timestamps counts as old as its file."""
         newest = segment.max_timestamp
         if newest < 0 and segment.size:
-            newest = self.home.disk.stat(segment.log_path).modified_ms
+            newest = self.log_dir.disk.stat(segment.log_path).modified_ms
         return SegmentSummary(segment.base_offset, segment.next_offset, segment.size, newest)
 
     def close(self, *, submit: bool) -> None:

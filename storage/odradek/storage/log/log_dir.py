@@ -24,13 +24,13 @@ from contextlib import suppress
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.failed_sync import is_warned, leave_warning
 from odradek.storage.disk.flusher import FlusherFactory, NameSync
 from odradek.storage.disk.lost_cache import is_cache_lost, note_boot
-from odradek.storage.disk.maintenance_steps import Chores, beside, do_now
+from odradek.storage.disk.maintenance_steps import MaintenanceSteps, beside, do_now
 from odradek.storage.disk.port import (
     Disk,
     DiskError,
@@ -97,12 +97,12 @@ class LogDir:
         self.path = path
         self.limits = limits
         self.schedule = schedule
-        """Asks for `upkeep.look_after` at a time (ms)."""
+        """Asks for `upkeep.maintain` at a time (ms)."""
         self.flusher = flusher(path, post, self.fail)
         self.backlog = Backlog(self.flusher, NameSync(disk, path, is_directory=True))
         self.worker = disk.worker(path, post)
         self.error: DiskError | None = None
-        self.refusals = Repeats(logger)
+        self.refusals = RateLimitedLog(logger)
         self._on_failure = on_failure
         self.on_damage: Callable[[str], None] = lambda name: None
         """Hears of a log, by name, of which a read has found that it lost a part."""
@@ -307,7 +307,7 @@ class LogDir:
         if name in self._stale_names:
             do_now(self.write_checkpoints())
 
-    def write_checkpoints(self) -> Chores:
+    def write_checkpoints(self) -> MaintenanceSteps:
         """Write all three files. Raises DiskError."""
         stale, written = self._stale_names, self._stale_names.copy()
         yield from self.recovery_points.write()
@@ -377,7 +377,7 @@ class LogDir:
             due = min(due, self._checkpoint_due_ms)
         return due
 
-    def chores(self, now_ms: int, budget: int) -> Chores:
+    def chores(self, now_ms: int, budget: int) -> MaintenanceSteps:
         """Remove up to `budget` files or directories, and write the checkpoints that are due. DiskError."""
         # Removals first: where the disk is full, they make the room that the checkpoints need.
         if paths := [path for due_ms, path in self.removals[:budget] if due_ms <= now_ms]:
@@ -421,7 +421,7 @@ class LogDir:
         """Remove a file or directory that nothing uses any more."""
         insort(self.removals, (due_ms, path), key=itemgetter(0))
 
-    def save_recovery_points(self, *, with_indexes: bool = True) -> Chores:
+    def save_recovery_points(self, *, with_indexes: bool = True) -> MaintenanceSteps:
         """Recovery points and high watermarks of the logs that changed, and the files. Raises DiskError."""
         changed, changed_bytes = list(self._changed), self._changed_bytes
         for log in changed:
@@ -446,7 +446,7 @@ class LogDir:
         if log.high_watermark >= 0:
             self.high_watermarks[log.name] = log.high_watermark
 
-    def write_start_offsets(self) -> Chores:
+    def write_start_offsets(self) -> MaintenanceSteps:
         """Write the log start offsets, and let the logs drop the files below them. Raises DiskError."""
         moved, full = self._moved_starts.copy(), None
         try:

@@ -62,8 +62,8 @@ class PartitionLog:
         "config",
         "epochs",
         "flush_listener",
-        "home",
         "is_scheduled",
+        "log_dir",
         "name",
         "offsets",
         "partition",
@@ -76,15 +76,17 @@ class PartitionLog:
     epochs: StoredEpochs
     producers: StoredProducers
 
-    def __init__(self, home: LogDir, topic: str, partition: int, topic_id: bytes, config: LogConfig) -> None:
-        self.home = home
+    def __init__(
+        self, log_dir: LogDir, topic: str, partition: int, topic_id: bytes, config: LogConfig
+    ) -> None:
+        self.log_dir = log_dir
         self.topic = topic
         self.partition = partition
         self.topic_id = topic_id
         self.name = f"{topic}-{partition}"
         self.flush_listener: Callable[[PartitionLog], None] | None = None
         self.offsets = PartitionOffsets()
-        self._stored_high_watermark = home.high_watermarks.get(self.name, -1)
+        self._stored_high_watermark = log_dir.high_watermarks.get(self.name, -1)
         self._local: LocalLog | None = None
         self._loading: Steps[None] | None = None
         self._is_released = self.is_scheduled = False
@@ -100,7 +102,7 @@ class PartitionLog:
 
     @property
     def path(self) -> str:
-        return f"{self.home.path}/{self.name}"
+        return f"{self.log_dir.path}/{self.name}"
 
     @property
     def is_loaded(self) -> bool:
@@ -109,7 +111,7 @@ class PartitionLog:
     @property
     def is_blank(self) -> bool:
         """Whether the log has no files. Then all its offsets are 0, and it need not be loaded."""
-        return self._local is None and self.name not in self.home.names
+        return self._local is None and self.name not in self.log_dir.names
 
     def _found(self) -> LocalLog | None:
         """The log, loaded; None for a blank or an offline one."""
@@ -118,13 +120,13 @@ class PartitionLog:
     @property
     def is_offline(self) -> bool:
         """Whether the log is deleted or its directory has failed. Then its offsets mean nothing."""
-        return self._is_released or self.home.error is not None
+        return self._is_released or self.log_dir.error is not None
 
     @property
     def damaged_offset(self) -> int:
         """Where the first loss begins that is known, -1 for none: see `damage`. Loads nothing."""
         if self._local is None:
-            return 0 if self.name in self.home.lost_names else -1
+            return 0 if self.name in self.log_dir.lost_names else -1
         return self._local.damaged_offset
 
     @property
@@ -156,7 +158,7 @@ class PartitionLog:
         local, sizes = self._local, None
         if local is not None:
             sizes = yield from local.unless_changed(collect(one.size for one in local.segments), None)
-        return sum(sizes) if sizes else (yield from self.home.partition_age(self.name))[1]
+        return sum(sizes) if sizes else (yield from self.log_dir.partition_age(self.name))[1]
 
     @property
     def latest_epoch(self) -> int:
@@ -194,7 +196,7 @@ class PartitionLog:
         """Load and recover, if that was not done; None if the log is offline. May have to scan."""
         if self._local is None:
             finish(self.load_steps(now_ms))
-        return self._local if self.home.error is None else None
+        return self._local if self.log_dir.error is None else None
 
     def load_steps(self, now_ms: int) -> Steps[None]:
         """`load` in steps. All callers advance the same load. A small log is loaded without a pause."""
@@ -208,13 +210,13 @@ class PartitionLog:
                     return
 
     def _load(self, now_ms: int, *, is_mending: bool = False) -> Steps[None]:
-        home, interval = self.home, self.config.index_interval_bytes
+        log_dir, interval = self.log_dir, self.config.index_interval_bytes
         try:
             found = yield from load_log(
-                home, self.name, self.topic_id, interval, now_ms, is_mending=is_mending
+                log_dir, self.name, self.topic_id, interval, now_ms, is_mending=is_mending
             )
             local = LocalLog(
-                home, found, self.topic_id, self.offsets, self._on_flush, self.config.is_compacted
+                log_dir, found, self.topic_id, self.offsets, self._on_flush, self.config.is_compacted
             )
             is_saved = found.epochs_are_saved
             self.epochs = StoredEpochs(
@@ -224,7 +226,7 @@ class PartitionLog:
             if len(local.segments) > 1 or local.active.size > _QUICK_BYTES:
                 self.epochs.save(local)
         except DiskError as error:
-            home.on_write_error(error)
+            log_dir.on_write_error(error)
             return
         finally:
             self._loading = None
@@ -236,16 +238,16 @@ class PartitionLog:
         self.retention_checked_ms = now_ms
         self._schedule_retention(now_ms)
 
-    def mend(self) -> bool:
+    def repair(self) -> bool:
         """Cut the log at its first loss: the leader has the rest. False if nothing is lost."""
-        self.home.lost_names.discard(self.name)
+        self.log_dir.lost_names.discard(self.name)
         local = self._found()
         if local is None or local.damaged_offset < 0:
             return False
         if local.damaged_offset < local.segments[0].base_offset:
             return truncate(self, local, local.damaged_offset, fully=True) is _NONE
-        self.home.before_mending(self.name, end := local.damaged_offset)
-        self.home.is_synced &= not local.needs_flush
+        self.log_dir.before_mending(self.name, end := local.damaged_offset)
+        self.log_dir.is_synced &= not local.needs_flush
         self.unload()
         self._loading = self._load(0, is_mending=True)
         return self.truncate_to(end) is _NONE  # the load does not see a wrong leader epoch
@@ -260,7 +262,7 @@ class PartitionLog:
         self._configure(config)
         if self._local is not None:
             if self.offsets.waits_for_sync and self._local.needs_flush:
-                self.home.backlog.add(self.topic, self._local)
+                self.log_dir.backlog.add(self.topic, self._local)
             self._schedule(0)
 
     @property
@@ -288,7 +290,7 @@ class PartitionLog:
     def close(self, *, submit: bool = True, clean: bool = True) -> None:
         """Write what a `clean` start needs, and close the files. Durable after the next sync. Raises DiskError."""
         local = self._local
-        if local is None or self.home.error is not None:
+        if local is None or self.log_dir.error is not None:
             return
         try:
             if clean and self.is_changed:
@@ -326,7 +328,7 @@ class PartitionLog:
 
         `bulk`: see `Backlog.add`. `checked`: the result of `validate_steps`, if the caller ran it.
         """
-        local = self._local if self._local and self.home.error is None else self.load(now_ms)
+        local = self._local if self._local and self.log_dir.error is None else self.load(now_ms)
         if local is None:
             return UNAVAILABLE
         config, base_offset, data = self.config, self.offsets.log_end, records or bytearray()
@@ -350,7 +352,7 @@ class PartitionLog:
                 self.epochs.assign(local, leader_epoch, base_offset)
             local.append(found.records, base_offset, last_offset, newest, config.index_interval_bytes)
         except DiskError as error:
-            return AppendResult(self.home.on_write_error(error), error_message=error.reason)
+            return AppendResult(self.log_dir.on_write_error(error), error_message=error.reason)
         if header:
             self.producers.state.update(header, None, now_ms)
             if header.attributes & TRANSACTIONAL:
@@ -403,12 +405,12 @@ class PartitionLog:
 
     def after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
         self.producers.unsaved_bytes += size
-        self.home.on_appended(self, size)
+        self.log_dir.on_appended(self, size)
         if self.offsets.waits_for_sync:
             if bulk is None:
                 local.submit()
             else:
-                self.home.backlog.add(bulk, local)
+                self.log_dir.backlog.add(bulk, local)
         elif (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:
             self._schedule(due_ms)
         if not self.is_scheduled:
@@ -464,7 +466,7 @@ class PartitionLog:
             try:
                 self.set_start(local, offset)
             except DiskError as error:
-                return self.home.on_error(error)
+                return self.log_dir.on_error(error)
             self._schedule(0)
         return _NONE
 
@@ -475,17 +477,17 @@ class PartitionLog:
         self.offsets.log_start = offset
         self.producers.state.advance_log_start_offset(offset)
         self.update_first_unstable()
-        self.home.on_log_start_offset(self, offset)
+        self.log_dir.on_log_start_offset(self, offset)
 
     # maintenance
 
     def _schedule(self, due_ms: int) -> None:
         self.is_scheduled = True
-        self.home.schedule(self, due_ms)
+        self.log_dir.schedule(self, due_ms)
 
     def _schedule_retention(self, now_ms: int) -> None:
         if self.offsets.log_end > self.offsets.log_start:
-            self._schedule(max(now_ms, self.retention_checked_ms) + self.home.retention_check_interval_ms)
+            self._schedule(max(now_ms, self.retention_checked_ms) + self.log_dir.retention_check_interval_ms)
 
     def check_retention(self, now_ms: int) -> None:
         """Load a log that was not used, because retention may have to delete a part of it."""

@@ -28,27 +28,27 @@ log = logging.getLogger(__name__)
 
 
 def load_producers(
-    home: LogDir, path: str, segments: Sequence[Segment], snapshots: Sequence[int], log_start_offset: int
+    log_dir: LogDir, path: str, segments: Sequence[Segment], snapshots: Sequence[int], log_start_offset: int
 ) -> Steps[tuple[ProducerState, TxnIndex]]:
     """Producer state at the end of `segments`: the newest good one of `snapshots` and what follows it.
 
     `snapshots` are offsets, ascending, none past the end. Raises DiskError.
     """
-    producers, aborts = ProducerState(), TxnIndex(home.disk, path)
+    producers, aborts = ProducerState(), TxnIndex(log_dir.disk, path)
     replay_from = 0  # a producer stays known when the log start passes its batches
     for offset in reversed(snapshots):
         file = f"{path}/{segment_name(offset)}.snapshot"
         try:
-            data = home.disk.read(file)
+            data = log_dir.disk.read(file)
         except MissingFileError:
             continue
         if (damage := producers.load_snapshot(data)) is None:
             replay_from = offset
-            aborts = TxnIndex(home.disk, path, decode_trailer(data).index_summary)
+            aborts = TxnIndex(log_dir.disk, path, decode_trailer(data).index_summary)
             aborts.replace(0, segments[0].base_offset)
             if len(producers):
                 producers.refill(
-                    (yield from _headers_before(segments, offset, log_start_offset, home.limits))
+                    (yield from _headers_before(segments, offset, log_start_offset, log_dir.limits))
                 )
             break
         log.warning("%s: %s; the producer state is rebuilt from the batches", file, damage.reason)

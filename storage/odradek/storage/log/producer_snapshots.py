@@ -103,7 +103,7 @@ class StoredProducers:
     def _replay_segment(self, offset: int) -> Steps[None]:
         """Takes the entries of the segment that holds `offset` from its batches and the snapshot before it."""
         local = self._local
-        if not local.segments[0].base_offset <= offset < local.end_offset or local.home.error is not None:
+        if not local.segments[0].base_offset <= offset < local.end_offset or local.log_dir.error is not None:
             return
         segments = local.segments.all()[: local.segments.number_of(offset) + 1]
         segment, whole = segments[-1], local.damaged_offset
@@ -117,7 +117,7 @@ class StoredProducers:
             raise error
         log.warning("%s%s is missing or damaged, and is rebuilt from the batches", segment.path, SUFFIX)
         snapshots = self._snapshots[: bisect_right(self._snapshots, start)]
-        _, rebuilt = yield from load_producers(local.home, local.path, segments, snapshots, start)
+        _, rebuilt = yield from load_producers(local.log_dir, local.path, segments, snapshots, start)
         self.aborts.replace(start, segment.next_offset, rebuilt)  # the replay has followed the appends
         self._write_index()
 
@@ -129,7 +129,7 @@ class StoredProducers:
         except DiskFullError:
             pass
         except DiskError as error:
-            self._local.home.on_error(error)
+            self._local.log_dir.on_error(error)
 
     @property
     def is_due(self) -> bool:
@@ -168,10 +168,10 @@ class StoredProducers:
         del kept[count:]
         if fully:
             self.state.clear()
-            self.aborts = TxnIndex(local.home.disk, local.path)
+            self.aborts = TxnIndex(local.log_dir.disk, local.path)
         elif not self.state.truncate_to(end):
             replay = load_producers(
-                local.home, local.path, local.segments.all(), kept, local.offsets.log_start
+                local.log_dir, local.path, local.segments.all(), kept, local.offsets.log_start
             )
             self.state, self.aborts = finish(replay)
             self.aborts.forget_segments_before(local.cleaned.first_dirty)

@@ -99,19 +99,19 @@ class _Listing(NamedTuple):
 
 
 def load_log(
-    home: LogDir, name: str, topic_id: bytes, interval: int, now_ms: int, *, is_mending: bool = False
+    log_dir: LogDir, name: str, topic_id: bytes, interval: int, now_ms: int, *, is_mending: bool = False
 ) -> Steps[LoadedLog]:
-    """Load the log in `home`'s directory `name`; an empty one if there is none. Raises DiskError.
+    """Load the log in `log_dir`'s directory `name`; an empty one if there is none. Raises DiskError.
 
     `is_mending`: it is to end at the first loss, which lies at the recovery point.
     """
-    path = f"{home.path}/{name}"
-    home.synced_names.discard(name)
-    listing = yield from _list(home, name, topic_id)
-    start = home.log_start_offsets.get(name, 0)
+    path = f"{log_dir.path}/{name}"
+    log_dir.synced_names.discard(name)
+    listing = yield from _list(log_dir, name, topic_id)
+    start = log_dir.log_start_offsets.get(name, 0)
     if listing is None or not listing.bases:
-        end = start if listing is None else max(start, home.recovery_points.get(name, 0))
-        is_damaged = name in home.lost_names or end > start
+        end = start if listing is None else max(start, log_dir.recovery_points.get(name, 0))
+        is_damaged = name in log_dir.lost_names or end > start
         if is_damaged:
             log.error(
                 "%s: the files from offset %d on are missing; the log continues at offset %d",
@@ -120,55 +120,55 @@ def load_log(
                 end,
             )
         for offset in listing.snapshots if listing else ():
-            home.disk.remove(f"{path}/{segment_name(offset)}.snapshot")
+            log_dir.disk.remove(f"{path}/{segment_name(offset)}.snapshot")
         if listing is not None:
-            after_cut(home.disk, path, listing.cleaned, 0)
-        segment = Segment.create(home.disk, path, end, now_ms)
-        segments = Segments(home.disk, path, [segment])
+            after_cut(log_dir.disk, path, listing.cleaned, 0)
+        segment = Segment.create(log_dir.disk, path, end, now_ms)
+        segments = Segments(log_dir.disk, path, [segment])
         epochs, producers, damaged_offset = LeaderEpochCache(), ProducerState(), start if is_damaged else -1
-        aborts, is_new = TxnIndex(home.disk, path), listing is None
+        aborts, is_new = TxnIndex(log_dir.disk, path), listing is None
         return LoadedLog(
             segments, epochs, producers, aborts, start, True, [], is_new, 0, damaged_offset=damaged_offset
         )
-    loader = _Loader(home, name, listing, interval, now_ms, is_mending=is_mending)
-    home.clean_names.discard(name)
+    loader = _Loader(log_dir, name, listing, interval, now_ms, is_mending=is_mending)
+    log_dir.clean_names.discard(name)
     loaded = yield from loader.load(start)
-    home.suspects.discard(name)
+    log_dir.suspects.discard(name)
     return loaded
 
 
-def _list(home: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
+def _list(log_dir: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
     """What is in the directory; None if there is none, or if it belonged to another topic of that name."""
-    if name not in home.names:
+    if name not in log_dir.names:
         return None
-    path = f"{home.path}/{name}"
+    path = f"{log_dir.path}/{name}"
     try:
-        files = yield from collect(home.disk.scandir(path))
+        files = yield from collect(log_dir.disk.scandir(path))
     except MissingFileError:
-        home.forget(name, None)
+        log_dir.forget(name, None)
         return None
     metadata = f"{path}/{PARTITION_METADATA}"
-    found = decode_partition_metadata(home.disk.read(metadata)) if PARTITION_METADATA in files else None
+    found = decode_partition_metadata(log_dir.disk.read(metadata)) if PARTITION_METADATA in files else None
     if found is None:  # a later topic of that name must not get these records
         with suppress(DiskFullError):
-            replace_file(home.disk, metadata, encode_partition_metadata(topic_id), sync=False)
+            replace_file(log_dir.disk, metadata, encode_partition_metadata(topic_id), sync=False)
     elif found != topic_id:
-        moved = home.move_away(name, found.hex(), STRAY_SUFFIX)
+        moved = log_dir.move_away(name, found.hex(), STRAY_SUFFIX)
         log.warning(
             "%s has the log of another topic with the same name (id %s), which is kept as %s",
             path,
             found.hex(),
             moved,
         )
-        home.forget(name, None)
+        log_dir.forget(name, None)
         return None
     for mark in [file for file in files if re.fullmatch(rf"[0-9]+\.[0-9]+\{SWAP_MARK}", file)]:
-        files = _complete_swap(home.disk, path, mark, files)
+        files = _complete_swap(log_dir.disk, path, mark, files)
     numbers: defaultdict[str, set[int]] = defaultdict(set)  # by suffix
     for file in files:
         stem, dot, suffix = file.partition(".")
         if file.endswith(_LEFTOVERS):
-            home.disk.remove(f"{path}/{file}")
+            log_dir.disk.remove(f"{path}/{file}")
         elif stem.isdecimal():
             numbers[dot + suffix].add(int(stem))
         yield
@@ -177,8 +177,8 @@ def _list(home: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
     for suffix in SEGMENT_FILES:
         for number in sorted(numbers[suffix] - bases):
             strays.add(number)
-            home.disk.remove(f"{path}/{segment_name(number)}{suffix}")
-    cleaned = read_cleaned(home.disk, path) if CLEANER_CHECKPOINT in files else NOTHING_CLEANED
+            log_dir.disk.remove(f"{path}/{segment_name(number)}{suffix}")
+    cleaned = read_cleaned(log_dir.disk, path) if CLEANER_CHECKPOINT in files else NOTHING_CLEANED
     has_epochs, was_compacted = LEADER_EPOCHS in files, CLEANER_CHECKPOINT in files or PURGE_POINT in files
     return _Listing(
         sorted(bases), sorted(snapshots), has_epochs, strays, numbers[".txnindex"], cleaned, was_compacted
@@ -205,18 +205,18 @@ class _Loader:
     """One load of one log."""
 
     def __init__(
-        self, home: LogDir, name: str, listing: _Listing, interval: int, now_ms: int, *, is_mending: bool
+        self, log_dir: LogDir, name: str, listing: _Listing, interval: int, now_ms: int, *, is_mending: bool
     ) -> None:
-        self._home = home
-        self._disk: Disk = home.disk
-        self._path = f"{home.path}/{name}"
+        self._log_dir = log_dir
+        self._disk: Disk = log_dir.disk
+        self._path = f"{log_dir.path}/{name}"
         self._listing = listing
         self._interval = interval
         self._now_ms = now_ms
-        self._clean = name in home.clean_names
-        self._is_suspect = name in home.suspects
-        self._is_synced = home.is_synced
-        self._recovery_point = home.recovery_points.get(name, 0)
+        self._clean = name in log_dir.clean_names
+        self._is_suspect = name in log_dir.suspects
+        self._is_synced = log_dir.is_synced
+        self._recovery_point = log_dir.recovery_points.get(name, 0)
         self._cut_bytes = 0
         self._must_sync_names = False
         self._epochs_are_stale = False
@@ -250,7 +250,7 @@ class _Loader:
             yield from self._rebuild_epochs(file)
         snapshots = self._usable_snapshots(end)
         producers, aborts = yield from load_producers(
-            self._home, self._path, self._segments, snapshots, start
+            self._log_dir, self._path, self._segments, snapshots, start
         )
         if (active := self._segments[-1].base_offset) in self._listing.txn_indexes:
             aborts.trim(active)
@@ -285,7 +285,7 @@ class _Loader:
         self._gaps = yield from find_gaps(self._segments, self._listing.strays)
         self._damages += self._gaps
         rotten = (
-            -1 if self._clean else (yield from find_rot(self._home, self._segments, self._recovery_point))
+            -1 if self._clean else (yield from find_rot(self._log_dir, self._segments, self._recovery_point))
         )
         if rotten >= 0:
             self._damages.append(rotten)
@@ -360,7 +360,7 @@ class _Loader:
         cut = segment.size - end
         if segment is self._segments[-1] and segment.next_offset < self._recovery_point:
             if self._is_mending:
-                self._home.recovery_points[self._path.rpartition("/")[2]] = segment.next_offset
+                self._log_dir.recovery_points[self._path.rpartition("/")[2]] = segment.next_offset
             else:
                 self._go_on_behind(segment)
                 return position, 0

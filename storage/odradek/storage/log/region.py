@@ -103,7 +103,7 @@ class Region:
             assert on_ready is not None
             self._has_waited = True
             miss.length = min(len(self), _WARMED_BYTES_MAX) + PLACE_SIZE
-            self._log.home.warm(miss, on_ready)
+            self._log.log_dir.warm(miss, on_ready)
             return b""
         if not self._order.take(data, size) or (self._order.empty and self._skips_empty):
             self._segment.is_irregular = True
@@ -119,11 +119,11 @@ class Region:
         try:
             # A segment that was unloaded stays so, or slow readers would displace the segments of others.
             own = segment.file
-            with nullcontext(own) if own else closing(log.home.disk.open(segment.log_path)) as file:
+            with nullcontext(own) if own else closing(log.log_dir.disk.open(segment.log_path)) as file:
                 data = (file.pread if may_block else file.pread_cached)(position, size)
         except DiskError as error:
             if not isinstance(error, MissingFileError):
-                log.home.on_error(error)
+                log.log_dir.on_error(error)
             raise RegionGoneError(str(error)) from None
         if len(data) < size:
             raise RegionGoneError(f"{segment.log_path} ends before byte {position + size}")

@@ -53,7 +53,7 @@ def _search(log: PartitionLog, find: Callable[[LocalLog, int], Steps[Found]]) ->
         try:
             found = yield from local.unless_changed(find(local, start), ErrorCode.OFFSET_NOT_AVAILABLE)
         except DiskError as error:
-            return log.home.on_error(error)
+            return log.log_dir.on_error(error)
         if found is not ErrorCode.OFFSET_NOT_AVAILABLE and start == log.offsets.log_start:
             return found
     return ErrorCode.KAFKA_STORAGE_ERROR

@@ -19,7 +19,7 @@ _FEW_SEGMENTS: Final = 4
 def truncate(log: PartitionLog, local: LocalLog, offset: int, *, fully: bool = False) -> ErrorCode:
     """Cut the log at `offset`. One that is cut `fully` goes on there, empty."""
     try:
-        log.home.before_truncation(log.name, offset, local.segments.base_of(offset), fully=fully)
+        log.log_dir.before_truncation(log.name, offset, local.segments.base_of(offset), fully=fully)
         if fully:
             local.truncate_fully_to(offset)
             log.set_start(local, offset)
@@ -35,12 +35,12 @@ def truncate(log: PartitionLog, local: LocalLog, offset: int, *, fully: bool = F
     except DiskError as error:
         # Half a truncation is what a crash leaves as well: the next use recovers from the files, and syncs them.
         log.unload()
-        log.home.is_synced = False
-        return log.home.on_error(error)
+        log.log_dir.is_synced = False
+        return log.log_dir.on_error(error)
     return ErrorCode.NONE
 
 
-def shed(log: PartitionLog, offset: int, *, fully: bool) -> bool:
+def truncate_step(log: PartitionLog, offset: int, *, fully: bool) -> bool:
     """Remove one of many segments that a truncation to `offset` would remove. False if the rest is short work.
 
     The log is whole after each call, so the caller may pause or give up there.
@@ -48,16 +48,18 @@ def shed(log: PartitionLog, offset: int, *, fully: bool) -> bool:
     local = log.load()
     if local is None or len(local.segments) <= _FEW_SEGMENTS or local.damaged_offset >= 0:
         return False
-    segments, home = local.segments, log.home
+    segments, log_dir = local.segments, log.log_dir
     try:
         if max(offset, log.offsets.log_start) < segments[-_FEW_SEGMENTS].base_offset:
-            home.before_truncation(log.name, offset, segments.base_of(offset))  # writes only the first time
+            log_dir.before_truncation(
+                log.name, offset, segments.base_of(offset)
+            )  # writes only the first time
             return not truncate(log, local, segments[-2].base_offset)
         if not fully or log.advance_log_start_offset(min(offset, local.active.base_offset)):
             return False
-        if not home.may_drop_files(log):
-            do_now(home.write_start_offsets())
+        if not log_dir.may_drop_files(log):
+            do_now(log_dir.write_start_offsets())
         return drop_oldest(log, local, log.offsets.log_start, 0)
     except DiskError as error:
-        home.on_error(error)
+        log_dir.on_error(error)
         return False

@@ -2,7 +2,7 @@
 
 Decides: the order of the steps, such that a failure or a crash between any two leaves a whole log. Does not
 decide when (`log_schedule`), what is full (`segments.must_roll`) or what is old (`retention`). Everything but
-`look_after` raises DiskError.
+`maintain` raises DiskError.
 """
 
 from __future__ import annotations
@@ -43,21 +43,21 @@ def roll_jitter_ms(topic: str, partition: int, config: LogConfig) -> int:
     return (partition * 0x9E3779B1 + len(topic)) % jitter if jitter > 0 else 0
 
 
-def look_after(log: PartitionLog, now_ms: int) -> Steps[int]:
+def maintain(log: PartitionLog, now_ms: int) -> Steps[int]:
     """Do what is due: flush, retention, producers that expired. When to come again (ms)."""
     log.is_scheduled = False
-    local, home = log.load() if log.is_loaded else None, log.home
+    local, log_dir = log.load() if log.is_loaded else None, log.log_dir
     if local is None:
         return NEVER
     if local.flush_due_ms <= now_ms:
         local.flush_due_ms = NEVER
-        home.backlog.add("flush.ms", local)
-    expiry_ms = log.producers.expire(now_ms, home.producer_expiration_ms)
+        log_dir.backlog.add("flush.ms", local)
+    expiry_ms = log.producers.expire(now_ms, log_dir.producer_expiration_ms)
     try:
         due = yield from local.unless_changed(_run_retention(log, local, now_ms), now_ms)
     except DiskError as error:
-        home.on_error(error)
-        due = now_ms + home.retention_check_interval_ms
+        log_dir.on_error(error)
+        due = now_ms + log_dir.retention_check_interval_ms
     due = min(due, expiry_ms, local.flush_due_ms)
     log.is_scheduled = due < NEVER
     return due
@@ -65,7 +65,7 @@ def look_after(log: PartitionLog, now_ms: int) -> Steps[int]:
 
 def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[int]:
     """Delete what is no longer wanted; when to look again."""
-    interval = log.home.retention_check_interval_ms
+    interval = log.log_dir.retention_check_interval_ms
     next_check_ms = log.retention_checked_ms + interval
     if now_ms >= next_check_ms:
         config = None
@@ -90,7 +90,7 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[int
         logger.info("%s: records below offset %d are deleted", local.path, start)
         log.set_start(local, start)
     start = log.offsets.log_start
-    if log.home.may_drop_files(log) and not local.is_compacting:
+    if log.log_dir.may_drop_files(log) and not local.is_compacting:
         while drop_oldest(log, local, start, now_ms + log.config.file_delete_delay_ms):
             yield
     return NEVER if local.end_offset <= start else next_check_ms

@@ -20,10 +20,10 @@ from odradek.storage.log.partition_log import PartitionLog
 _CLEAN_LOGS_MAX: Final = 400
 
 
-def close_directory(home: LogDir, logs: Sequence[PartitionLog]) -> None:
+def close_directory(log_dir: LogDir, logs: Sequence[PartitionLog]) -> None:
     """Raises DiskError. After DiskFullError all logs are closed and flushed, but the end is not a clean one."""
-    home.worker.close()
-    home.backlog.clear()
+    log_dir.worker.close()
+    log_dir.backlog.clear()
     loaded = {log: local for log in logs if log.is_loaded and (local := log.load()) is not None}
     changed = {log for log in loaded if log.is_changed}
     left = set()
@@ -35,28 +35,28 @@ def close_directory(home: LogDir, logs: Sequence[PartitionLog]) -> None:
     full: DiskFullError | None = None
     try:
         # Many logs are made durable together: most of it here, while their last files are still to come.
-        is_together = len(unsynced) > MANY_LOGS and home.disk.sync_volume(home.path)
+        is_together = len(unsynced) > MANY_LOGS and log_dir.disk.sync_volume(log_dir.path)
         for log in loaded:
             try:
                 log.close(submit=not is_together, clean=log not in left)
             except DiskFullError as error:
                 full = full or error
     finally:
-        home.flusher.close()
-    if home.error is not None or home.flusher.failed:
+        log_dir.flusher.close()
+    if log_dir.error is not None or log_dir.flusher.failed:
         return
     if is_together:
-        home.disk.sync_volume(home.path)
+        log_dir.disk.sync_volume(log_dir.path)
     if full is not None:
         raise full
     for log, local in loaded.items():
-        if local.has_directory or log.name in home.lost_names:
-            home.remember(log, local.end_offset)
-    do_now(home.write_checkpoints())
-    if not home.suspects:
-        lift_warning(home.disk, home.path)
+        if local.has_directory or log.name in log_dir.lost_names:
+            log_dir.remember(log, local.end_offset)
+    do_now(log_dir.write_checkpoints())
+    if not log_dir.suspects:
+        lift_warning(log_dir.disk, log_dir.path)
         # A log that was not loaded since its process was killed may still have a torn tail.
-        unchecked = home.names - home.clean_names - {log.name for log in loaded if log not in left}
-        synced = [name + SYNCED for name in home.synced_names.union(log.name for log in left)]
+        unchecked = log_dir.names - log_dir.clean_names - {log.name for log in loaded if log not in left}
+        synced = [name + SYNCED for name in log_dir.synced_names.union(log.name for log in left)]
         lines = sorted([*unchecked, *synced])
-        replace_file(home.disk, f"{home.path}/{CLEAN_SHUTDOWN}", "\n".join(lines).encode())
+        replace_file(log_dir.disk, f"{log_dir.path}/{CLEAN_SHUTDOWN}", "\n".join(lines).encode())

@@ -26,54 +26,54 @@ class DeletedTopics:
         self.inherited: dict[str, list[str]] = {}
         """What earlier processes noted: the ids in hexadecimal, by topic name."""
 
-    def read(self, home: LogDir) -> None:
+    def read(self, log_dir: LogDir) -> None:
         """Raises DiskError."""
         with suppress(MissingFileError):
-            for line in home.disk.read(f"{home.path}/{_FILE}").decode(errors="replace").splitlines():
+            for line in log_dir.disk.read(f"{log_dir.path}/{_FILE}").decode(errors="replace").splitlines():
                 name, _, topic_id = line.partition(" ")
                 self.inherited.setdefault(name, []).append(topic_id)
-            self._with_file[home] = None
+            self._with_file[log_dir] = None
 
     def note(self, topics: Iterable[tuple[str, bytes]]) -> bool:
         """Add names and ids, durable with the next group commit. False if a disk is full."""
         # The line break comes first, because a power failure may have torn the last line.
         lines = "".join([f"\n{name} {topic_id.hex()}" for name, topic_id in topics]).encode()
-        for home in [home for home in self._dirs if home.names and home.responds]:
-            self._with_file[home] = None
+        for log_dir in [log_dir for log_dir in self._dirs if log_dir.names and log_dir.responds]:
+            self._with_file[log_dir] = None
             try:
-                with closing(home.disk.open(f"{home.path}/{_FILE}", create=True)) as file:
+                with closing(log_dir.disk.open(f"{log_dir.path}/{_FILE}", create=True)) as file:
                     file.append([lines])
             except DiskFullError:
                 return False
             except DiskError as error:
-                home.fail(error)
+                log_dir.fail(error)
             else:
-                for target in file, NameSync(home.disk, home.path, is_directory=True):
-                    home.flusher.sync_then(target, lambda: None)
+                for target in file, NameSync(log_dir.disk, log_dir.path, is_directory=True):
+                    log_dir.flusher.sync_then(target, lambda: None)
         return True
 
     def discard(self, name: str) -> None:
         """Delete the log of that name if it belongs to an inherited topic."""
         ids = self.inherited.get(name.rpartition("-")[0], ())
-        for home in self._dirs:
-            if ids and name in home.names and home.error is None:
+        for log_dir in self._dirs:
+            if ids and name in log_dir.names and log_dir.error is None:
                 try:
                     found = decode_partition_metadata(
-                        home.disk.read(f"{home.path}/{name}/{PARTITION_METADATA}")
+                        log_dir.disk.read(f"{log_dir.path}/{name}/{PARTITION_METADATA}")
                     )
                     if found is not None and found.hex() in ids:
-                        home.discard(name, found.hex(), 0)
+                        log_dir.discard(name, found.hex(), 0)
                 except MissingFileError:
                     continue
                 except DiskError as error:
-                    if name in home.names:
-                        home.on_error(error)
+                    if name in log_dir.names:
+                        log_dir.on_error(error)
                     else:  # forgotten but not renamed: a new log of that name would get its files
-                        home.fail(error)
+                        log_dir.fail(error)
 
     def discard_all(self) -> Steps[None]:
-        for home in self._dirs if self.inherited else ():
-            for name in (yield from in_order(list(home.names))):
+        for log_dir in self._dirs if self.inherited else ():
+            for name in (yield from in_order(list(log_dir.names))):
                 self.discard(name)
                 yield
         self.inherited.clear()
@@ -81,9 +81,9 @@ class DeletedTopics:
     def clear(self) -> None:
         """Remove the files, because all logs are renamed."""
         while self._with_file:
-            home = self._with_file.popitem()[0]
+            log_dir = self._with_file.popitem()[0]
             try:
-                if home.responds:
-                    home.disk.remove(f"{home.path}/{_FILE}")
+                if log_dir.responds:
+                    log_dir.disk.remove(f"{log_dir.path}/{_FILE}")
             except DiskError as error:
-                home.on_error(error)
+                log_dir.on_error(error)

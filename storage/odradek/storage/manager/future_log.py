@@ -121,7 +121,7 @@ class FutureLog:
                 self.step(step_bytes, may_block=False, segments=_SEGMENTS_PER_STEP)
             except NotCachedError as miss:
                 miss.length = step_bytes - (self._total - before)  # the rest of this step
-                self.source.home.warm(miss, self._woken.set)
+                self.source.log_dir.warm(miss, self._woken.set)
                 await self._wait()
                 self.step(miss.length, segments=_SEGMENTS_PER_STEP)
             if self._total - before < step_bytes:

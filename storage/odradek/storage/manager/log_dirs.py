@@ -80,71 +80,73 @@ class LogDirs:
         self.dirs += [
             LogDir(disk, path, post, flusher, limits, self.schedule.add, self._failed) for path in paths
         ]
-        for home in self.dirs:
-            home.retention_check_interval_ms = retention_check_interval_ms
-            home.producer_expiration_ms = producer_expiration_ms
+        for log_dir in self.dirs:
+            log_dir.retention_check_interval_ms = retention_check_interval_ms
+            log_dir.producer_expiration_ms = producer_expiration_ms
 
     # life
 
     def start(self, now_ms: int) -> None:
         """Take the directories. DiskLockedError if another process has one; a broken one goes offline."""
-        for home in self.dirs:
+        for log_dir in self.dirs:
             try:
-                home.open(now_ms)
-                self.deleted_topics.read(home)
+                log_dir.open(now_ms)
+                self.deleted_topics.read(log_dir)
             except DiskLockedError:
                 self.release_locks()
                 raise
             except DiskError as error:
-                home.is_unknown = True
-                home.fail(error)
-        for home in self.dirs:
-            self._settle_moves(home, now_ms)
+                log_dir.is_unknown = True
+                log_dir.fail(error)
+        for log_dir in self.dirs:
+            self._settle_moves(log_dir, now_ms)
         self.schedule.start(now_ms)
 
-    def _settle_moves(self, home: LogDir, now_ms: int) -> None:
+    def _settle_moves(self, log_dir: LogDir, now_ms: int) -> None:
         """A complete copy becomes the log where that is gone; see `finish_move`."""
         try:
-            for directory in home.moved:
+            for directory in log_dir.moved:
                 name = moved_name(directory)
                 if any(name in other.names for other in self.dirs):
-                    home.refuse(directory, now_ms)
+                    log_dir.refuse(directory, now_ms)
                 elif not any(other.is_unknown for other in self.dirs):
-                    log.info("%s: the move to %s was complete when the last process ended", name, home.path)
-                    home.adopt(directory)
+                    log.info(
+                        "%s: the move to %s was complete when the last process ended", name, log_dir.path
+                    )
+                    log_dir.adopt(directory)
                 # Otherwise the log may be in the directory that cannot be read now: a later start decides.
         except DiskError as error:
-            home.fail(error)
+            log_dir.fail(error)
 
     def release_locks(self) -> None:
         """Let go of the directories without closing anything: for a start that failed."""
-        for home in self.dirs:
-            home.release_lock()
+        for log_dir in self.dirs:
+            log_dir.release_lock()
 
     def close(self) -> None:
         """Flush and close every log, and leave the marks of a clean end."""
         for future in self._futures.values():
             future.stop()
         self._futures.clear()
-        for home in self.dirs:
+        for log_dir in self.dirs:
             try:
-                close_directory(home, self.logs_in(home))
+                close_directory(log_dir, self.logs_in(log_dir))
             except DiskFullError as error:
-                log.warning("%s was not closed cleanly: %s", home.path, error)
+                log.warning("%s was not closed cleanly: %s", log_dir.path, error)
             except DiskError as error:
-                home.fail(error)
-            home.release_lock()
+                log_dir.fail(error)
+            log_dir.release_lock()
         self._logs.clear()
         self.schedule.clear()
 
-    def _failed(self, home: LogDir, error: DiskError) -> None:
-        log.error("log directory %s is offline: %s", home.path, error)
+    def _failed(self, log_dir: LogDir, error: DiskError) -> None:
+        log.error("log directory %s is offline: %s", log_dir.path, error)
         for key, future in list(self._futures.items()):
-            if home is future.target or home is future.source.home:
+            if log_dir is future.target or log_dir is future.source.log_dir:
                 del self._futures[key]
                 future.stop()
         if self._on_log_dir_failure is not None:
-            self._on_log_dir_failure(home, error)
+            self._on_log_dir_failure(log_dir, error)
 
     # logs
 
@@ -157,19 +159,19 @@ class LogDirs:
 
     def on_disk(self) -> Iterator[tuple[str, int]]:
         """Topic and partition of every log that has a directory, opened or not."""
-        return (_key(name) for home in self.dirs if home.error is None for name in list(home.names))
+        return (_key(name) for log_dir in self.dirs if log_dir.error is None for name in list(log_dir.names))
 
     def where(self, topic: str, partition: int) -> tuple[str, bool] | None:
         """The path of the directory of a log that was opened or is on disk, and whether it is on disk."""
         found = self._logs.get((topic, partition))
         if found is not None:
-            return found.home.path, not found.is_blank
-        home = self._home_of(f"{topic}-{partition}")
-        return None if home is None else (home.path, True)
+            return found.log_dir.path, not found.is_blank
+        log_dir = self._log_dir_of(f"{topic}-{partition}")
+        return None if log_dir is None else (log_dir.path, True)
 
-    def logs_in(self, home: LogDir) -> list[PartitionLog]:
+    def logs_in(self, log_dir: LogDir) -> list[PartitionLog]:
         """Every opened log of a directory."""
-        return [entry for entry in self._logs.values() if entry.home is home]
+        return [entry for entry in self._logs.values() if entry.log_dir is log_dir]
 
     def open(
         self,
@@ -194,40 +196,40 @@ class LogDirs:
                 return found
             self.delete(topic, partition, 0)
         name = f"{topic}-{partition}"
-        home = self._home_of(name)
-        if home is None:
-            unknown = None if is_new else next((home for home in self.dirs if home.is_unknown), None)
-            home = unknown or self._choose(path)
-        opened = PartitionLog(home, topic, partition, topic_id, config)
-        home.log_count += 1
+        log_dir = self._log_dir_of(name)
+        if log_dir is None:
+            unknown = None if is_new else next((log_dir for log_dir in self.dirs if log_dir.is_unknown), None)
+            log_dir = unknown or self._choose(path)
+        opened = PartitionLog(log_dir, topic, partition, topic_id, config)
+        log_dir.log_count += 1
         self._logs[key] = opened
         return opened
 
-    def _home_of(self, name: str) -> LogDir | None:
+    def _log_dir_of(self, name: str) -> LogDir | None:
         """The directory that has the log, None if there is none; of several the online one with the most bytes."""
         if self.deleted_topics.inherited:
             self.deleted_topics.discard(name)
-        homes = [home for home in self.dirs if name in home.names]
-        if len(homes) < 2:
-            return homes[0] if homes else None
+        found_in = [log_dir for log_dir in self.dirs if name in log_dir.names]
+        if len(found_in) < 2:
+            return found_in[0] if found_in else None
         sizes = {}
-        for home in homes:
+        for log_dir in found_in:
             try:
-                sizes[home] = -1 if home.error is not None else finish(home.partition_age(name))[1]
+                sizes[log_dir] = -1 if log_dir.error is not None else finish(log_dir.partition_age(name))[1]
             except DiskError as error:
-                home.fail(error)
-                sizes[home] = -1
-        chosen = max(homes, key=lambda home: sizes[home])
-        paths = ", ".join(f"{home.path} ({sizes[home]} bytes)" for home in homes)
+                log_dir.fail(error)
+                sizes[log_dir] = -1
+        chosen = max(found_in, key=lambda log_dir: sizes[log_dir])
+        paths = ", ".join(f"{log_dir.path} ({sizes[log_dir]} bytes)" for log_dir in found_in)
         log.error("%s is in several log directories, %s: the one in %s is used", name, paths, chosen.path)
         return chosen
 
     def _choose(self, path: str | None) -> LogDir:
-        for home in self.dirs:
-            if home.path == path:
-                return home
-        online = [home for home in self.dirs if home.error is None]
-        return min(online or self.dirs, key=lambda home: home.log_count)
+        for log_dir in self.dirs:
+            if log_dir.path == path:
+                return log_dir
+        online = [log_dir for log_dir in self.dirs if log_dir.error is None]
+        return min(online or self.dirs, key=lambda log_dir: log_dir.log_count)
 
     def last_high_watermark(self, topic: str, partition: int) -> int:
         """What the last checkpoint knows of a log, for whoever must not load it; -1 for nothing.
@@ -236,59 +238,59 @@ class LogDirs:
         """
         name = f"{topic}-{partition}"
         is_known = True
-        for home in self.dirs:
-            if name in home.names:
-                return home.high_watermarks.get(name, -1)
-            is_known &= not home.is_unknown
+        for log_dir in self.dirs:
+            if name in log_dir.names:
+                return log_dir.high_watermarks.get(name, -1)
+            is_known &= not log_dir.is_unknown
         return 0 if is_known else -1
 
     @property
     def have_lost_writes(self) -> bool:
         """Whether something may be missing that was written and never synced: see `lost_cache`."""
-        return any(home.has_lost_writes for home in self.dirs)
+        return any(log_dir.has_lost_writes for log_dir in self.dirs)
 
     def may_lack_records(self, topic: str, partition: int) -> bool:
         """Whether the last records of a log may be missing for that reason, or all of it."""
         name = f"{topic}-{partition}"
-        homes = [home for home in self.dirs if name in home.names]
-        if homes:
-            return any(name in home.shortened for home in homes)
-        return any(home.has_lost_names for home in self.dirs)
+        found_in = [log_dir for log_dir in self.dirs if name in log_dir.names]
+        if found_in:
+            return any(name in log_dir.shortened for log_dir in found_in)
+        return any(log_dir.has_lost_names for log_dir in self.dirs)
 
     def is_lost(self, topic: str, partition: int) -> bool:
         """Whether the checkpoints knew a log that is nowhere on disk."""
         name = f"{topic}-{partition}"
-        return any(name in home.lost_names for home in self.dirs) and self._home_of(name) is None
+        return any(name in log_dir.lost_names for log_dir in self.dirs) and self._log_dir_of(name) is None
 
     def on_losses_known(self) -> None:
         """The cluster knows what may be missing: the next start does not tell it again."""
-        for home in self.dirs:
-            if home.has_lost_writes and home.error is None:
+        for log_dir in self.dirs:
+            if log_dir.has_lost_writes and log_dir.error is None:
                 try:
-                    note_boot(self._disk, home.path)
+                    note_boot(self._disk, log_dir.path)
                 except DiskError as error:
-                    home.fail(error)
+                    log_dir.fail(error)
 
     def delete(self, topic: str, partition: int, now_ms: int = 0) -> None:
         """The partition is no longer here: its directory is renamed now, and removed some time later."""
         found = self._logs.pop((topic, partition), None)
         self.cancel_move(topic, partition)
         name = f"{topic}-{partition}"
-        home = found.home if found is not None else self._home_of(name)
-        if home is None:
+        log_dir = found.log_dir if found is not None else self._log_dir_of(name)
+        if log_dir is None:
             return
         unique = "0" * 32
         delay_ms = 60_000
         if found is not None:
             found.release()
             self.schedule.forget(found)
-            home.log_count -= 1
+            log_dir.log_count -= 1
             unique = found.topic_id.hex()
             delay_ms = found.config.file_delete_delay_ms
         try:
-            home.discard(name, unique, now_ms + delay_ms, found)
+            log_dir.discard(name, unique, now_ms + delay_ms, found)
         except DiskError as error:
-            home.fail(error)
+            log_dir.fail(error)
 
     def describe(self, wanted: Collection[tuple[str, int]] | None = None) -> Steps[list[DescribedDir]]:
         """Every directory, with the logs asked for (None: all); looks at the files of logs not loaded.
@@ -296,33 +298,35 @@ class LogDirs:
         Logs on disk are there whether they were opened or not.
         """
         described = []
-        for home in self.dirs:
+        for log_dir in self.dirs:
             try:
-                described.append((yield from self._describe(home, wanted)))
+                described.append((yield from self._describe(log_dir, wanted)))
             except DiskError as error:
-                home.fail(error)
-                described.append(DescribedDir(home.path, False, -1, -1, []))
+                log_dir.fail(error)
+                described.append(DescribedDir(log_dir.path, False, -1, -1, []))
         return described
 
-    def _describe(self, home: LogDir, wanted: Collection[tuple[str, int]] | None) -> Steps[DescribedDir]:
-        if home.error is not None:
-            return DescribedDir(home.path, False, -1, -1, [])
-        total, usable = self._disk.space(home.path)
+    def _describe(self, log_dir: LogDir, wanted: Collection[tuple[str, int]] | None) -> Steps[DescribedDir]:
+        if log_dir.error is not None:
+            return DescribedDir(log_dir.path, False, -1, -1, [])
+        total, usable = self._disk.space(log_dir.path)
         keys = (
-            wanted if wanted is not None else itertools.chain(map(_key, list(home.names)), list(self._logs))
+            wanted
+            if wanted is not None
+            else itertools.chain(map(_key, list(log_dir.names)), list(self._logs))
         )
         partitions, futures = [], []
         for key, _ in itertools.groupby((yield from in_order(keys))):
             entry, name = self._logs.get(key), f"{key[0]}-{key[1]}"
-            if entry is not None and entry.home is home:
+            if entry is not None and entry.log_dir is log_dir:
                 partitions.append((*key, (yield from entry.size_steps())))
-            elif name in home.names:
-                partitions.append((*key, (yield from home.partition_age(name))[1]))
+            elif name in log_dir.names:
+                partitions.append((*key, (yield from log_dir.partition_age(name))[1]))
             future = self._futures.get(key)
-            if future is not None and future.target is home:
+            if future is not None and future.target is log_dir:
                 futures.append((*key, future.size_bytes, future.offset_lag()))
             yield
-        return DescribedDir(home.path, True, total, usable, partitions, futures)
+        return DescribedDir(log_dir.path, True, total, usable, partitions, futures)
 
     # moves
 
@@ -334,7 +338,7 @@ class LogDirs:
         """Move a log to another directory: to be stepped until `finish_move` can end it. One at a time per log."""
         key = (source.topic, source.partition)
         assert key not in self._futures, f"{source.name} is being moved"
-        assert target is not source.home, f"{source.name} is in {target.path}"
+        assert target is not source.log_dir, f"{source.name} is in {target.path}"
         future = self._futures[key] = FutureLog(source, target, unique)
         return future
 
@@ -349,14 +353,14 @@ class LogDirs:
 
     def place(self, source: PartitionLog, target: LogDir) -> PartitionLog:
         """A log that is not on disk is to be in another directory: what takes its place from now on."""
-        assert source.is_blank, f"{source.name} is on disk in {source.home.path}"
+        assert source.is_blank, f"{source.name} is on disk in {source.log_dir.path}"
         self.cancel_move(source.topic, source.partition)
         source.release()
         return self._replace(source, target)
 
     def _replace(self, source: PartitionLog, target: LogDir) -> PartitionLog:
         self.schedule.forget(source)
-        source.home.log_count -= 1
+        source.log_dir.log_count -= 1
         target.log_count += 1
         placed = PartitionLog(target, source.topic, source.partition, source.topic_id, source.config)
         self._logs[source.topic, source.partition] = placed
@@ -372,7 +376,7 @@ class LogDirs:
         was given up.
         """
         source, target = future.source, future.target
-        key, name, home = (source.topic, source.partition), source.name, source.home
+        key, name, log_dir = (source.topic, source.partition), source.name, source.log_dir
         assert self._futures.get(key) is future, f"{name} is not being moved"
         try:
             future.complete()
@@ -387,10 +391,10 @@ class LogDirs:
         source.release()
         try:
             delay_ms = source.config.file_delete_delay_ms
-            home.discard(name, source.topic_id.hex(), now_ms + delay_ms, source)
-            self._disk.sync_dir(home.path)
+            log_dir.discard(name, source.topic_id.hex(), now_ms + delay_ms, source)
+            self._disk.sync_dir(log_dir.path)
         except DiskError as error:
-            home.fail(error)  # which of the two is the log is seen at the next start
+            log_dir.fail(error)  # which of the two is the log is seen at the next start
             raise
         try:
             target.adopt(future.directory)
@@ -405,7 +409,7 @@ class LogDirs:
         """An error while a log was copied: the directory at fault goes offline, unless it is only full."""
         if not isinstance(error, DiskFullError):
             at_target = error.path == future.target.path or error.path.startswith(f"{future.target.path}/")
-            (future.target if at_target else future.source.home).fail(error)
+            (future.target if at_target else future.source.log_dir).fail(error)
         self.cancel_move(future.source.topic, future.source.partition)
 
     # maintenance

@@ -13,12 +13,12 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.storage.compaction.plan import may_be_due
-from odradek.storage.disk.maintenance_steps import Chores
+from odradek.storage.disk.maintenance_steps import MaintenanceSteps
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.log_dir import LogDir
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.upkeep import look_after
+from odradek.storage.log.upkeep import maintain
 
 _REMOVALS_PER_CALL: Final = 64
 _VISIT_INTERVAL_MS: Final = 1000
@@ -78,30 +78,32 @@ class LogSchedule:
     def next_deadline_ms(self) -> int:
         """When `chores` has something to do; `retention.NEVER` for never."""
         due = min(self._next_visit_ms, self._due[0][0] if self._due else NEVER)
-        for home in self.dirs:
-            if home.responds:  # one that hangs is looked at again with the next visits
-                due = min(due, home.next_deadline_ms(NEVER))
+        for log_dir in self.dirs:
+            if log_dir.responds:  # one that hangs is looked at again with the next visits
+                due = min(due, log_dir.next_deadline_ms(NEVER))
         return due
 
-    def chores(self, now_ms: int) -> Chores:
+    def chores(self, now_ms: int) -> MaintenanceSteps:
         """Look after the logs that are due, the checkpoints, and a few unused logs. One run at a time."""
-        yield from self._look_after_logs(now_ms)
+        yield from self._maintain_logs(now_ms)
         if now_ms >= self._next_visit_ms:
             self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
             yield from self._visit_some(now_ms)
-        for home in self.dirs:
+        for log_dir in self.dirs:
             try:
-                for chore in home.chores(now_ms, _REMOVALS_PER_CALL) if home.responds else ():
+                for chore in log_dir.chores(now_ms, _REMOVALS_PER_CALL) if log_dir.responds else ():
                     yield chore
-                    if not home.responds:
+                    if not log_dir.responds:
                         break
             except DiskFullError as error:
-                home.refusals.warn("checkpoints", "the checkpoints of %s are delayed: %s", home.path, error)
+                log_dir.refusals.warn(
+                    "checkpoints", "the checkpoints of %s are delayed: %s", log_dir.path, error
+                )
             except DiskError as error:
-                home.fail(error)
-        yield from self._look_after_logs(now_ms)  # files may go once the checkpoints tell of it
+                log_dir.fail(error)
+        yield from self._maintain_logs(now_ms)  # files may go once the checkpoints tell of it
 
-    def _look_after_logs(self, now_ms: int) -> Steps[None]:
+    def _maintain_logs(self, now_ms: int) -> Steps[None]:
         due = self._due
         # Requests may add more during the pauses, and the checkpoints must get their turn.
         for _ in range(len(due)):
@@ -112,31 +114,31 @@ class LogSchedule:
                 times.pop()
                 if not times:
                     del self._due_ms[log]
-                hangs = log.home.error is None and not log.home.responds
-                again_ms = now_ms + _VISIT_INTERVAL_MS if hangs else (yield from look_after(log, now_ms))
+                hangs = log.log_dir.error is None and not log.log_dir.responds
+                again_ms = now_ms + _VISIT_INTERVAL_MS if hangs else (yield from maintain(log, now_ms))
                 if again_ms < NEVER and not log.is_offline:
                     self.add(log, max(again_ms, now_ms + 1))
             yield
 
     def _visit_some(self, now_ms: int) -> Steps[None]:
-        count = max(_MIN_VISITS, sum(len(home.names) for home in self.dirs) // _VISITS_PER_CYCLE)
+        count = max(_MIN_VISITS, sum(len(log_dir.names) for log_dir in self.dirs) // _VISITS_PER_CYCLE)
         visited = list(itertools.islice(self._visits, count))
-        for home, name in visited:
-            log = self._find(name) if name in home.names and home.responds else None
+        for log_dir, name in visited:
+            log = self._find(name) if name in log_dir.names and log_dir.responds else None
             try:
                 if (
                     log is not None
-                    and log.home is home
+                    and log.log_dir is log_dir
                     and not log.is_loaded
                     and (may_be_due(log, now_ms) or (yield from _may_have_expired(log, now_ms)))
                 ):
                     yield from log.load_steps(now_ms)
                     log.check_retention(now_ms)
             except DiskError as error:
-                home.on_error(error)
+                log_dir.on_error(error)
             yield
         if len(visited) < count:
-            self._visits = ((home, name) for home in self.dirs for name in list(home.names))
+            self._visits = ((log_dir, name) for log_dir in self.dirs for name in list(log_dir.names))
 
 
 def _may_have_expired(log: PartitionLog, now_ms: int) -> Steps[bool]:
@@ -144,6 +146,6 @@ def _may_have_expired(log: PartitionLog, now_ms: int) -> Steps[bool]:
     config = log.config
     if not config.is_deleted or (config.retention_ms < 0 and config.retention_bytes < 0):
         return False
-    oldest_ms, size = yield from log.home.partition_age(log.name)
+    oldest_ms, size = yield from log.log_dir.partition_age(log.name)
     is_old = 0 <= config.retention_ms < now_ms - oldest_ms
     return size > 0 and (is_old or 0 <= config.retention_bytes < size)

@@ -12,7 +12,7 @@ import pytest
 
 from odradek.node.cli import main
 from odradek.node.config import load_config
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 
 
 @dataclass(frozen=True)
@@ -31,7 +31,7 @@ def running_node(data, *settings):
 
     async def live():
         assignments = ["odradek.grpc.listener=127.0.0.1:0", *settings]
-        broker = Broker(load_config(data=str(data), listen="127.0.0.1:0", assignments=assignments).config)
+        broker = Server(load_config(data=str(data), listen="127.0.0.1:0", assignments=assignments).config)
         await broker.start()
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()

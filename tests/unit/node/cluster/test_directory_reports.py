@@ -10,7 +10,7 @@ from odradek.proto.kafka.messages.log_dirs import AssignReplicasToDirsRequest, A
 TOPIC, OTHER, A, B = b"t" * 16, b"o" * 16, b"a" * 16, b"b" * 16
 
 
-class Calls:
+class FakeRouter:
     """Answers as the script says; without one, takes everything."""
 
     own = None
@@ -20,7 +20,7 @@ class Calls:
         self.seen = []
         self.epochs = []
 
-    async def call(self, context, message, deadline):
+    async def send(self, context, message, deadline):
         assert isinstance(message, AssignReplicasToDirsRequest) and message.broker_id == 3
         self.epochs.append(message.broker_epoch)
         self.seen.append(
@@ -49,50 +49,50 @@ async def settled(reports):
 
 
 async def test_what_is_reported_in_one_turn_goes_in_one_request():
-    calls = Calls()
-    reports = DirectoryReports(3, lambda: 77, calls)
+    router = FakeRouter()
+    reports = DirectoryReports(3, lambda: 77, router)
     reports.report(TOPIC, 0, A)
     reports.report(TOPIC, 1, B)
     reports.report(OTHER, 0, B)
     reports.report(TOPIC, 0, B)
     await settled(reports)
-    assert calls.seen == [{(TOPIC, 0): B, (TOPIC, 1): B, (OTHER, 0): B}]
-    assert calls.epochs == [77]
+    assert router.seen == [{(TOPIC, 0): B, (TOPIC, 1): B, (OTHER, 0): B}]
+    assert router.epochs == [77]
 
 
 @pytest.mark.parametrize("failure", [ErrorCode.STALE_BROKER_EPOCH, AssertionError("a bug")])
 async def test_a_report_is_repeated_until_the_controller_has_it(failure):
-    calls = Calls(failure, failure)
+    router = FakeRouter(failure, failure)
     epochs = iter([77, 78, 79])
-    reports = DirectoryReports(3, lambda: next(epochs), calls)
+    reports = DirectoryReports(3, lambda: next(epochs), router)
     reports.report(TOPIC, 0, A)
     await settled(reports)
-    assert calls.seen == [{(TOPIC, 0): A}] * 3
-    assert calls.epochs == [77, 78, 79], "the broker epoch of the moment"
+    assert router.seen == [{(TOPIC, 0): A}] * 3
+    assert router.epochs == [77, 78, 79], "the broker epoch of the moment"
 
 
 async def test_a_replica_that_moves_on_meanwhile_is_reported_again():
-    calls = Calls()
-    reports = DirectoryReports(3, lambda: 77, calls)
+    router = FakeRouter()
+    reports = DirectoryReports(3, lambda: 77, router)
     reports.report(TOPIC, 0, A)
     await asyncio.sleep(0)
     reports.report(TOPIC, 0, B)
     await settled(reports)
-    assert calls.seen == [{(TOPIC, 0): A}, {(TOPIC, 0): B}]
+    assert router.seen == [{(TOPIC, 0): A}, {(TOPIC, 0): B}]
 
 
 async def test_many_replicas_go_in_several_requests(monkeypatch):
     monkeypatch.setattr(module, "REPORTS_MAX", 2)
-    calls = Calls()
-    reports = DirectoryReports(3, lambda: 77, calls)
+    router = FakeRouter()
+    reports = DirectoryReports(3, lambda: 77, router)
     for index in range(5):
         reports.report(TOPIC, index, A)
     await settled(reports)
-    assert [len(request) for request in calls.seen] == [2, 2, 1]
+    assert [len(request) for request in router.seen] == [2, 2, 1]
 
 
 async def test_a_stop_ends_it():
-    reports = DirectoryReports(3, lambda: 77, Calls(*[ErrorCode.NOT_CONTROLLER] * 1000))
+    reports = DirectoryReports(3, lambda: 77, FakeRouter(*[ErrorCode.NOT_CONTROLLER] * 1000))
     reports.report(TOPIC, 0, A)
     await asyncio.sleep(0)
     reports.stop()

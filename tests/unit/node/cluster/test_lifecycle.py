@@ -6,7 +6,7 @@ import pytest
 
 from odradek.node.cluster import lifecycle as module
 from odradek.node.cluster.lease import Lease
-from odradek.node.cluster.lifecycle import Lifecycle, Obstacles, RegistrationRefusedError
+from odradek.node.cluster.lifecycle import BrokerHealth, Lifecycle, RegistrationRefusedError
 from odradek.node.config import NodeConfig
 from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
@@ -17,11 +17,11 @@ from odradek.proto.kafka.messages.controller import (
 )
 
 AWAY = NoAnswerError(ErrorCode.NOT_CONTROLLER, "c1:9093 refuses (controller.quorum.voters)")
-OBSTACLES = Obstacles([b"failed".ljust(16)], [b"full".ljust(16)])
+OBSTACLES = BrokerHealth([b"failed".ljust(16)], [b"full".ljust(16)])
 
 
 class Controller:
-    """`Calls` with answers to come; the last one repeats."""
+    """`Router` with answers to come; the last one repeats."""
 
     own = None
 
@@ -126,7 +126,7 @@ async def test_it_serves_and_holds_its_lease_once_it_is_unfenced():
     assert lease.is_held()
     assert [(beat.broker_epoch, beat.current_metadata_offset) for beat in controller.heard] == [(11, 5)] * 3
     told = [
-        Obstacles(beat.offline_log_dirs, beat.unwritable_log_dirs, beat.want_fence)
+        BrokerHealth(beat.offline_log_dirs, beat.unwritable_log_dirs, beat.want_fence)
         for beat in controller.heard
     ]
     assert told == [OBSTACLES] * 3
@@ -138,7 +138,7 @@ async def test_a_node_that_does_not_follow_the_metadata_gives_up_its_lease_and_a
     lifecycle, lease = made(controller)
     lifecycle.begin()
     await lifecycle.serving()
-    lifecycle._obstacles = lambda: Obstacles([], [], is_blind=True)
+    lifecycle._health = lambda: BrokerHealth([], [], is_blind=True)
     seen = []
     asked = asyncio.Event()
 
@@ -148,7 +148,7 @@ async def test_a_node_that_does_not_follow_the_metadata_gives_up_its_lease_and_a
             asked.set()
 
     controller.on_heartbeat = on_heartbeat  # others may lead from then on
-    lifecycle.hurry()
+    lifecycle.heartbeat_now()
     await asked.wait()
     assert seen == [False, False], "a controller that knows nothing of it has confirmed the first"
     assert [beat.want_fence for beat in controller.heard[-2:]] == [True, True]
@@ -163,7 +163,7 @@ async def test_a_fenced_node_stops_serving_at_once():
     controller.heartbeats = [BrokerHeartbeatResponse(is_fenced=True)]
     heard = asyncio.Event()
     controller.on_heartbeat = lambda: heard.set() if not lifecycle.is_serving else None
-    lifecycle.hurry()
+    lifecycle.heartbeat_now()
     await heard.wait()
     assert not lease.is_held()
     lifecycle.stop()

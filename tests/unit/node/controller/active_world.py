@@ -4,7 +4,7 @@ import asyncio
 from random import Random
 
 from tests.support.image_world import broker, shown
-from tests.unit.node.controller.manual_alarm import ManualClock
+from tests.unit.node.controller.manual_timer import ManualClock
 
 from odradek.common.slices import finish
 from odradek.node.config import NodeConfig
@@ -67,7 +67,7 @@ class ActiveWorld:
             1,
             EffectiveConfigs(config),
             Random(7),
-            self.clock.new_alarm,
+            self.clock.new_timer,
             ControllerSettings(is_alone=False, session_timeout_ms=2_000, heartbeat_interval_ms=250),
             self.listeners,
         )

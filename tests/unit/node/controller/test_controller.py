@@ -16,11 +16,11 @@ def log_of(controller):
     return controller._operations._log
 
 
-async def test_listeners_hear_nothing_of_the_past(effective, stepped, make_broker, make_alarm, controller):
+async def test_listeners_hear_nothing_of_the_past(effective, stepped, make_broker, make_timer, controller):
     await controller.create_topics([NewTopic("t")])
     await controller.delete_topics(["t"], [])
     await controller.create_topics([NewTopic("t")])
-    again = Controller(1, effective, Random(8), make_alarm)
+    again = Controller(1, effective, Random(8), make_timer)
     heard = []
     again.subscribe(lambda delta, image: heard.append(len(delta.deleted_topics)))
     again.attach(stepped(again.machine))

@@ -4,7 +4,7 @@ from tests.support.image_world import ImageWorld, broker, directory
 from odradek.common.slices import finish
 from odradek.node.controller.elections import (
     Election,
-    Electorate,
+    EligibleBrokers,
     Target,
     TopicRules,
     change_partitions,
@@ -15,50 +15,50 @@ from odradek.node.metadata.image import PartitionImage
 from odradek.proto.kafka.errors import ErrorCode
 
 
-def electorate(*fenced, elr=True):
+def eligible_brokers(*fenced, elr=True):
     world = ImageWorld(elr=elr)
     for broker_id in fenced:
         world.fence(broker_id)
-    return Electorate.of(world.image)
+    return EligibleBrokers.of(world.image)
 
 
 def test_the_minimum_is_never_more_than_the_replicas():
     one = PartitionImage((1,), (1,), 1)
-    assert next_state(one, electorate(), TopicRules(3), Target(isr=(1,))) is one
-    gone = next_state(one, electorate(1), TopicRules(3), Target(isr=()))
+    assert next_state(one, eligible_brokers(), TopicRules(3), Target(isr=(1,))) is one
+    gone = next_state(one, eligible_brokers(1), TopicRules(3), Target(isr=()))
     assert (gone.leader, gone.isr, gone.eligible_leader_replicas, gone.last_known_elr) == (-1, (), (1,), (1,))
 
 
 def test_members_of_an_isr_that_cannot_lead_become_eligible_when_an_eligible_one_leads():
     waiting = PartitionImage((1, 2, 3), (1,), -1, eligible_leader_replicas=(2,))
-    led = next_state(waiting, electorate(1), TopicRules(2))
+    led = next_state(waiting, eligible_brokers(1), TopicRules(2))
     assert (led.leader, led.isr, led.eligible_leader_replicas) == (2, (2,), (1,))
 
 
 def test_the_last_known_leader_leads_only_when_nobody_is_left_in_isr_and_elr():
     lost = PartitionImage((1, 2, 3), (), -1, last_known_elr=(2,))
-    led = next_state(lost, electorate(), TopicRules(2))
+    led = next_state(lost, eligible_brokers(), TopicRules(2))
     assert (led.leader, led.isr, led.last_known_elr) == (2, (2,), ())
-    assert next_state(lost, electorate(2), TopicRules(2)) is lost
+    assert next_state(lost, eligible_brokers(2), TopicRules(2)) is lost
     two = PartitionImage((1, 2, 3), (), -1, last_known_elr=(2, 3))
-    assert next_state(two, electorate(), TopicRules(2)).leader == -1
+    assert next_state(two, eligible_brokers(), TopicRules(2)).leader == -1
     eligible = PartitionImage((1, 2, 3), (), -1, eligible_leader_replicas=(1,), last_known_elr=(2,))
-    assert next_state(eligible, electorate(1), TopicRules(2)).leader == -1
+    assert next_state(eligible, eligible_brokers(1), TopicRules(2)).leader == -1
 
 
 def test_without_eligible_replicas_the_last_member_stays_in_the_isr():
     alone = PartitionImage((1, 2, 3), (1,), 1)
-    gone = next_state(alone, electorate(1, elr=False), TopicRules(2), Target(isr=()))
+    gone = next_state(alone, eligible_brokers(1, elr=False), TopicRules(2), Target(isr=()))
     assert (gone.leader, gone.isr, gone.eligible_leader_replicas) == (-1, (1,), ())
-    assert next_state(gone, electorate(elr=False), TopicRules(2)).leader == 1
+    assert next_state(gone, eligible_brokers(elr=False), TopicRules(2)).leader == 1
 
 
 def test_an_unclean_election_takes_anybody_and_forgets_who_knew_more():
     lost = PartitionImage((1, 2, 3), (1,), -1, eligible_leader_replicas=(3,))
-    assert next_state(lost, electorate(1, 3), TopicRules(2)) is lost
-    led = next_state(lost, electorate(1, 3), TopicRules(2), election=Election.UNCLEAN)
+    assert next_state(lost, eligible_brokers(1, 3), TopicRules(2)) is lost
+    led = next_state(lost, eligible_brokers(1, 3), TopicRules(2), election=Election.UNCLEAN)
     assert (led.leader, led.isr, led.eligible_leader_replicas) == (2, (2,), ())
-    clean = next_state(lost, electorate(1), TopicRules(2), election=Election.UNCLEAN)
+    clean = next_state(lost, eligible_brokers(1), TopicRules(2), election=Election.UNCLEAN)
     assert clean.leader == 3  # a clean leader comes first, whatever is allowed
 
 
@@ -68,7 +68,7 @@ def test_a_reassignment_ends_when_all_wanted_replicas_are_in_sync():
         (4, 2, 1, 3), (1, 2, 3), 1, directories=places, adding_replicas=(4,), removing_replicas=(1, 3)
     )
     world = ImageWorld((1, 2, 3, 4))
-    voters = Electorate.of(world.image)
+    voters = EligibleBrokers.of(world.image)
     assert next_state(moving, voters, TopicRules(2), Target(isr=(1, 2))).adding_replicas == (4,)
     partly = next_state(moving, voters, TopicRules(2), Target(isr=(1, 4)))
     assert partly.adding_replicas == (4,)  # 2 is wanted too
@@ -90,7 +90,7 @@ def test_partitions_are_changed_by_object():
 
     def change(before, rules):
         asked.append(before)
-        return next_state(before, electorate(), rules, Target(isr=before.isr[:1]))
+        return next_state(before, eligible_brokers(), rules, Target(isr=before.isr[:1]))
 
     changes = finish(change_partitions([topic], world.rules_of, change))
     assert len(asked) == 2

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from odradek.node.gateway.transactions import Transaction, TransactionCalls, TransactionError
+from odradek.node.gateway.transactions import Transaction, TransactionError, TransactionRequests
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.transactions.states import Producer
 from odradek.proto.kafka.errors import ErrorCode
@@ -28,6 +28,6 @@ async def test_a_commit_that_may_have_succeeded_is_not_reported_as_fenced(commit
             raise NoAnswerError(error, "")
         return EndTxnResponse(error_code=error)
 
-    calls = TransactionCalls(SimpleNamespace(attempt=attempt), None, after(10))
+    calls = TransactionRequests(SimpleNamespace(attempt=attempt), None, after(10))
     with pytest.raises(TransactionError, match=expected):
         await calls.end(Transaction("t", Producer(1, 0), {}), commits=commits)

@@ -5,7 +5,7 @@ from tests.scenarios.group.interpreter import subscription
 from tests.support.group_world import WALL_MS, World
 
 from odradek.common.slices import finish
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (
     CommitOffsets,
     DeleteGroup,
@@ -137,7 +137,7 @@ def test_deleted_topics_take_along_what_is_on_its_way(world):
     assert world.shard.committed_offsets("g") == {}
 
 
-RETENTION = GroupConfig(
+RETENTION = CoordinatorConfig(
     initial_rebalance_delay_ms=0, offsets_retention_ms=100_000, offsets_retention_check_interval_ms=10_000
 )
 

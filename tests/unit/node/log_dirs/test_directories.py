@@ -125,7 +125,7 @@ async def test_of_several_directories_the_one_in_use_is_told_and_the_assigned_on
     cluster.create("u", replicas=(1, 2))
     cluster.change("u", directories=(NEW, UNASSIGNED_DIRECTORY))
     found = cluster.nodes[1].replicas.find("u", 0)
-    assert not isinstance(found, ErrorCode) and found.log.home.path == "e"
+    assert not isinstance(found, ErrorCode) and found.log.log_dir.path == "e"
     assert not cluster.told
     log = cluster.nodes[3].partition().log
     cluster.change(directories=(OLD, OLD, OLD))

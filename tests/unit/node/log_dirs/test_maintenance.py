@@ -35,11 +35,11 @@ def made(clock_ms):
     logs = Logs()
     bells = []
 
-    def new_alarm(on_due):
+    def new_timer(on_due):
         bells.append(Bell(on_due))
         return bells[-1]
 
-    return Maintenance(logs, lambda: clock_ms, new_alarm), logs, bells[0]  # a Bell
+    return Maintenance(logs, lambda: clock_ms, new_timer), logs, bells[0]  # a Bell
 
 
 def test_wall_clock_deadlines_become_monotonic_ones():

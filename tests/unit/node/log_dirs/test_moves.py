@@ -46,11 +46,11 @@ class TwoDirectories(World):
             flusher.step()
         self.turn()
 
-    def home(self, topic="t", index=0):
-        return os.path.abspath(self.partition(topic, index).log.home.path)
+    def log_dir(self, topic="t", index=0):
+        return os.path.abspath(self.partition(topic, index).log.log_dir.path)
 
     def other(self):
-        return elsewhere(self.home())
+        return elsewhere(self.log_dir())
 
     async def settle(self):
         """Until no move is under way."""
@@ -60,7 +60,7 @@ class TwoDirectories(World):
 
 
 def directory(world, path):
-    (found,) = [home for home in world.dirs.dirs if os.path.abspath(home.path) == path]
+    (found,) = [log_dir for log_dir in world.dirs.dirs if os.path.abspath(log_dir.path) == path]
     return found
 
 
@@ -74,15 +74,15 @@ def filled(batches=5):
 
 async def test_a_replica_moves_and_goes_on():
     world = filled()
-    before, target = world.home(), world.other()
+    before, target = world.log_dir(), world.other()
     assert world.service.move(target, "t", 0) is ErrorCode.NONE
-    assert world.home() == before
+    assert world.log_dir() == before
     await world.settle()
-    assert [(log.topic, log.partition, log.home.path) for log in world.moved] == [
+    assert [(log.topic, log.partition, log.log_dir.path) for log in world.moved] == [
         ("t", 0, os.path.basename(target))
     ]
     partition = world.partition()
-    assert world.home() == target
+    assert world.log_dir() == target
     assert partition.replica.high_watermark == partition.log.high_watermark == 15
     produced = world.produce(("t", 0, batch(3, producer_id=7, sequence=15)))
     assert not produced.done
@@ -114,12 +114,12 @@ async def test_a_log_that_was_never_written_is_placed_at_once():
     assert not world.service._moves
     produced = world.produce(("t", 0, batch(1)))
     world.flush()
-    assert (produced.errors, world.home()) == (["NONE"], target)
+    assert (produced.errors, world.log_dir()) == (["NONE"], target)
 
 
 async def test_a_replica_that_is_there_or_on_its_way_stays_so():
     world = filled()
-    here, there = world.home(), world.other()
+    here, there = world.log_dir(), world.other()
     assert world.service.move(here, "t", 0) is ErrorCode.NONE
     assert not world.service._moves
     assert world.service.move(there, "t", 0) is ErrorCode.NONE
@@ -129,7 +129,7 @@ async def test_a_replica_that_is_there_or_on_its_way_stays_so():
     assert world.service.move(here, "t", 0) is ErrorCode.NONE, "that gives the move up"
     assert world.dirs.future("t", 0) is None
     await world.settle()
-    assert world.home() == here
+    assert world.log_dir() == here
 
 
 async def test_moves_that_are_refused():
@@ -145,22 +145,22 @@ async def test_moves_that_are_refused():
 
 async def test_nothing_moves_while_a_directory_is_offline():
     world = filled()
-    here, other = world.home(), directory(world, world.other())
+    here, other = world.log_dir(), directory(world, world.other())
     other.fail(DiskError(other.path, "broken"))
     assert world.service.move(world.other(), "t", 0) is ErrorCode.KAFKA_STORAGE_ERROR
-    assert world.home() == here
+    assert world.log_dir() == here
 
 
 async def test_a_target_that_fails_ends_the_move_and_nothing_else():
     world = filled()
-    here, target = world.home(), directory(world, world.other())
+    here, target = world.log_dir(), directory(world, world.other())
     assert world.service.move(world.other(), "t", 0) is ErrorCode.NONE
     await asyncio.sleep(0)
     target.fail(DiskError(target.path, "broken"))
     await world.settle()
     produced = world.produce(("t", 0, batch(1)))
     world.flush()
-    assert (produced.errors, world.home()) == (["NONE"], here)
+    assert (produced.errors, world.log_dir()) == (["NONE"], here)
 
 
 async def test_a_deleted_topic_ends_its_move():
@@ -180,7 +180,7 @@ async def test_two_moves_at_once_and_the_others_wait():
         world.produce((topic, index, batch(1)))
     world.flush()
     for topic, index in partitions:
-        target = elsewhere(world.home(topic, index))
+        target = elsewhere(world.log_dir(topic, index))
         assert world.service.move(target, topic, index) is ErrorCode.NONE
     for _ in range(5):
         await asyncio.sleep(0)
@@ -224,17 +224,19 @@ def test_replicas_that_were_never_written_are_listed_empty_where_they_will_be():
     ]
     world.replicas.wanted_path = lambda place: "d" if b"d" * 16 in place.directories else None
     found = {
-        (topic, index): (home.path, size)
-        for home in finish(world.service.directories(None))
-        for topic, index, size in home.partitions
+        (topic, index): (log_dir.path, size)
+        for log_dir in finish(world.service.directories(None))
+        for topic, index, size in log_dir.partitions
     }
     assert found.keys() == {("t", 0), ("t", 1), ("u", 0), ("u", 3), ("led", 0)}
-    assert found["t", 0][0] == world.home() and found["t", 0][1] > 0
+    assert found["t", 0][0] == world.log_dir() and found["t", 0][1] > 0
     assert found["u", 0] == (D, 0)
     assert {size for key, (_, size) in found.items() if key != ("t", 0)} == {0}
     world.produce(("t", 1, batch()))
-    assert world.home("t", 1) == found["t", 1][0]
+    assert world.log_dir("t", 1) == found["t", 1][0]
     (only,) = [
-        one for home in finish(world.service.directories([("u", 0), ("u", 2)])) for one in home.partitions
+        one
+        for log_dir in finish(world.service.directories([("u", 0), ("u", 2)]))
+        for one in log_dir.partitions
     ]
     assert only == ("u", 0, 0)

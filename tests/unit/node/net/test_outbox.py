@@ -32,7 +32,9 @@ async def world():
         world.produce(("t", 0, batch(1, bytes([number]) * (SIZE // 8))))
     world.flush()
     routes = {
-        api.key: Route(api, None, new_durations(), partial(api.lane, world.node)) for api in TABLE if api.lane
+        api.key: Route(api, None, new_durations(), partial(api.fast_path, world.node))
+        for api in TABLE
+        if api.fast_path
     }
 
     def open_session(connection):

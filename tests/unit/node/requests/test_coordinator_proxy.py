@@ -4,7 +4,7 @@ import pytest
 
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.coordinator_proxy import Fronts, front_of
+from odradek.node.requests.coordinator_proxy import CoordinatorProxy, front_of
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest, ListGroupsRequest
@@ -24,7 +24,7 @@ def fronts_of(node_id, leaders, call):
     coordinators = SimpleNamespace(
         told_leaders=leaders, leaders=lambda: leaders, shard=lambda key: SimpleNamespace(index=int(key[0]))
     )
-    return Fronts(SimpleNamespace(node_id=node_id, image=image_of(1, 2)), coordinators, call)
+    return CoordinatorProxy(SimpleNamespace(node_id=node_id, image=image_of(1, 2)), coordinators, call)
 
 
 def test_each_controller_has_a_front_among_the_brokers_that_stay():

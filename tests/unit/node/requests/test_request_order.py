@@ -137,9 +137,9 @@ def commit_of(offset):
     return build(OffsetCommitRequest, {"group_id": "g", "topics": topics})
 
 
-async def committed(calls):
+async def committed(router):
     fields = {"groups": [{"group_id": "g", "topics": [{"name": "t", "partition_indexes": [0]}]}]}
-    response = await calls.call(calls.own, build(OffsetFetchRequest, fields), after(5))
+    response = await router.send(router.own, build(OffsetFetchRequest, fields), after(5))
     return response.groups[0].topics[0].partitions[0].committed_offset
 
 
@@ -150,7 +150,7 @@ async def test_a_commit_that_waits_in_a_closed_connection_is_carried_out_unless_
     """It waits behind a parked Fetch. Reading is paused then, so only the kernel knows of the close."""
     async with Broker() as broker, broker.producer() as producer:
         await broker.create_topic("t")
-        node = broker._node._services
+        node = broker._server._node
         reader, writer = await asyncio.open_connection(*broker.bootstrap_servers.split(":"))
         topics = [{"topic": "t", "partitions": [{"partition_max_bytes": 1000}]}]
         fetch = build(request_class(ApiKey.FETCH), {"topics": topics, "min_bytes": 1, "max_wait_ms": 60_000})
@@ -161,27 +161,27 @@ async def test_a_commit_that_waits_in_a_closed_connection_is_carried_out_unless_
         if is_closed:
             writer.write_eof()
         if has_later:
-            await node.calls.call(CLIENT, commit_of(20), after(5))
+            await node.router.send(CLIENT, commit_of(20), after(5))
         await producer.send("t", b"wakes the fetch")
         for _ in range(3):
             await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
         writer.close()
-        assert await committed(node.calls) == expected
+        assert await committed(node.router) == expected
 
 
 @pytest.mark.parametrize("deletes", [False, True])
 @on_node
 async def test_a_large_request_that_is_overtaken_between_its_steps_changes_nothing(node, deletes):
-    calls, large = node.services.calls, commit_of(10)
+    router, large = node.services.router, commit_of(10)
     if deletes:
         large = build(OffsetDeleteRequest, {"group_id": "g", "topics": [{"name": "t", "partitions": [{}]}]})
     large.topics[0].partitions *= 20_000
-    await calls.call(CLIENT, commit_of(1), after(5))
-    given_up = replace(CLIENT, stamp=Stamp(2, 1, calls.order.now_us()))
-    sending = asyncio.ensure_future(settled(calls.here(given_up, large)))
-    await calls.call(CLIENT, commit_of(20), after(5))
+    await router.send(CLIENT, commit_of(1), after(5))
+    given_up = replace(CLIENT, stamp=Stamp(2, 1, router.order.now_us()))
+    sending = asyncio.ensure_future(settled(router.handle_locally(given_up, large)))
+    await router.send(CLIENT, commit_of(20), after(5))
     assert ErrorCode.COORDINATOR_LOAD_IN_PROGRESS in errors_in(await sending)
-    assert await committed(calls) == 20
+    assert await committed(router) == 20
 
 
 @pytest.mark.parametrize("deletes", [False, True])
@@ -193,47 +193,47 @@ async def test_a_large_request_that_is_cancelled_does_not_follow_a_later_one(mon
     large.topics[0].partitions *= 5_000
     async with Broker(grpc=False) as broker:
         await broker.create_topic("t")
-        calls, shard = broker._node._services.calls, broker._node._services.coordinators.shard("g")
-        await calls.call(CLIENT, commit_of(1), after(5))
-        sending = asyncio.create_task(calls.call(CLIENT, large, after(60)))
+        router, shard = broker._server._node.router, broker._server._node.coordinators.shard("g")
+        await router.send(CLIENT, commit_of(1), after(5))
+        sending = asyncio.create_task(router.send(CLIENT, large, after(60)))
         while not shard._due:  # noqa: ASYNC110
             await asyncio.sleep(0)
         sending.cancel()
         await asyncio.wait([sending])
-        await calls.call(CLIENT, commit_of(20), after(60))
+        await router.send(CLIENT, commit_of(20), after(60))
         while shard._due:  # noqa: ASYNC110
             await asyncio.sleep(0)
-        assert await committed(calls) == 20
+        assert await committed(router) == 20
 
 
 @on_node
 async def test_a_request_that_is_overtaken_between_its_steps_is_asked_for_with_a_new_stamp(node):
-    calls, large = node.services.calls, commit_of(10)
+    router, large = node.services.router, commit_of(10)
     large.topics[0].partitions *= 300
-    envelope = finish(wrap(CLIENT, large, 8, 2, 0, Stamp(2, 1, calls.order.now_us())))
+    envelope = finish(wrap(CLIENT, large, 8, 2, 0, Stamp(2, 1, router.order.now_us())))
     async with node.holding("OffsetCommit"):
-        sending = asyncio.ensure_future(settled(calls.here(calls.own, envelope)))
+        sending = asyncio.ensure_future(settled(router.handle_locally(router.own, envelope)))
         await settle()
-        assert calls.admit(CLIENT, commit_of(20), 8)
+        assert router.admit(CLIENT, commit_of(20), 8)
     assert len(node.sent["OffsetCommit"]) == 1 and (await sending).error_code == MAY_BE_LATE
 
 
 async def test_a_request_without_permission_overtakes_none():
     async with Broker(grpc=False, settings=AUTHORIZER) as broker:
         await broker.create_topic("t")
-        node = broker._node._services
+        node = broker._server._node
         alice = replace(CLIENT, **await grant(node, "alice", "READ GROUP g", "READ TOPIC t"))
-        stamp = Stamp(2, 1, node.calls.order.now_us())
+        stamp = Stamp(2, 1, node.router.order.now_us())
 
         async def passed_on(client, offset, stamp):
             envelope = finish(wrap(client, commit_of(offset), 8, 2, 0, stamp))
-            return (await settled(node.calls.here(node.calls.own, envelope))).error_code
+            return (await settled(node.router.handle_locally(node.router.own, envelope))).error_code
 
         bob = replace(CLIENT, principal="User:bob")
-        refused = await node.calls.call(bob, commit_of(20), after(5))
+        refused = await node.router.send(bob, commit_of(20), after(5))
         assert ErrorCode.GROUP_AUTHORIZATION_FAILED in errors_in(refused)
-        assert not await passed_on(bob, 20, Stamp(3, 1, node.calls.order.now_us()))
-        assert not await passed_on(alice, 10, stamp) and await committed(node.calls) == 10
+        assert not await passed_on(bob, 20, Stamp(3, 1, node.router.order.now_us()))
+        assert not await passed_on(alice, 10, stamp) and await committed(node.router) == 10
 
 
 @on_node
@@ -244,10 +244,10 @@ async def test_a_stream_that_its_node_ends_commits_although_another_reader_of_th
     await reader.send(assign=fields, credit=10)
     await reader.acknowledge(1)
     other.topics[0].partitions[0].partition_index = 1
-    await node.services.calls.call(CLIENT, other, after(5))
+    await node.services.router.send(CLIENT, other, after(5))
     await node.services.consume.stop()
     assert await reader.ending() == "BROKER_NOT_AVAILABLE"
-    assert await committed(node.services.calls) == 2
+    assert await committed(node.services.router) == 2
 
 
 @on_node
@@ -264,4 +264,4 @@ async def test_the_last_commit_of_a_broken_stream_does_not_undo_that_of_the_next
     await following.send(assign=fields, credit=10)
     await following.commit(3)
     await asyncio.sleep(10)
-    assert len(node.sent["OffsetCommit"]) > 2 and await committed(node.services.calls) == 3
+    assert len(node.sent["OffsetCommit"]) > 2 and await committed(node.services.router) == 3

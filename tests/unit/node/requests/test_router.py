@@ -16,12 +16,12 @@ from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import EMPTY_IMAGE
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError, decode_response
 from odradek.node.net.presence import Presence
-from odradek.node.requests import router as calls
+from odradek.node.requests import router as router
 from odradek.node.requests.api import CloseConnection, Owner, settled
 from odradek.node.requests.context import RequestContext, Stamp
 from odradek.node.requests.envelope import unwrap, unwrap_response, wrap
 from odradek.node.requests.request_order import MAY_BE_LATE
-from odradek.node.requests.router import Calls, after
+from odradek.node.requests.router import Router, after
 from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.error_responses import error_response
@@ -58,7 +58,7 @@ REFUSED, BROKEN, FROZEN = PeerNotReachedError(), PeerUnavailableError(), None
 @pytest.fixture(autouse=True)
 def hasty(monkeypatch):
     for name, value in (("PAUSE_MS_MIN", 1), ("WATCH_S", 0.002), ("CATCH_UP_S", 0.05)):
-        monkeypatch.setattr(calls, name, value)
+        monkeypatch.setattr(router, name, value)
 
 
 class Cluster:
@@ -70,7 +70,7 @@ class Cluster:
         self.first, self.successor, self.active_controller_id = first, successor, 2
         self.events, self.image, self.catch_up_s, self.features = [], self, 0, {}
         table = [api._replace(handler=self.handler) for api in TABLE]
-        self.calls = Calls(table, None, self, self, self, self, self.catch_up, NodeConfig(), ACCESS.guard)
+        self.router = Router(table, None, self, self, self, self, self.catch_up, NodeConfig(), ACCESS.guard)
 
     @property
     def is_active(self):
@@ -102,13 +102,13 @@ class Cluster:
             raise outcome
         if outcome or not isinstance(request, EnvelopeRequest):
             return error_response(request, outcome)
-        api = self.calls.apis[self.asked.INFO.key]
+        api = self.router.apis[self.asked.INFO.key]
         frame = encode_response_frame(0, api.key, api.max_version, error_response(self.asked, E.NONE))
         return EnvelopeResponse(response_data=b"".join(frame)[4:])
 
     async def call(self, request, seconds=5, **more):
         self.asked = request
-        (error,) = set(errors_in(await self.calls.call(CLIENT, request, after(seconds), **more)))
+        (error,) = set(errors_in(await self.router.send(CLIENT, request, after(seconds), **more)))
         return error, self.events
 
 
@@ -159,7 +159,7 @@ async def test_a_silent_coordinator_is_not_available_to_kafkas_clients_and_timed
     request = build(cls, {one.name: names[one.name] for one in cls.FIELDS if one.name in names})
     for connected_ms, error in ((0, E.COORDINATOR_NOT_AVAILABLE), (None, E.REQUEST_TIMED_OUT)):
         client = replace(CLIENT, connected_ms=connected_ms)
-        response = await Cluster(BROKEN, None).calls.call(client, request, after(0.005))
+        response = await Cluster(BROKEN, None).router.send(client, request, after(0.005))
         assert set(errors_in(response)) - {E.NONE} == {error}
 
 
@@ -167,7 +167,7 @@ async def test_a_silent_coordinator_is_not_available_to_kafkas_clients_and_timed
 async def test_nothing_is_sent_again_for_a_client_that_has_left(asked):
     cluster, client = Cluster(REFUSED), replace(CLIENT, presence=Presence())
     client.presence.end()
-    await cluster.calls.call(client, asked, after(5))
+    await cluster.router.send(client, asked, after(5))
     assert cluster.events == [2]
 
 
@@ -179,7 +179,7 @@ async def test_the_caller_of_a_grpc_commit_learns_of_each_unknown_outcome():
 async def test_a_request_that_may_be_late_is_sent_again_within_its_attempt():
     cluster = Cluster(MAY_BE_LATE, 2)
     cluster.asked, cluster.features = DeleteGroupsRequest(groups_names=["g"]), {"odradek.data.version": 4}
-    response = await cluster.calls.attempt(CLIENT, cluster.asked, after(5))
+    response = await cluster.router.attempt(CLIENT, cluster.asked, after(5))
     assert (set(errors_in(response)), cluster.events) == ({E.NONE}, [2, 2])
 
 
@@ -202,7 +202,7 @@ async def test_a_response_does_not_wait_long_for_this_node_to_catch_up():
 
 
 async def test_a_version_that_the_controller_lacks_closes_the_connection():
-    route = Cluster(E.UNSUPPORTED_VERSION).calls.routes()[DELETE.INFO.key]
+    route = Cluster(E.UNSUPPORTED_VERSION).router.routes()[DELETE.INFO.key]
     assert isinstance(await route.call(CLIENT, DELETE, 6), CloseConnection)
 
 
@@ -225,13 +225,13 @@ def test_an_envelope_has_the_age_of_the_connection_because_the_clocks_of_nodes_d
 async def test_what_the_controller_takes_from_other_nodes(monkeypatch):
     monkeypatch.setattr("odradek.node.requests.envelope._PLAIN_BYTES_MAX", 0)
     async with Broker(grpc=False, settings={"delete.topic.enable": False}) as broker:
-        node = broker._node._services
+        node = broker._server._node
 
-        async def sent(request=ELECT, version=0, context=node.calls.own, stamp=None, **changes):
+        async def sent(request=ELECT, version=0, context=node.router.own, stamp=None, **changes):
             envelope = finish(wrap(CLIENT, request, version, 2, 0, stamp))
             for name, value in changes.items():
                 setattr(envelope, name, value)
-            response = await settled(node.calls.here(context, envelope))
+            response = await settled(node.router.handle_locally(context, envelope))
             return response.error_code or finish(
                 decode_response(finish(unwrap_response(response)), request.INFO.key, version)
             )

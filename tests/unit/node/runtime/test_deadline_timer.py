@@ -2,7 +2,7 @@ import asyncio
 import time
 
 from odradek.node.runtime import deadline_timer as alarm_module
-from odradek.node.runtime.deadline_timer import LATE_MS, Alarm
+from odradek.node.runtime.deadline_timer import LATE_MS, DeadlineTimer
 
 
 async def test_the_earliest_announced_deadline_rings_and_the_next_one_follows():
@@ -16,11 +16,11 @@ async def test_the_earliest_announced_deadline_rings_and_the_next_one_follows():
             return None
         return now_ms + 5
 
-    alarm = Alarm(asyncio.get_running_loop(), on_due)
-    start = alarm.monotonic_ms()
-    alarm.announce(start + 60_000)
-    alarm.announce(start + 5)
-    alarm.announce(start + 90_000)
+    timer = DeadlineTimer(asyncio.get_running_loop(), on_due)
+    start = timer.monotonic_ms()
+    timer.announce(start + 60_000)
+    timer.announce(start + 5)
+    timer.announce(start + 90_000)
     await asyncio.wait_for(done.wait(), 10)
     assert start + 5 <= rung[0] <= rung[1]
 
@@ -38,8 +38,8 @@ async def test_an_alarm_whose_hearer_fails_rings_again(monkeypatch):
         done.set()
         return
 
-    alarm = Alarm(loop, on_due)
-    alarm.announce(alarm.monotonic_ms())
+    timer = DeadlineTimer(loop, on_due)
+    timer.announce(timer.monotonic_ms())
     await asyncio.wait_for(done.wait(), 10)
     assert len(reported) == 1
 
@@ -51,9 +51,9 @@ async def test_a_cancelled_alarm_is_silent():
         rung.append(now_ms)
         return
 
-    alarm = Alarm(asyncio.get_running_loop(), on_due)
-    alarm.announce(alarm.monotonic_ms())
-    alarm.cancel()
+    timer = DeadlineTimer(asyncio.get_running_loop(), on_due)
+    timer.announce(timer.monotonic_ms())
+    timer.cancel()
     await asyncio.sleep(0)
     assert rung == []
 
@@ -80,8 +80,8 @@ async def test_who_was_asleep_as_well_is_heard_before_an_alarm_that_overslept():
         else:
             told.append("heard")
 
-    alarm = Alarm(loop, on_due)
-    alarm.announce(alarm.monotonic_ms() + 10)
+    timer = DeadlineTimer(loop, on_due)
+    timer.announce(timer.monotonic_ms() + 10)
     loop.call_at(loop.time() + 0.02, hear, 5)
     oversleep()
     await asyncio.wait_for(done.wait(), 10)
@@ -91,14 +91,14 @@ async def test_who_was_asleep_as_well_is_heard_before_an_alarm_that_overslept():
 async def test_an_alarm_that_overslept_can_be_cancelled_and_set_again(monkeypatch):
     monkeypatch.setattr(alarm_module, "HEARING_S", 0.3)
     rung = []
-    alarm = Alarm(asyncio.get_running_loop(), rung.append)
+    timer = DeadlineTimer(asyncio.get_running_loop(), rung.append)
     for is_cancelled in (True, False):
-        alarm.announce(alarm.monotonic_ms() - LATE_MS - 50)
+        timer.announce(timer.monotonic_ms() - LATE_MS - 50)
         for _ in range(3):
             await asyncio.sleep(0)
         if is_cancelled:
-            alarm.cancel()
-        alarm.announce(alarm.monotonic_ms() + 60_000 if is_cancelled else alarm.monotonic_ms())
+            timer.cancel()
+        timer.announce(timer.monotonic_ms() + 60_000 if is_cancelled else timer.monotonic_ms())
         await asyncio.sleep(0.5)
         assert len(rung) == (0 if is_cancelled else 1)
-        alarm.cancel()
+        timer.cancel()

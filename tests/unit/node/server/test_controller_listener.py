@@ -11,7 +11,7 @@ from odradek.node.config import ConfigError, load_config
 from odradek.node.net.peer import PeerConnection, PeerUnavailableError
 from odradek.node.quorum.quorum import Quorum
 from odradek.node.server import dynamic_quorum
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
@@ -53,7 +53,7 @@ class Controllers:
             "odradek.coordinator.shards": 1,
         }
         assignments = [f"{name}={value}" for name, value in (own | settings).items()]
-        node = Broker(load_config(data=str(self.folder / str(number)), assignments=assignments).config)
+        node = Server(load_config(data=str(self.folder / str(number)), assignments=assignments).config)
         self.nodes[number], self.starts[number] = node, asyncio.create_task(node.start())
         return self.starts[number]
 
@@ -143,7 +143,7 @@ def secured(authority, protocol, name):
 async def test_secured_controllers_found_a_cluster(controllers, tmp_path, protocol):
     settings = secured(Authority(tmp_path), protocol, "node") | controllers.servers(1, 2)
     await asyncio.gather(*(controllers.launch(number, settings, protocol) for number in (1, 2)))
-    first, second = (node._services.image for node in controllers.nodes.values())
+    first, second = (node._node.image for node in controllers.nodes.values())
     assert first.cluster_id == second.cluster_id != ""
 
 
@@ -231,7 +231,7 @@ async def test_nodes_that_disagree_found_no_cluster(
         controllers.launch(number, controllers.servers(1, 2, 3))
     controllers.launch(3, controllers.servers(*servers) | settings)
     await until(lambda: reason in caplog.text)
-    assert not any(node._services.image.cluster_id for node in controllers.nodes.values())
+    assert not any(node._node.image.cluster_id for node in controllers.nodes.values())
 
 
 async def test_controllers_of_other_clusters_are_named(controllers, caplog):

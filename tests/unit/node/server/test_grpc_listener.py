@@ -9,14 +9,14 @@ import pytest
 from odradek.node.api.grpc.server import GrpcServer
 from odradek.node.config import ConfigError, NodeConfig, load_config
 from odradek.node.server.grpc_listener import grpc_endpoints
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.v1 import cluster_service_pb2 as pb
 
 DOOR = "odradek.grpc.listener=127.0.0.1:0"
 
 
 def node(data, *settings):
-    return Broker(load_config(data=str(data), listen="127.0.0.1:0", assignments=list(settings)).config)
+    return Server(load_config(data=str(data), listen="127.0.0.1:0", assignments=list(settings)).config)
 
 
 async def cluster(address, timeout_s=20):
@@ -79,7 +79,7 @@ async def test_the_names_of_the_door_are_no_listeners_of_kafka(tmp_path, name):
         f"listener.security.protocol.map={name}:PLAINTEXT",
         f"inter.broker.listener.name={name}",
     ]
-    broker = Broker(load_config(data=str(tmp_path), assignments=settings).config)
+    broker = Server(load_config(data=str(tmp_path), assignments=settings).config)
     with pytest.raises(ConfigError, match=f"{name} is reserved for odradek.grpc.listener"):
         await broker.start()
 

@@ -9,7 +9,7 @@ from tests.bench.growth_scenarios import Request, fetch, list_offsets, produce
 from tests.support import wire
 
 from odradek.node.config import load_config
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 
 
 def use_and_delete_a_topic(server):
@@ -28,7 +28,7 @@ def use_and_delete_a_topic(server):
 
 
 async def test_connections_requests_and_partitions_die_by_reference_count(tmp_path):
-    broker = Broker(
+    broker = Server(
         load_config(data=str(tmp_path), listen="127.0.0.1:0", assignments=["odradek.grpc.listener="]).config
     )
     await broker.start()

@@ -10,7 +10,7 @@ from tests.support.replication_world import batch
 
 from odradek.node.config import ConfigError, load_config
 from odradek.node.log_dirs.identity import format_uuid
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.headers import RequestHeader, decode_response_header, encode_request_frame
@@ -25,7 +25,7 @@ from odradek.proto.kafka.messages.topics import CreateTopicsRequest, CreateTopic
 
 def node(data, *settings, listen="127.0.0.1:0", lost_directories=()):
     loaded = load_config(data=None if data is None else str(data), listen=listen, assignments=list(settings))
-    return Broker(loaded.config, lost_directories=lost_directories)
+    return Server(loaded.config, lost_directories=lost_directories)
 
 
 async def started(*arguments, **options):
@@ -51,7 +51,7 @@ async def topics(broker):
 
 async def until_assigned(broker, is_right):
     """Wait until the metadata has all partitions of topic t in such directories."""
-    controller, heard = broker._services.controller, asyncio.Event()
+    controller, heard = broker._node.controller, asyncio.Event()
     controller.subscribe(lambda delta, image: heard.set())
 
     def are_known():
@@ -96,7 +96,7 @@ async def test_a_node_whose_directory_has_another_id_tells_where_its_replicas_ar
     changed = "A" * 21 + "g"
     properties.write_text("\n".join([*kept, f"directory.id={changed}"]) + "\n")
     again = await started(tmp_path)
-    controller = again._services.controller
+    controller = again._node.controller
     (directory_id,) = controller.image.brokers[1].directories
     assert format_uuid(directory_id) == changed
     await until_assigned(again, lambda one: one == directory_id)
@@ -167,7 +167,7 @@ async def test_a_forced_node_without_metadata_does_not_wait_for_voters_that_it_g
     broker = await started(tmp_path)
     await broker.stop()
     shutil.rmtree(tmp_path / "raft")
-    forced = Broker(load_config(data=str(tmp_path), listen="127.0.0.1:0").config, force_voters=True)
+    forced = Server(load_config(data=str(tmp_path), listen="127.0.0.1:0").config, force_voters=True)
     with pytest.raises(ConfigError, match="restore it from a copy"):
         await asyncio.wait_for(forced.start(), 20)
 

@@ -5,9 +5,9 @@ import itertools
 import pytest
 
 from odradek.common.slices import finish
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.records import encode_entry, record_types, replay_entry
-from odradek.node.coordinator.result import Instant
+from odradek.node.coordinator.result import MachineContext
 from odradek.node.metadata.image import EMPTY_IMAGE
 from odradek.node.transactions.shard import COMPLETE_MS, PARKED_MS_MAX, TransactionShard
 from odradek.node.transactions.states import (
@@ -39,12 +39,12 @@ class World:
 
     def _new_shard(self):
         return TransactionShard(
-            GroupConfig(transactional_id_expiration_ms=EXPIRATION_MS),
+            CoordinatorConfig(transactional_id_expiration_ms=EXPIRATION_MS),
             lambda *marked: self.marked.append(marked),
         )
 
     def now(self):
-        return Instant(self.now_ms, self.wall_ms + self.now_ms, EMPTY_IMAGE)
+        return MachineContext(self.now_ms, self.wall_ms + self.now_ms, EMPTY_IMAGE)
 
     @property
     def transaction(self):

@@ -7,7 +7,7 @@ import pytest
 from odradek.raft.transport.handshake import (
     PROTOCOL_VERSION,
     SUSPECTS_MAX,
-    Greeter,
+    Handshake,
     Hello,
     History,
     Refusal,
@@ -20,8 +20,8 @@ OLD, NEW, OTHER = 100, 200, 300
 ORIGINAL = History()
 
 
-def greeter():
-    return Greeter(HERE, PEERS)
+def handshake():
+    return Handshake(HERE, PEERS)
 
 
 def hello(node_id=2, cluster_id="abc", incarnation=OLD, to=HERE, version=PROTOCOL_VERSION):
@@ -30,12 +30,12 @@ def hello(node_id=2, cluster_id="abc", incarnation=OLD, to=HERE, version=PROTOCO
 
 @pytest.mark.parametrize(("theirs", "ours"), [("", "abc"), ("", "")])
 def test_a_cluster_that_is_not_founded_yet_is_no_reason(theirs, ours):
-    assert greeter().judge(hello(cluster_id=theirs), ours, ORIGINAL) is None
+    assert handshake().judge(hello(cluster_id=theirs), ours, ORIGINAL) is None
 
 
 def test_a_node_without_a_cluster_joins_who_answers_at_its_own_setting():
     """The caller may look for a node of its cluster that had this address before."""
-    judge = greeter()
+    judge = handshake()
     refusal = judge.judge(hello(cluster_id="abc"), "", ORIGINAL)
     assert (
         refusal is not None and refusal.is_passing and "cannot reach node 2 at two:9093" in refusal.sentence
@@ -65,7 +65,7 @@ def test_a_node_without_a_cluster_joins_who_answers_at_its_own_setting():
     ids=["cluster", "own id", "unknown id", "misdirected", "version"],
 )
 def test_strangers_are_refused_with_a_sentence(stranger, sentence):
-    assert greeter().judge(stranger, "abc", ORIGINAL) == Refusal(sentence)
+    assert handshake().judge(stranger, "abc", ORIGINAL) == Refusal(sentence)
 
 
 OF_ONE, OF_ONE_AGAIN, OF_TWO = "1111", "11113333", "2222"
@@ -91,7 +91,7 @@ OF_ONE, OF_ONE_AGAIN, OF_TWO = "1111", "11113333", "2222"
 )
 def test_logs_of_two_histories_do_not_meet(theirs, ours, is_caller_blank, is_blank, given_up):
     caller = Hello(PROTOCOL_VERSION, "abc", 2, OLD, HERE, theirs, is_caller_blank)
-    refusal = greeter().judge(caller, "abc", History(ours, lambda: is_blank))
+    refusal = handshake().judge(caller, "abc", History(ours, lambda: is_blank))
     if given_up is None:
         assert refusal is None
         return
@@ -104,15 +104,15 @@ def test_clusters_that_were_founded_apart_under_one_id_do_not_meet():
     here, there = founded_alone(Random(1)), founded_alone(Random(2))
     for theirs, ours in ((there, here), ("", here), (there, ""), (there + OF_ONE, here)):
         caller = Hello(PROTOCOL_VERSION, "abc", 2, OLD, HERE, theirs)
-        refusal = greeter().judge(caller, "abc", History(ours))
+        refusal = handshake().judge(caller, "abc", History(ours))
         assert (
             refusal is not None and "two different clusters" in refusal.sentence and not refusal.is_given_up
         )
-    assert greeter().judge(Hello(PROTOCOL_VERSION, "abc", 2, OLD, HERE, here), "abc", History(here)) is None
+    assert handshake().judge(Hello(PROTOCOL_VERSION, "abc", 2, OLD, HERE, here), "abc", History(here)) is None
 
 
 def test_a_node_whose_peers_change():
-    judge = greeter()
+    judge = handshake()
     judge.set_peers({2: PEERS[2], 4: ("four", 9093)})
     assert judge.judge(hello(node_id=4), "abc", ORIGINAL) is None
     assert judge.judge(hello(node_id=3), "abc", ORIGINAL) is not None
@@ -122,7 +122,7 @@ def test_a_node_whose_peers_change():
 
 
 def test_a_restarted_node_whose_death_was_not_noticed():
-    judge = greeter()
+    judge = handshake()
     judge.on_link_up(2, OLD)
     refusal = judge.judge(hello(incarnation=NEW), "abc", ORIGINAL)
     assert refusal is not None and refusal.is_passing and refusal.redial
@@ -133,14 +133,14 @@ def test_a_restarted_node_whose_death_was_not_noticed():
 
 
 def test_the_address_is_dialled_once_per_suspect():
-    judge = greeter()
+    judge = handshake()
     judge.on_link_up(2, OLD)
     refusals = [judge.judge(hello(incarnation=NEW), "abc", ORIGINAL) for _ in range(3)]
     assert [refusal is not None and refusal.redial for refusal in refusals] == [True, False, False]
 
 
 def test_an_impostor_is_refused_for_good_and_costs_one_dial():
-    judge = greeter()
+    judge = handshake()
     judge.on_link_up(2, OLD)
     judge.judge(hello(incarnation=OTHER), "abc", ORIGINAL)
     judge.on_link_down(2)
@@ -158,7 +158,7 @@ def test_an_impostor_is_refused_for_good_and_costs_one_dial():
 
 
 def test_an_impostor_that_moves_into_the_address_is_the_node():
-    judge = greeter()
+    judge = handshake()
     judge.on_link_up(2, OLD)
     assert not judge.is_heard(2, NEW)
     judge.on_link_down(2)
@@ -167,7 +167,7 @@ def test_an_impostor_that_moves_into_the_address_is_the_node():
 
 
 def test_a_stream_of_a_node_that_is_no_peer_any_more_is_not_heard():
-    judge = greeter()
+    judge = handshake()
     judge.set_peers({3: PEERS[3]})
     assert not judge.is_heard(2, OLD)
     judge.on_link_up(2, OLD)  # late news
@@ -176,7 +176,7 @@ def test_a_stream_of_a_node_that_is_no_peer_any_more_is_not_heard():
 
 
 def test_a_peer_that_moves_is_met_anew():
-    judge = greeter()
+    judge = handshake()
     judge.on_link_up(2, OLD)
     judge.set_peers(PEERS)
     assert judge.judge(hello(incarnation=NEW), "abc", ORIGINAL) is not None
@@ -185,7 +185,7 @@ def test_a_peer_that_moves_is_met_anew():
 
 
 def test_no_crowd_of_impostors_is_remembered():
-    judge = greeter()
+    judge = handshake()
     judge.on_link_up(2, OLD)
     for incarnation in range(1000, 1000 + 10 * SUSPECTS_MAX):
         judge.judge(hello(incarnation=incarnation), "abc", ORIGINAL)

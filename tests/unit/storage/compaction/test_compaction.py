@@ -84,7 +84,7 @@ def test_overwritten_batches_and_their_segments_shrink_to_nearly_nothing(storage
     _overwrite(log, 1)
     seal(storage, log)
     compact(log)
-    while log.home.removals:
+    while log.log_dir.removals:
         storage.dirs.run_maintenance(NOW_MS + 10)
     assert [(h.base_offset, h.record_count) for h in headers(log)] == [(0, 0), (598, 1), (599, 1), (600, 1)]
     assert len(log.load().segments) == 2 and storage.memory.used_bytes < 600

@@ -15,23 +15,23 @@ def refused(log):
 
 
 def test_a_disk_is_full_until_there_is_some_room(storage, caplog):
-    home = storage.dirs.dirs[0]
+    log_dir = storage.dirs.dirs[0]
     told = []
-    home.on_full = lambda: told.append(True)
+    log_dir.on_full = lambda: told.append(True)
     log = storage.open()
     append(log)
     full = "its disk has 0 MiB left, and is full until 5 MiB are free"
     filler = storage.disk.open("data/filler", create=True)
     storage.memory.capacity = 100 << 20
     filler.append([bytes(storage.memory.capacity - storage.memory.used_bytes - 100)])
-    assert home.obstacle(0) is None, "nothing was refused yet"
+    assert log_dir.obstacle(0) is None, "nothing was refused yet"
     assert refused(log) and refused(log)
     assert told == [True]
-    assert home.obstacle(0) == full
+    assert log_dir.obstacle(0) == full
     filler.truncate(filler.size - (2 << 20))
-    assert home.obstacle(0) is not None and not refused(log), "a small gain is used, but soon gone"
+    assert log_dir.obstacle(0) is not None and not refused(log), "a small gain is used, but soon gone"
     filler.truncate(filler.size - (4 << 20))
-    assert home.obstacle(0) is None
+    assert log_dir.obstacle(0) is None
     lines = [line for line in caplog.messages if "takes" in line]
     assert lines == [
         f"log directory data takes no writes: {full}",
@@ -41,24 +41,24 @@ def test_a_disk_is_full_until_there_is_some_room(storage, caplog):
 
 
 def test_a_volume_without_inodes_is_full_though_it_has_bytes(storage):
-    home = storage.dirs.dirs[0]
+    log_dir = storage.dirs.dirs[0]
     log = storage.open()
     storage.memory.fail_call(0, sticky=True, full=True)
     assert refused(log)
-    assert home.obstacle(0) is not None
+    assert log_dir.obstacle(0) is not None
 
 
 def test_a_sync_that_does_not_end_in_time_is_a_disk_that_hangs(storage):
-    home = storage.dirs.dirs[0]
-    flusher = home.flusher
-    assert home.obstacle(0) is None
+    log_dir = storage.dirs.dirs[0]
+    flusher = log_dir.flusher
+    assert log_dir.obstacle(0) is None
     flusher.is_syncing = True
-    assert home.obstacle(1_000_000) is None, "this process did not run: it may have ended meanwhile"
+    assert log_dir.obstacle(1_000_000) is None, "this process did not run: it may have ended meanwhile"
     end_ms = 1_000_000 + SYNC_MS_MAX - COUNTED_MS_MAX
-    assert not any(home.obstacle(now_ms) for now_ms in range(1_000_250, end_ms, 250))
-    assert home.obstacle(end_ms) == "its disk hangs"
+    assert not any(log_dir.obstacle(now_ms) for now_ms in range(1_000_250, end_ms, 250))
+    assert log_dir.obstacle(end_ms) == "its disk hangs"
     flusher.synced_targets += 1
-    assert home.obstacle(end_ms + 250) is None, "another one is under way"
+    assert log_dir.obstacle(end_ms + 250) is None, "another one is under way"
 
 
 def test_a_read_that_hangs_beside_the_loop_is_an_obstacle(tmp_path):
@@ -71,11 +71,11 @@ def test_a_read_that_hangs_beside_the_loop_is_an_obstacle(tmp_path):
 
     dirs = LogDirs(OsDisk(10), [str(tmp_path)], lambda call: call())
     dirs.start(0)
-    (home,) = dirs.dirs
-    home.worker.run(read(), lambda _: ended.set())
+    (log_dir,) = dirs.dirs
+    log_dir.worker.run(read(), lambda _: ended.set())
     began.wait(10)
-    assert [home.obstacle(1000 * second) for second in range(6)] == [None] * 5 + ["its disk hangs"]
+    assert [log_dir.obstacle(1000 * second) for second in range(6)] == [None] * 5 + ["its disk hangs"]
     released.set()
     ended.wait(10)
-    assert home.obstacle(6000) is None
+    assert log_dir.obstacle(6000) is None
     dirs.close()

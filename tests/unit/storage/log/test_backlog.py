@@ -31,6 +31,6 @@ def test_records_that_a_truncation_keeps_are_durable_only_with_their_file(storag
         log = storage.open(partition=partition)
         log.append_as_leader(batch(), 0, NOW_MS, bulk="fetcher")
     submitted = []
-    monkeypatch.setattr(log.home.flusher, "submit", lambda *entry: submitted.append(entry))
+    monkeypatch.setattr(log.log_dir.flusher, "submit", lambda *entry: submitted.append(entry))
     log.truncate_to(1)
     assert [target for _, end, _, target in submitted if end] == [log.load().active.file]

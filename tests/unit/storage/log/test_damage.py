@@ -121,7 +121,7 @@ def test_a_log_keeps_what_is_left_and_fetches_the_rest_again(loss, how):
     is_blank = loss == "the directory"
     assert (log.log_start_offset, log.log_end_offset) == (0, 0 if is_blank else END)
     assert log.damaged_offset == damaged_offset
-    assert log.mend() is (damaged_offset != NONE and not is_blank)
+    assert log.repair() is (damaged_offset != NONE and not is_blank)
     assert log.damaged_offset == NONE
     while (end := log.log_end_offset) < END:
         records = batch(2, base_offset=end, value=b"v" * 20)
@@ -142,7 +142,7 @@ def test_what_retention_deletes_is_no_loss_however_the_process_ends():
             storage.memory.fail_call(call, sticky=True)
             log.advance_log_start_offset(40)
             storage.dirs.run_maintenance(NOW_MS)
-            is_through = log.home.error is None
+            is_through = log.log_dir.error is None
             storage.memory.heal()
             end(storage)
             log = storage.open()
@@ -154,7 +154,7 @@ def test_a_damaged_end_is_mended_from_its_first_wrong_checksum_on():
     """After a clean end only the frames tell, and the batch before the first wrong one has lost its records."""
     log = _end(_filled(), "stop", _overwrite(48, bytes(300)))
     assert (log.log_end_offset, log.damaged_offset) == (END, 54)
-    assert log.mend()
+    assert log.repair()
     assert log.log_end_offset == 52
 
 
@@ -171,15 +171,15 @@ def test_a_damaged_end_is_mended_from_its_first_wrong_checksum_on():
 def test_a_loss_that_no_start_notices_is_noticed_by_a_read(lose, first, at, how):
     storage = _filled()
     log = _end(storage, how, lose)
-    log.home.unchecked_bytes = 0
+    log.log_dir.unchecked_bytes = 0
     heard = []
-    log.home.on_damage = heard.append
+    log.log_dir.on_damage = heard.append
     assert (log.log_end_offset, log.damaged_offset) == (END, NONE)
     assert log.read(at, 100, END) is ErrorCode.CORRUPT_MESSAGE
     assert (log.damaged_offset, heard) == (first, ["t-0"])
     assert log.read(at, 100, END) is ErrorCode.CORRUPT_MESSAGE
     assert heard == ["t-0"]
-    assert log.mend()
+    assert log.repair()
     assert (log.log_end_offset, log.damaged_offset) == (first, NONE)
     storage.kill()
     log = storage.open()

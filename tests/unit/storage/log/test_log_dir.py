@@ -31,22 +31,22 @@ def test_the_mark_of_a_clean_end_is_there_only_while_no_log_is_open():
 
 def test_recovery_points_follow_what_was_appended():
     storage = Storage()
-    home = storage.dirs.dirs[0]
+    log_dir = storage.dirs.dirs[0]
     log, idle = storage.open(), storage.open(topic="idle")
     append(log, 3)
     assert idle.log_end_offset == 0
     storage.flush()
     append(log, 2)
     now_ms = NOW_MS + DEFAULT_LIMITS.checkpoint_interval_ms
-    assert home.next_deadline_ms(NEVER) == now_ms
-    do_now(home.chores(now_ms, 1))
+    assert log_dir.next_deadline_ms(NEVER) == now_ms
+    do_now(log_dir.chores(now_ms, 1))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 3\n", "only what is flushed"
-    assert home.next_deadline_ms(NEVER) == NEVER
-    home.on_appended(log, 64 << 20)
+    assert log_dir.next_deadline_ms(NEVER) == NEVER
+    log_dir.on_appended(log, 64 << 20)
     now_ms += DEFAULT_LIMITS.checkpoint_interval_ms
-    assert home.next_deadline_ms(NEVER) == now_ms
+    assert log_dir.next_deadline_ms(NEVER) == now_ms
     storage.flush()
-    do_now(home.chores(now_ms, 1))
+    do_now(log_dir.chores(now_ms, 1))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 5\n"
 
 
@@ -71,27 +71,27 @@ def test_a_truncation_takes_the_recovery_point_along():
 
 def test_removals_have_a_budget_and_an_order():
     storage = Storage()
-    home = storage.dirs.dirs[0]
+    log_dir = storage.dirs.dirs[0]
     for number, due in enumerate((30, 10, 20)):
         storage.disk.open(f"data/{number}.deleted", create=True)
-        home.remove_later(due, f"data/{number}.deleted")
-    assert home.next_deadline_ms(NEVER) == 10
-    do_now(home.chores(25, 1))
+        log_dir.remove_later(due, f"data/{number}.deleted")
+    assert log_dir.next_deadline_ms(NEVER) == 10
+    do_now(log_dir.chores(25, 1))
     assert sorted(name for name in storage.disk.listdir("data") if name.endswith(".deleted")) == [
         "0.deleted",
         "2.deleted",
     ]
-    do_now(home.chores(25, 5))
-    assert home.next_deadline_ms(NEVER) == 30
+    do_now(log_dir.chores(25, 5))
+    assert log_dir.next_deadline_ms(NEVER) == 30
 
 
 def test_failing_is_for_good_and_told_once():
     storage = Storage()
-    home = storage.dirs.dirs[0]
+    log_dir = storage.dirs.dirs[0]
     first = DiskError("data/x", "broken")
-    home.fail(first)
-    home.fail(DiskError("data/y", "too"))
-    assert (home.error, len(storage.failures)) == (first, 1)
+    log_dir.fail(first)
+    log_dir.fail(DiskError("data/y", "too"))
+    assert (log_dir.error, len(storage.failures)) == (first, 1)
     assert not storage.disk.exists(f"data/{FAILED_SYNC}")
 
 
@@ -102,8 +102,8 @@ def test_a_failed_sync_warns_the_next_process_until_every_log_is_written_again()
     storage.flush()
     storage.dirs.dirs[0].fail(DiskSyncError("data/x", "broken"))
     storage.kill()
-    home = storage.dirs.dirs[0]
-    assert home.suspects == {"t-0", "other-0"}
+    log_dir = storage.dirs.dirs[0]
+    assert log_dir.suspects == {"t-0", "other-0"}
     assert storage.open().log_end_offset == 1
     storage.dirs.close()
     assert not storage.disk.exists(MARK), "a log was not looked at: it must not count as clean"
@@ -119,9 +119,9 @@ def test_names_of_partitions_only():
     for name in ("t-0", "a-b-12", "no", "x-y", "gone-0.00-delete", "t-1-future"):
         storage.disk.makedirs(f"data/{name}")
     storage.kill()
-    home = storage.dirs.dirs[0]
-    assert home.names == {"t-0", "a-b-12"}
-    assert sorted(path for _, path in home.removals) == ["data/gone-0.00-delete", "data/t-1-future"]
+    log_dir = storage.dirs.dirs[0]
+    assert log_dir.names == {"t-0", "a-b-12"}
+    assert sorted(path for _, path in log_dir.removals) == ["data/gone-0.00-delete", "data/t-1-future"]
     assert storage.open(SMALL).log_end_offset == 0, "an empty directory is an empty log"
 
 
@@ -216,20 +216,20 @@ def test_checkpoints_follow_a_deletion_at_the_next_maintenance():
 
 def test_what_a_full_disk_refused_is_written_later():
     storage = Storage()
-    home = storage.dirs.dirs[0]
+    log_dir = storage.dirs.dirs[0]
     append(storage.open(), 4)
     storage.flush()
     storage.open().advance_log_start_offset(3)
-    home.on_appended(storage.open(), 64 << 20)
+    log_dir.on_appended(storage.open(), 64 << 20)
     storage.memory.capacity = storage.memory.used_bytes
     now = NOW_MS + DEFAULT_LIMITS.checkpoint_interval_ms
     with pytest.raises(DiskFullError):
-        do_now(home.chores(now, 1))
-    assert home.next_deadline_ms(NEVER) > NOW_MS, "no spinning"
+        do_now(log_dir.chores(now, 1))
+    assert log_dir.next_deadline_ms(NEVER) > NOW_MS, "no spinning"
     storage.memory.capacity = None
-    do_now(home.chores(now + RETRY_MS, 1))
+    do_now(log_dir.chores(now + RETRY_MS, 1))
     assert storage.disk.read(f"data/{LOG_START_OFFSETS}") == b"0\n1\nt 0 3\n"
-    do_now(home.chores(now + DEFAULT_LIMITS.checkpoint_interval_ms, 1))
+    do_now(log_dir.chores(now + DEFAULT_LIMITS.checkpoint_interval_ms, 1))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 4\n"
 
 
@@ -265,7 +265,7 @@ def test_a_paused_checkpoint_does_not_bring_back_the_recovery_point_of_a_truncat
     for _ in range(3):
         append(log)
     storage.flush()
-    chores = log.home.save_recovery_points()
+    chores = log.log_dir.save_recovery_points()
     sync = next(filter(None, chores))
     log.truncate_to(1)
     do_now(chain([sync], chores))
@@ -277,8 +277,8 @@ def test_a_start_offset_that_moves_during_its_checkpoint_is_written_again(storag
     log = storage.open()
     append(log, 3)
     log.advance_log_start_offset(1)
-    chores = log.home.write_start_offsets()
+    chores = log.log_dir.write_start_offsets()
     sync = next(chores)
     log.advance_log_start_offset(2)
     do_now(chain([sync], chores))
-    assert not log.home.may_drop_files(log) and log.home.next_deadline_ms(NOW_MS) == 0
+    assert not log.log_dir.may_drop_files(log) and log.log_dir.next_deadline_ms(NOW_MS) == 0

@@ -10,7 +10,7 @@ from odradek.proto.kafka.record_batch import parse_header
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log.timestamps import search_newest, search_timestamp
-from odradek.storage.log.upkeep import look_after
+from odradek.storage.log.upkeep import maintain
 from odradek.storage.log_config import LogConfig
 
 
@@ -268,7 +268,7 @@ def test_a_full_disk_is_an_answer_and_a_line_and_then_service_goes_on(storage, l
     assert (log.log_end_offset, list(log.active_producers())) == (1, [])
     assert log.append_as_leader(batch(1), 0, NOW_MS).error == ErrorCode.KAFKA_STORAGE_ERROR
     (line,) = caplog.messages
-    assert "no space left" in line and log.home.path in line
+    assert "no space left" in line and log.log_dir.path in line
     storage.memory.capacity = None
     result = log.append_as_leader(batch(1, producer=(1, 0, 0)), 0, NOW_MS)
     assert (result.error, result.base_offset) == (ErrorCode.NONE, 1)
@@ -292,7 +292,7 @@ def test_a_broken_disk_takes_the_directory_offline_for_good(storage):
         assert each.truncate_to(0) == ErrorCode.KAFKA_STORAGE_ERROR
         assert each.advance_log_start_offset(1) == ErrorCode.KAFKA_STORAGE_ERROR
         assert finish(search_timestamp(each, 0)) == ErrorCode.KAFKA_STORAGE_ERROR
-        assert finish(look_after(each, NOW_MS)) == NEVER
+        assert finish(maintain(each, NOW_MS)) == NEVER
 
 
 def test_a_failed_sync_acknowledges_nothing(storage, log):

@@ -56,4 +56,4 @@ def test_a_region_never_gives_other_records_than_it_found(world, event):
         log.release()
     with pytest.raises(RegionGoneError):
         region.take(SIZE)
-    assert not log.home.error
+    assert not log.log_dir.error

@@ -33,7 +33,7 @@ def filled(batches=12, config=SMALL):
 
 
 def begin(storage, log):
-    target = next(home for home in storage.dirs.dirs if home is not log.home)
+    target = next(log_dir for log_dir in storage.dirs.dirs if log_dir is not log.log_dir)
     return storage.dirs.begin_move(log, target, UNIQUE)
 
 
@@ -59,7 +59,7 @@ def test_everything_is_there_afterwards(budget):
     assert log.advance_log_start_offset(3) is ErrorCode.NONE
     log.offsets.high_watermark = 20
     moved = move(storage, log, budget)
-    assert moved.home.path == "b" and moved is storage.dirs.get("t", 0)
+    assert moved.log_dir.path == "b" and moved is storage.dirs.get("t", 0)
     assert (moved.log_start_offset, moved.log_end_offset, moved.flushed_offset) == (3, end, end)
     assert moved.high_watermark == 20
     assert read_all(moved) == batches[1:]
@@ -84,7 +84,7 @@ def test_the_moved_log_goes_on_where_it_was():
     for restart in (storage.restart, storage.kill, storage.crash):
         restart()
         found = storage.open()
-        assert (found.home.path, found.log_end_offset) == ("b", end)
+        assert (found.log_dir.path, found.log_end_offset) == ("b", end)
         assert len(read_all(found)) == 13
 
 
@@ -162,7 +162,7 @@ def test_it_is_ready_when_little_is_missing_and_the_rest_is_durable():
 async def test_a_cold_log_is_read_beside_the_loop(is_deleted):
     storage, log = filled()
     batches, steps = read_all(log), []
-    log.home.worker = Worker(steps.append)
+    log.log_dir.worker = Worker(steps.append)
     storage.memory.evict()
     future = begin(storage, log)
     copying = asyncio.create_task(future.catch_up(700, lambda: float("inf")))
@@ -224,7 +224,7 @@ def test_an_end_in_between_leaves_the_log_and_removes_the_copy():
         begin(storage, log).step(900)
         end(storage)
         storage.dirs.run_maintenance(NOW_MS + 2000)
-        assert (storage.open().home.path, storage.open().log_end_offset) == ("a", 24)
+        assert (storage.open().log_dir.path, storage.open().log_end_offset) == ("a", 24)
         assert not storage.disk.exists(f"b/{FUTURE}")
 
 
@@ -234,7 +234,11 @@ def test_a_log_that_was_never_written_is_placed_elsewhere():
     placed = storage.dirs.place(log, storage.dirs.dirs[1])
     assert log.is_offline and placed is storage.open()
     append(placed)
-    assert (placed.home.path, storage.dirs.dirs[0].log_count, storage.dirs.dirs[1].log_count) == ("b", 0, 1)
+    assert (placed.log_dir.path, storage.dirs.dirs[0].log_count, storage.dirs.dirs[1].log_count) == (
+        "b",
+        0,
+        1,
+    )
 
 
 def test_a_log_that_was_loaded_and_never_written_moves():
@@ -245,7 +249,7 @@ def test_a_log_that_was_loaded_and_never_written_moves():
     assert append(moved).base_offset == 0
     storage.flush()
     storage.crash()
-    assert (storage.open().home.path, storage.open().log_end_offset) == ("b", 1)
+    assert (storage.open().log_dir.path, storage.open().log_end_offset) == ("b", 1)
     assert storage.dirs.open("t", 0, b"?" * 16, SMALL).log_end_offset == 0, "another topic of that name"
 
 
@@ -256,10 +260,10 @@ def test_a_name_that_was_here_before_leaves_nothing_behind():
     append(there)
     storage.flush()
     back = move(storage, there)
-    assert (back.home.path, back.log_start_offset, back.log_end_offset) == ("a", 8, 25)
+    assert (back.log_dir.path, back.log_start_offset, back.log_end_offset) == ("a", 8, 25)
     storage.crash()
     found = storage.open()
-    assert (found.home.path, found.log_start_offset, found.log_end_offset) == ("a", 8, 25)
+    assert (found.log_dir.path, found.log_start_offset, found.log_end_offset) == ("a", 8, 25)
 
 
 def test_a_full_target_ends_the_move_and_nothing_else():
@@ -278,7 +282,7 @@ def test_a_full_target_ends_the_move_and_nothing_else():
 def test_the_directory_at_fault_goes_offline(path, at_fault):
     storage, log = filled()
     storage.dirs.on_move_failed(begin(storage, log), DiskError(path, "broken"))
-    assert [home.path for home, _ in storage.failures] == [at_fault]
+    assert [log_dir.path for log_dir, _ in storage.failures] == [at_fault]
 
 
 class TestChangingPlaces:
@@ -306,19 +310,19 @@ class TestChangingPlaces:
         assert [first for first, _ in read_all(log)] == [*range(2, 24, 2), 24]
         append(log)
         storage.flush()
-        home = log.home.path
+        log_dir = log.log_dir.path
         storage.dirs.run_maintenance(NOW_MS + 100_000)
         storage.crash()  # which may undo removals
         storage.dirs.run_maintenance(NOW_MS + 100_000)
         log = storage.open()
-        assert (log.home.path, log.log_end_offset) == (home, 26)
-        others = [name for name in storage.disk.listdir("ab".replace(home, "")) if name.startswith("t-0")]
+        assert (log.log_dir.path, log.log_end_offset) == (log_dir, 26)
+        others = [name for name in storage.disk.listdir("ab".replace(log_dir, "")) if name.startswith("t-0")]
         assert not others, "the other one is gone for good"
-        return home
+        return log_dir
 
     @pytest.mark.parametrize("end", ["kill", "only what is durable", "any part"])
     def test_kill_or_power_cut(self, end):
-        homes = set()
+        paths = set()
         for call in range(1, self.calls() + 2):
             storage, future = self.ready()
             storage.memory.fail_call(call, sticky=True)
@@ -329,8 +333,8 @@ class TestChangingPlaces:
                 storage.kill()
             else:
                 storage.crash(Random(1000 + call) if end == "any part" else None)
-            homes.add(self.check(storage))
-        assert homes == {"a", "b"}
+            paths.add(self.check(storage))
+        assert paths == {"a", "b"}
 
     def test_a_call_that_fails_loses_nothing(self):
         for call in range(1, self.calls() + 1):
@@ -369,7 +373,7 @@ class TestChangingPlaces:
         storage.dirs.release_locks()
         storage.memory.fail_call(1)
         storage.dirs = storage._start()  # directory a fails
-        assert [home.path for home, _ in storage.failures] == ["a"]
+        assert [log_dir.path for log_dir, _ in storage.failures] == ["a"]
         assert storage.open().is_offline
         storage.kill()
         assert self.check(storage) == "a"
@@ -379,14 +383,14 @@ def test_a_directory_notes_a_log_durably_before_it_is_there():
     storage = Storage(paths=("a", "b"))
     storage.disk.open("notes", create=True)
     storage.disk.sync_dir("")
-    for home in storage.dirs.dirs:
+    for log_dir in storage.dirs.dirs:
 
-        def note(name, topic_id, path=home.path):
+        def note(name, topic_id, path=log_dir.path):
             assert not storage.disk.exists(f"{path}/{name}")
             storage.disk.open("notes").append([f"{path} {name} {topic_id == TOPIC_ID}\n".encode()])
             return [NameSync(storage.disk, "notes")]
 
-        home.note = note
+        log_dir.note = note
     log = storage.dirs.open("t", 0, TOPIC_ID, SMALL, "a")
     append(log, 2)
     storage.flush()

@@ -39,12 +39,12 @@ def test_where_a_log_is_opened_or_not():
     storage = Storage(paths=("a", "b"))
     assert storage.dirs.where("t", 0) is None
     log = storage.open()
-    assert storage.dirs.where("t", 0) == (log.home.path, False)
+    assert storage.dirs.where("t", 0) == (log.log_dir.path, False)
     append(log)
-    assert storage.dirs.where("t", 0) == (log.home.path, True)
+    assert storage.dirs.where("t", 0) == (log.log_dir.path, True)
     storage.restart()
     assert not len(storage.dirs)
-    assert storage.dirs.where("t", 0) == (log.home.path, True)
+    assert storage.dirs.where("t", 0) == (log.log_dir.path, True)
     assert not len(storage.dirs), "nothing was opened by that"
 
 
@@ -52,14 +52,14 @@ def test_new_logs_spread_and_stay_where_they_are():
     storage = Storage(paths=("a", "b"))
     for partition in range(10):
         append(storage.open(partition=partition))
-    homes = {partition: storage.open(partition=partition).home.path for partition in range(10)}
-    assert sorted(homes.values()) == ["a"] * 5 + ["b"] * 5
+    paths = {partition: storage.open(partition=partition).log_dir.path for partition in range(10)}
+    assert sorted(paths.values()) == ["a"] * 5 + ["b"] * 5
     placed = storage.dirs.open("x", 0, TOPIC_ID, SMALL, "b")
-    assert placed.home.path == "b"
+    assert placed.log_dir.path == "b"
     storage.restart()
     for partition in reversed(range(10)):
         log = storage.open(partition=partition)
-        assert (log.home.path, log.log_end_offset) == (homes[partition], 1)
+        assert (log.log_dir.path, log.log_end_offset) == (paths[partition], 1)
 
 
 def test_a_broken_directory_leaves_the_other_alone():
@@ -67,11 +67,11 @@ def test_a_broken_directory_leaves_the_other_alone():
     first, second = storage.open(partition=0), storage.open(partition=1)
     append(first)
     append(second)
-    first.home.fail(DiskError("a", "broken"))
-    assert [home for home, _ in storage.failures] == [first.home]
-    assert storage.dirs.logs_in(first.home) == [first]
+    first.log_dir.fail(DiskError("a", "broken"))
+    assert [log_dir for log_dir, _ in storage.failures] == [first.log_dir]
+    assert storage.dirs.logs_in(first.log_dir) == [first]
     assert append(second).base_offset == 1
-    assert [storage.open(partition=p).home.path for p in range(2, 5)] == ["b"] * 3
+    assert [storage.open(partition=p).log_dir.path for p in range(2, 5)] == ["b"] * 3
     described = finish(storage.dirs.describe())
     assert [entry.online for entry in described] == [False, True]
     storage.dirs.close()
@@ -154,9 +154,9 @@ def test_a_partition_that_may_be_in_a_lost_directory_is_offline():
     storage.memory.rename("a", "elsewhere")
     storage.memory.open("a", create=True).close()  # no directory: it cannot be opened
     storage.dirs = storage._start()
-    assert [home.path for home, _ in storage.failures] == ["a"]
+    assert [log_dir.path for log_dir, _ in storage.failures] == ["a"]
     lost = storage.open(partition=0)
-    assert (lost.home.path, lost.is_offline) == ("a", True)
+    assert (lost.log_dir.path, lost.is_offline) == ("a", True)
     assert lost.append_as_leader(batch(), 0, NOW_MS).error == ErrorCode.KAFKA_STORAGE_ERROR
     assert lost.read(0, 100, 1) == ErrorCode.KAFKA_STORAGE_ERROR
     assert storage.open(partition=1).log_end_offset == 3
@@ -172,7 +172,7 @@ def test_a_log_in_two_directories_is_the_larger_one(caplog):
     other.dirs.close()
     both = Storage(storage.disk, paths=("a", "b"))
     log = both.open()
-    assert (log.home.path, log.log_end_offset) == ("b", 5)
+    assert (log.log_dir.path, log.log_end_offset) == ("b", 5)
     assert "several log directories" in caplog.text
 
 

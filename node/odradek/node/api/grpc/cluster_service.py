@@ -88,7 +88,7 @@ async def get_quorum(call: Call, request: pb.GetQuorumRequest) -> pb.GetQuorumRe
     asked = DescribeQuorumRequest()
     asked.topics = [asked.TopicData(topic_name="__cluster_metadata", partitions=[asked.PartitionData()])]
     if request.ask_voters:
-        response = await call.node.calls.call(call.context, asked, min(after(_ELECTION_S), call.give_up_s))
+        response = await call.node.router.send(call.context, asked, min(after(_ELECTION_S), call.give_up_s))
         if response.error_code in (ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT):
             return await _without_leader(call)
     else:
@@ -145,12 +145,12 @@ async def _ask_voters(call: Call, voters: list[int], answer: pb.GetQuorumRespons
 
 
 async def _ask_voter(call: Call, voter: int) -> FindQuorumResponse:
-    calls, deadline = call.node.calls, after(_VOTER_TIMEOUT_S)
-    response: FindQuorumResponse = await calls.call(calls.own, FindQuorumRequest(), deadline, to=voter)
+    router, deadline = call.node.router, after(_VOTER_TIMEOUT_S)
+    response: FindQuorumResponse = await router.send(router.own, FindQuorumRequest(), deadline, to=voter)
     is_answer = response.error_code in (ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     if not is_answer and voter in call.node.image.brokers and after(0) < deadline:
         # A release without separate roles does not know the request, and closes the connection.
-        versions = await calls.call(calls.own, ApiVersionsRequest(), deadline, to=voter, version=0)
+        versions = await router.send(router.own, ApiVersionsRequest(), deadline, to=voter, version=0)
         if not versions.error_code:
             return FindQuorumResponse(has_log=True)
     return response

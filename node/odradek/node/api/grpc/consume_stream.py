@@ -79,7 +79,7 @@ async def serve(call: Call, stream: Stream) -> None:
         )
         subscription = subscription._replace(transaction_timeout_ms=timeout_ms, isolation_level=1)
     consumer = Consumer(
-        node.calls,
+        node.router,
         node.access,
         node.controller,
         node.memory,

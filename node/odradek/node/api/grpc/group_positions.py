@@ -32,7 +32,7 @@ async def look_up(
     def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
         # Half of the time at most, so that the call can go on without this leader.
         deadline_s = min(call.now_s() + min(LOOK_UP_TIMEOUT_S, call.timeout_ms() / 2000), call.give_up_s)
-        return call.node.calls.attempt(call.context, request, deadline_s, to=leader)
+        return call.node.router.attempt(call.context, request, deadline_s, to=leader)
 
     return await list_offsets(ask, call.node.image, timestamps)
 

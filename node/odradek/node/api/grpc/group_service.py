@@ -113,7 +113,7 @@ async def get_group(call: Call, request: pb.GetGroupRequest) -> pb.GetGroupRespo
     response = await call.ask(asked)
     (described,) = response.groups
     check(described.error_code, group_id=request.group_id)
-    coordinator_id = front_of(call.node.image, call.node.calls.owner(asked))
+    coordinator_id = front_of(call.node.image, call.node.router.owner(asked))
     group = pb.Group(
         group_id=request.group_id,
         state=_STATES.get(described.group_state),

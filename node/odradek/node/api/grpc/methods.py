@@ -12,7 +12,7 @@ from enum import Enum
 from typing import Any, Final, NamedTuple, Protocol
 
 from odradek.node.api.grpc.refusal import refused
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError
@@ -52,7 +52,7 @@ class Call:
 
     def __init__(
         self,
-        node: Services,
+        node: Node,
         context: RequestContext,
         deadline_s: float | None = None,
         *,
@@ -76,11 +76,11 @@ class Call:
 
     async def ask(self, request: Message) -> Any:
         """The response of the request's owner: the active controller or a coordinator."""
-        return await self.node.calls.call(self.context, request, self.give_up_s)
+        return await self.node.router.send(self.context, request, self.give_up_s)
 
     async def ask_here(self, request: Message) -> Any:
         """The response of this node."""
-        return await settled(self.node.calls.here(self.context, request))
+        return await settled(self.node.router.handle_locally(self.context, request))
 
     async def ask_node(self, node_id: int, request: Message, timeout_s: float = NODE_TIMEOUT_S) -> Any:
         """The response of a given node, in one attempt. The request must be safe to repeat.
@@ -89,7 +89,7 @@ class Call:
         """
         deadline_s = min(self.now_s() + timeout_s, self.give_up_s)
         try:
-            return await self.node.calls.attempt(self.context, request, deadline_s, to=node_id)
+            return await self.node.router.attempt(self.context, request, deadline_s, to=node_id)
         except NoAnswerError as failure:
             if failure.error is not ErrorCode.REQUEST_TIMED_OUT:
                 error, message = ErrorCode.BROKER_NOT_AVAILABLE, f"node {node_id} cannot be reached"

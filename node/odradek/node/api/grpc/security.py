@@ -19,7 +19,7 @@ from odradek.node.api.grpc.refusal import RefusalError, refused
 from odradek.node.api.grpc.relay import Caller, TlsRelay
 from odradek.node.config import ConfigError
 from odradek.node.config.security import GRPC_LISTENER
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.security.authentication.authenticator import Login, LoginError, TryLaterError
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -36,7 +36,7 @@ log = logging.getLogger(__name__)
 class GrpcSecurity:
     """Raises ConfigError."""
 
-    def __init__(self, node: Services) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._security = node.config.security_of(GRPC_LISTENER)
         self._requires_certificate = False
@@ -44,7 +44,7 @@ class GrpcSecurity:
         self.needs_login = self._security.uses_sasl
         self.credentials = self._credentials() if self._security.uses_tls else None
         if self.needs_login:
-            node.logins.prepare(GRPC_LISTENER)
+            node.authenticator.prepare(GRPC_LISTENER)
 
     def peer(self, context: Any) -> str:
         """The client's address, as gRPC writes it. Raises RefusalError."""
@@ -56,7 +56,7 @@ class GrpcSecurity:
             login = self._by_handshake(context) if self._security.uses_tls else _ANONYMOUS
             if self.needs_login:
                 header = metadata.get(AUTHORIZATION_KEY)
-                return await self._node.logins.by_header(GRPC_LISTENER, header, client_host)
+                return await self._node.authenticator.by_header(GRPC_LISTENER, header, client_host)
         except TryLaterError as error:
             raise refused(ErrorCode.BROKER_NOT_AVAILABLE, str(error)) from None
         except LoginError as error:
@@ -67,7 +67,7 @@ class GrpcSecurity:
         """Returns when the login of a stream holds no longer."""
         header = dict(context.invocation_metadata()).get(AUTHORIZATION_KEY)
         try:
-            await self._node.logins.watch_header(GRPC_LISTENER, header)
+            await self._node.authenticator.watch_header(GRPC_LISTENER, header)
         except TryLaterError as error:
             return refused(ErrorCode.BROKER_NOT_AVAILABLE, str(error))
         except LoginError:

@@ -27,7 +27,7 @@ from odradek.node.api.grpc.throttle import Throttle
 from odradek.node.api.grpc.transfers import Transfers
 from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.config.listeners import format_address
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.memory_limit import Claim
 from odradek.proto.kafka.errors import ErrorCode
@@ -53,7 +53,7 @@ class GrpcServer:
     """Use: `bind`, then `start` when the node can serve, then `stop`."""
 
     def __init__(
-        self, node: Services, servicers: Sequence[Servicer], own_address: Callable[[], tuple[str, int]]
+        self, node: Node, servicers: Sequence[Servicer], own_address: Callable[[], tuple[str, int]]
     ) -> None:
         """`own_address`: the advertised address, which may depend on the port that `bind` finds."""
         self._node = node

@@ -17,7 +17,7 @@ from odradek.node.api.grpc.methods import Call
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, refused
 from odradek.node.gateway.own_requests import drained
-from odradek.node.gateway.transactions import Member, TransactionCalls, TransactionError
+from odradek.node.gateway.transactions import Member, TransactionError, TransactionRequests
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.requests.coordinator_proxy import front_of
 from odradek.node.transactions.states import State
@@ -30,9 +30,9 @@ _STATES: Final = {state.title: getattr(pb, f"TRANSACTION_STATE_{state.name}") fo
 
 
 @contextmanager
-def _calls(call: Call) -> Iterator[TransactionCalls]:
+def _router(call: Call) -> Iterator[TransactionRequests]:
     try:
-        yield TransactionCalls(call.node.calls, call.context, call.give_up_s)
+        yield TransactionRequests(call.node.router, call.context, call.give_up_s)
     except TransactionError as failure:
         raise refused(failure.error) from None
 
@@ -44,8 +44,8 @@ def _id_of(request: Any) -> str:
 async def init_transactions(call: Call, request: pb.InitTransactionsRequest) -> pb.InitTransactionsResponse:
     timeout_ms = request.timeout_ms or min(TIMEOUT_MS, call.node.config.transaction_max_timeout_ms)
     answer = pb.InitTransactionsResponse()
-    with _calls(call) as calls:
-        await run(put_transaction(answer.transaction, await calls.init(_id_of(request), timeout_ms)))
+    with _router(call) as router:
+        await run(put_transaction(answer.transaction, await router.init(_id_of(request), timeout_ms)))
     return answer
 
 
@@ -57,8 +57,8 @@ async def send_offsets(call: Call, request: pb.SendOffsetsRequest) -> pb.SendOff
         if not request.member_id or request.generation < 1:
             raise invalid("give both member_id and generation of the last Assigned, or neither")
         member = member._replace(member_id=request.member_id, generation=request.generation)
-    with _calls(call) as calls:
-        await calls.send_offsets(
+    with _router(call) as router:
+        await router.send_offsets(
             transaction, member, ((one.topic, one.partition, one.offset) for one in request.offsets)
         )
     return pb.SendOffsetsResponse()
@@ -73,8 +73,8 @@ async def abort_transaction(call: Call, request: pb.AbortTransactionRequest) -> 
 
 
 async def _end(call: Call, request: Any, answer: Any, *, commits: bool) -> Any:
-    with _calls(call) as calls:
-        following = await calls.end(await run(transaction_of(request.transaction)), commits=commits)
+    with _router(call) as router:
+        following = await router.end(await run(transaction_of(request.transaction)), commits=commits)
     await run(put_transaction(answer.transaction, following))
     return answer
 
@@ -143,8 +143,8 @@ async def terminate_transaction(
     if described.transaction_state != State.ONGOING.title:
         message = f"no transaction is open (the state is {described.transaction_state}): nothing was changed"
         raise refused(ErrorCode.INVALID_TXN_STATE, message, transactional_id=name)
-    with _calls(call) as calls:
-        await calls.init(
+    with _router(call) as router:
+        await router.init(
             name, min(described.transaction_timeout_ms, call.node.config.transaction_max_timeout_ms)
         )
     return pb.TerminateTransactionResponse()
@@ -154,7 +154,7 @@ async def _describe(call: Call, name: str) -> tuple[Any, int | None]:
     asked = DescribeTransactionsRequest(transactional_ids=[name])
     (described,) = (await call.ask(asked)).transaction_states
     check(described.error_code, transactional_id=name)
-    return described, front_of(call.node.image, call.node.calls.owner(asked))
+    return described, front_of(call.node.image, call.node.router.owner(asked))
 
 
 def _description(described: Any, coordinator_id: int | None) -> pb.TransactionDescription:

@@ -77,7 +77,7 @@ def _requests(page: Page, sources: Sources) -> None:
         "kafka_network_requestmetrics_totaltimems",
         "Time from the arrival of a request to its answer, waits included, in milliseconds",
     )
-    for key, durations in sorted(sources.node.calls.durations.items()):
+    for key, durations in sorted(sources.node.router.durations.items()):
         name = "".join(part.capitalize() for part in ApiKey(key).name.split("_"))
         answered = sum(durations[:SUM])
         counts.add(answered, labels(request=name))
@@ -133,7 +133,7 @@ def _security(page: Page, sources: Sources) -> None:
     node = sources.node
     logins = page.counter("odradek_logins", "Successful logins")
     failures = page.counter("odradek_failed_logins", "Refused logins")
-    for family, counts in (logins, node.logins.successes), (failures, node.logins.failures):
+    for family, counts in (logins, node.authenticator.successes), (failures, node.authenticator.failures):
         for (listener, mechanism), count in counts.items():
             family.add(count, labels(listener=listener, mechanism=mechanism))
     handshakes = page.counter("odradek_tls_failed_handshakes", "TLS handshakes that failed")
@@ -174,22 +174,22 @@ def _log_dirs(page: Page, sources: Sources) -> None:
     )
     files = page.counter("odradek_fsync_files", "Files and directories synced")
     times = page.histogram("odradek_fsync_seconds", "Duration of one sync of a log directory")
-    homes = sources.node.log_dirs.dirs
-    for home in homes:
-        series = labels(directory=home.path)
-        online.add(int(home.error is None), series)
-        obstacle = home.error or home.obstacle(sources.node.monotonic_ms())
+    log_dirs = sources.node.log_dirs.dirs
+    for log_dir in log_dirs:
+        series = labels(directory=log_dir.path)
+        online.add(int(log_dir.error is None), series)
+        obstacle = log_dir.error or log_dir.obstacle(sources.node.monotonic_ms())
         writable.add(int(obstacle is None), series)
-        files.add(home.flusher.synced_targets, series)
-        times.add_durations(home.flusher.durations, series)
-    failed = [home for home in homes if home.error is not None]
+        files.add(log_dir.flusher.synced_targets, series)
+        times.add_durations(log_dir.flusher.durations, series)
+    failed = [log_dir for log_dir in log_dirs if log_dir.error is not None]
     page.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that failed").add(
         len(failed)
     )
     page.gauge(
         "kafka_server_replicamanager_offlinereplicacount",
         "Replicas on this node in log directories that failed",
-    ).add(sum(home.log_count for home in failed))
+    ).add(sum(log_dir.log_count for log_dir in failed))
 
 
 def _compaction(page: Page, sources: Sources) -> None:

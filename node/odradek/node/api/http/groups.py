@@ -17,13 +17,11 @@ from prometheus_client import Metric
 from odradek.node.api.http.text import Page, labels
 from odradek.node.groups.commands import CommittedOffset
 from odradek.node.groups.shard import GroupShard
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.proto.kafka.schema import ZERO_UUID
 
 
-def write_groups(
-    page: Page, node: Services, high_watermarks: Mapping[tuple[str, int], int]
-) -> Iterator[None]:
+def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int], int]) -> Iterator[None]:
     """`high_watermarks` are those of the partitions led here. Groups may change between two steps."""
     prefix, led_here = "kafka_consumergroup_", "of a group in the partitions led by this node"
     members = page.gauge(prefix + "members", "Members of a group")

@@ -17,7 +17,7 @@ from prometheus_client import Metric
 
 from odradek.node.api.http.text import Page, labels
 from odradek.node.metadata.image import NO_LEADER, MetadataImage, PartitionImage
-from odradek.node.node import Services
+from odradek.node.node import Node
 
 _REPLICA_COUNTS: Final = {
     "partitioncount": "Replicas on this node",
@@ -32,7 +32,7 @@ _CONTROLLER: Final = "kafka_controller_kafkacontroller_"
 class PartitionFamilies:
     """The samples of one scrape."""
 
-    def __init__(self, page: Page, node: Services) -> None:
+    def __init__(self, page: Page, node: Node) -> None:
         self.high_watermarks: dict[tuple[str, int], int] = {}
         """Of the partitions led here, as far as they are known."""
         self._page = page

@@ -12,7 +12,7 @@ from typing import Final
 
 from odradek.node.api.http.connection import HttpConnection, Request, Response, plain
 from odradek.node.config.security import HTTP_LISTENER
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authentication.authenticator import LoginError, TryLaterError
@@ -25,14 +25,14 @@ _BEARER: Final = ("www-authenticate", 'Bearer realm="odradek"')
 class HttpSecurity:
     """Raises ConfigError."""
 
-    def __init__(self, node: Services) -> None:
+    def __init__(self, node: Node) -> None:
         self._node = node
         self._security = node.config.security_of(HTTP_LISTENER)
         self.knows_clients = self._security.knows_clients
         if self._security.uses_tls:
             node.certificates.of(HTTP_LISTENER)
         if self._security.uses_sasl:
-            node.logins.prepare(HTTP_LISTENER)
+            node.authenticator.prepare(HTTP_LISTENER)
 
     def wrap(self, connection: HttpConnection) -> asyncio.BaseProtocol:
         """The protocol for an accepted socket."""
@@ -59,7 +59,9 @@ class HttpSecurity:
             return plain(HTTPStatus.FORBIDDEN, "this path requires a client certificate\n")
         if self._security.uses_sasl:
             try:
-                login = await node.logins.by_header(HTTP_LISTENER, request.authorization, request.peer_host)
+                login = await node.authenticator.by_header(
+                    HTTP_LISTENER, request.authorization, request.peer_host
+                )
             except TryLaterError as error:
                 return plain(HTTPStatus.SERVICE_UNAVAILABLE, f"{error}\n")
             except LoginError as error:
@@ -77,5 +79,5 @@ class HttpSecurity:
         return None if denied is None else plain(HTTPStatus.FORBIDDEN, f"{denied.message}\n")
 
     def _challenges(self) -> list[tuple[str, str]]:
-        mechanisms = self._node.logins.listeners[HTTP_LISTENER].names
+        mechanisms = self._node.authenticator.listeners[HTTP_LISTENER].names
         return sorted({_BEARER if name == "OAUTHBEARER" else _BASIC for name in mechanisms})

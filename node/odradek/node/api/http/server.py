@@ -14,7 +14,7 @@ from http import HTTPStatus
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps, release, run, spawn
 from odradek.node.api.http.connection import HttpConnection, Request, Response, plain
 from odradek.node.api.http.families import write_all
@@ -73,7 +73,7 @@ class HttpServer:
         self._page_bytes = 0
         self._scraping = asyncio.Lock()
         self._connections: set[HttpConnection] = set()
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
         self._server: asyncio.Server | None = None
         self.address = ""
 

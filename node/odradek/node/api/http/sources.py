@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 from odradek.node.log_dirs.cleaner import Cleaner
 from odradek.node.net.listener import Listener
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.runtime.metrics import GcPauses, LoopLag
 
 
@@ -23,7 +23,7 @@ from odradek.node.runtime.metrics import GcPauses, LoopLag
 class Sources:
     """`listeners` may still grow."""
 
-    node: Services
+    node: Node
     cleaner: Cleaner
     listeners: Sequence[Listener]
     failure: asyncio.Future[BaseException]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 
 
 def add_leader_hint(
-    node: Services, context: RequestContext, response: Any, answer: Any, topic: str, index: int
+    node: Node, context: RequestContext, response: Any, answer: Any, topic: str, index: int
 ) -> None:
     """`answer` is a partition of `response`. Both APIs have classes of the same names and fields for this."""
     place = node.image.partition(topic, index)

@@ -17,7 +17,7 @@ from enum import Enum, auto
 from typing import Any, Final
 
 from odradek.node.net.connection import Connection, FrameHandler, PeerError
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authentication.sasl import Login, LoginError, Step, TryLaterError
@@ -52,12 +52,12 @@ class _State(Enum):
     ENDED = auto()
 
 
-class Gate:
+class SaslGate:
     """A session that serves only ApiVersions and SASL until it has set `connection.principal`."""
 
     def __init__(
         self,
-        node: Services,
+        node: Node,
         listener: str,
         connection: Connection,
         served: Mapping[int, Route],
@@ -65,7 +65,7 @@ class Gate:
     ) -> None:
         self._node = node
         self._listener = listener
-        self._offered = node.logins.listeners[listener]
+        self._offered = node.authenticator.listeners[listener]
         self._connection = connection
         self._loop = asyncio.get_running_loop()
         self._state = _State.NEW
@@ -108,7 +108,7 @@ class Gate:
             if self._is_provisional:
                 self._check_provisional(key)
         elif self._state is not _State.NEW or key != ApiKey.API_VERSIONS:
-            self._node.logins.failures[self._listener, self._mechanism] += 1
+            self._node.authenticator.failures[self._listener, self._mechanism] += 1
             raise PeerError(
                 f"a request with API key {key} came before the login: the listener {self._listener} needs SASL"
                 " (security.protocol and sasl.mechanism of the client)"
@@ -188,12 +188,14 @@ class Gate:
         if self._asked != self._mechanism:
             raise LoginError(f"Authentication failed: the connection has logged in with {self._mechanism}")
         if self._next is None:
-            reply, then = await self._node.logins.begin(self._listener, self._mechanism, message)
+            reply, then = await self._node.authenticator.begin(self._listener, self._mechanism, message)
         else:
             reply, then = await self._next(message)
         if isinstance(then, LoginError):
             self._refusal = str(then)
-            await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, then)
+            await self._node.authenticator.fail(
+                self._listener, self._mechanism, self._connection.peer_host, then
+            )
         elif not isinstance(then, Login):
             self._next = then
         elif self._state is not _State.ENDED:
@@ -212,14 +214,18 @@ class Gate:
         self._timer.cancel()
         self._connection.principal, self._connection.is_token_login = login.principal, login.is_token
         self._connection.limit_frames(None)
-        self._node.logins.succeed(self._listener, self._mechanism, self._connection.peer_host, login)
+        self._node.authenticator.succeed(self._listener, self._mechanism, self._connection.peer_host, login)
         if login.provisional and (transport := self._connection.transport) is not None:
             self._is_provisional = True
-            self._node.logins.users.watch(transport, login.provisional)
+            self._node.authenticator.users.watch(transport, login.provisional)
 
     def _check_provisional(self, key: int) -> None:
         """A wrong session must leave nothing behind when it ends: no change, and no secret of a delegation token."""
-        users, transport, route = self._node.logins.users, self._connection.transport, self._served.get(key)
+        users, transport, route = (
+            self._node.authenticator.users,
+            self._connection.transport,
+            self._served.get(key),
+        )
         if transport is None or transport.is_closing():
             raise PeerError("its login was provisional, and the connection has ended")
         if not users.is_current and key not in _ABOUT_THE_QUORUM:
@@ -235,7 +241,9 @@ class Gate:
     async def _fail(self, error: LoginError) -> None:
         self._state = _State.ENDED
         if not self._refusal:
-            await self._node.logins.fail(self._listener, self._mechanism, self._connection.peer_host, error)
+            await self._node.authenticator.fail(
+                self._listener, self._mechanism, self._connection.peer_host, error
+            )
 
     def _decided(self, response: Message | None) -> Message | None:
         """The connection goes on, or is closed, when the session has written the response."""

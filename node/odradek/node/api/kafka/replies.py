@@ -46,9 +46,9 @@ class SessionRoute:
     connection: Connection
     is_from_node: bool = False
     """Its responses do not wait for memory behind those of clients."""
-    lane: Lane | None = None
+    fast_path: FastPath | None = None
     stamp: Callable[[Outcome], Outcome] | None = None
-    """Gives the response its throttle time: see `meter`."""
+    """Gives the response its throttle time: see `throttle`."""
 
 
 class Reply:
@@ -140,5 +140,5 @@ def _first_steps(encoding: slices.Steps[list[Buffer]]) -> slices.Steps[list[Buff
     return buffers
 
 
-Lane = Callable[[memoryview, int], Reply | None]
+FastPath = Callable[[memoryview, int], Reply | None]
 """Takes a frame and its correlation id. None leaves the frame to the handler."""

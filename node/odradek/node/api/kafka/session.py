@@ -25,7 +25,7 @@ from odradek.common.durations import SUM
 from odradek.common.slices import Steps
 from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
-from odradek.node.api.kafka.throttle import Meter
+from odradek.node.api.kafka.throttle import Throttle
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.quotas.buckets import Quota, Quotas
@@ -78,7 +78,7 @@ class Session:
         self._served = served
         self._make_context = make_context
         self._quotas = quotas
-        self._meter: Meter | None = None  # from the first request with a quota on
+        self._throttle: Throttle | None = None  # from the first request with a quota on
         self._greeting: str | None = None
         self._routes: dict[int, SessionRoute] = {}  # of the last request of each API that has a lane
         self._replies: deque[Reply] = deque()
@@ -123,11 +123,11 @@ class Session:
         return (size, f"{sender} {key}") if key in _MOSTLY_BYTES else (size * _DECODED_BYTES_PER_BYTE, sender)
 
     def closed(self) -> None:
-        if self._meter is not None:
-            self._meter.close()
-        self._connection = self._held = self._meter = None
+        if self._throttle is not None:
+            self._throttle.close()
+        self._connection = self._held = self._throttle = None
         for route in self._routes.values():
-            route.lane = None  # they refer to each other, and would wait for the garbage collector
+            route.fast_path = None  # they refer to each other, and would wait for the garbage collector
         self._routes.clear()
         if self._listing is not None and self._listing.is_reserved:
             self._listing.release()
@@ -145,7 +145,7 @@ class Session:
 
     def _serve(self, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int) -> None:
         self._may_overlap = route.api.key == _PRODUCE
-        reply = None if route.lane is None else route.lane(frame, correlation_id)
+        reply = None if route.fast_path is None else route.fast_path(frame, correlation_id)
         if reply is None:
             reply = self._call_handler(route, frame, correlation_id)
         reply.started_ns = started_ns
@@ -160,13 +160,13 @@ class Session:
         if not buckets or quotas.is_exempt(route.api, route.context):
             self._serve(route, frame, correlation_id, started_ns)
             return True
-        meter = self._meter = self._meter or Meter(quotas, route.connection, self._on_unmuted)
-        admitted = meter.admit(route, frame, buckets)
+        throttle = self._throttle = self._throttle or Throttle(quotas, route.connection, self._on_unmuted)
+        admitted = throttle.admit(route, frame, buckets)
         if admitted is None:
             self._held = keep(frame)
             return False
         if Quota.REQUEST in buckets:
-            account = meter.account(buckets[Quota.REQUEST])
+            account = throttle.account(buckets[Quota.REQUEST])
             admitted.complete = partial(account.call, self._complete)
             account.call(self._serve, admitted, frame, correlation_id, started_ns)
         else:
@@ -186,7 +186,7 @@ class Session:
         key, version, correlation_id = _PREFIX.unpack_from(frame)
         if key not in self._served:
             raise PeerError(_not_served(key))
-        api, _, durations, new_lane = self._served[key]
+        api, _, durations, new_fast_path = self._served[key]
         lowest, highest = api.min_version, api.max_version
         if not lowest <= version <= highest:
             if key != ApiKey.API_VERSIONS:
@@ -216,10 +216,10 @@ class Session:
             self._connection,
             header.client_id == CLIENT_ID and self._may_be_node(),
         )
-        if api.lane is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
+        if api.fast_path is not None and body_at <= _KEPT_HEADER_BYTES_MAX:
             self._routes[key] = route
-            if new_lane is not None:
-                route.lane = new_lane(route)
+            if new_fast_path is not None:
+                route.fast_path = new_fast_path(route)
         return route
 
     def _call_handler(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
@@ -278,8 +278,8 @@ class Session:
                 reply.buffers = reply.encode()
                 if reply.buffers is None:
                     return
-            if self._meter is not None:
-                self._meter.on_response(reply)
+            if self._throttle is not None:
+                self._throttle.on_response(reply)
             elapsed_ns, durations = perf_counter_ns() - reply.started_ns, reply.route.durations
             durations[elapsed_ns.bit_length()] += 1
             durations[SUM] += elapsed_ns

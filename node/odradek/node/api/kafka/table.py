@@ -32,7 +32,7 @@ from odradek.node.api.kafka.handlers import (
     voters,
 )
 from odradek.node.api.kafka.handlers.certificates import check_stores
-from odradek.node.api.kafka.handlers.heartbeat_fast_path import heartbeat_lane
+from odradek.node.api.kafka.handlers.heartbeat_fast_path import heartbeat_fast_path
 from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.api import Operation as Op
 from odradek.proto.kafka.api import ApiKey as Key
@@ -43,8 +43,9 @@ TOPIC, GROUP, CLUSTER, TXN_ID, TOKEN, USER, NAMED = Resource
 # fmt: off
 TABLE: Final = (
     # Records
-    Api(Key.PRODUCE, 3, 13, produce.produce, LEADER, TOPIC, Op.WRITE, once=True, own_version=12, lane=produce.lane),
-    Api(Key.FETCH, 4, 18, fetch.fetch, LEADER, TOPIC, Op.READ, own_version=12, lane=fetch.lane),
+    Api(Key.PRODUCE, 3, 13, produce.produce, LEADER, TOPIC, Op.WRITE, once=True, own_version=12,
+        fast_path=produce.fast_path),
+    Api(Key.FETCH, 4, 18, fetch.fetch, LEADER, TOPIC, Op.READ, own_version=12, fast_path=fetch.fast_path),
     Api(Key.LIST_OFFSETS, 1, 11, partitions.list_offsets, LEADER, TOPIC, Op.DESCRIBE),
     Api(Key.OFFSET_FOR_LEADER_EPOCH, 2, 4, partitions.offset_for_leader_epoch, LEADER, TOPIC, Op.DESCRIBE),
     Api(Key.DELETE_RECORDS, 0, 2, partitions.delete_records, LEADER, TOPIC, Op.DELETE),
@@ -62,7 +63,7 @@ TABLE: Final = (
     Api(Key.FIND_COORDINATOR, 0, 6, groups.find_coordinator, ANY, NAMED, Op.DESCRIBE),
     Api(Key.JOIN_GROUP, 0, 9, groups.join_group, COORDINATOR, GROUP, Op.READ),
     Api(Key.SYNC_GROUP, 0, 5, groups.sync_group, COORDINATOR, GROUP, Op.READ),
-    Api(Key.HEARTBEAT, 0, 4, groups.heartbeat, COORDINATOR, GROUP, Op.READ, lane=heartbeat_lane),
+    Api(Key.HEARTBEAT, 0, 4, groups.heartbeat, COORDINATOR, GROUP, Op.READ, fast_path=heartbeat_fast_path),
     Api(Key.LEAVE_GROUP, 0, 5, groups.leave_group, COORDINATOR, GROUP, Op.READ, once=True),
     Api(Key.DESCRIBE_GROUPS, 0, 6, groups.describe_groups, COORDINATOR, GROUP, Op.DESCRIBE),
     Api(Key.LIST_GROUPS, 0, 5, groups.list_groups, BROKER, GROUP, Op.DESCRIBE),

@@ -35,7 +35,7 @@ _FETCHED_S_MIN: Final = 0.1
 """A consumer that has saved nothing gets the bytes of so many seconds in one response, or one batch."""
 
 
-class Meter:
+class Throttle:
     """`on_unmuted` follows each pause of the connection."""
 
     def __init__(self, quotas: Quotas, connection: Connection, on_unmuted: Callable[[], None]) -> None:
@@ -72,11 +72,11 @@ class Meter:
             self._has_waited_to_fetch = throttle_ms > 0
             self._fetched_from = None if throttle_ms else buckets.get(Quota.FETCH)
             self._limit_fetch(route, frame, now_ms)
-        if not throttle_ms and route.lane is not None:
+        if not throttle_ms and route.fast_path is not None:
             return route
         self._quotas.throttled_ms[quota] += throttle_ms
         self._mute(throttle_ms)
-        return replace(route, lane=None, stamp=partial(self._stamp, route, throttle_ms))
+        return replace(route, fast_path=None, stamp=partial(self._stamp, route, throttle_ms))
 
     def account(self, bucket: Bucket) -> Account:
         """For the time of one request."""

@@ -21,7 +21,7 @@ from odradek.node.gateway.consume.subscription import (
 from odradek.node.gateway.own_requests import drained
 from odradek.node.net.presence import Presence
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetCommitResponse
 from odradek.v1 import record_service_pb2 as pb
@@ -38,14 +38,14 @@ _Held = tuple[PartitionProgress | None, int]
 class Commits:
     def __init__(
         self,
-        calls: Calls,
+        router: Router,
         controller: Controller,
         context: RequestContext,
         subscription: Subscription,
         membership: Membership | None,
         progress: Progress,
     ) -> None:
-        self._calls = calls
+        self._router = router
         self._controller = controller
         self._presence = Presence()
         self._context = replace(context, presence=self._presence)
@@ -97,7 +97,7 @@ class Commits:
         if not held:
             return []
         try:
-            response = await self._calls.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+            response = await self._router.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
         except NoAnswerError:
             return [ErrorCode.COORDINATOR_NOT_AVAILABLE] * len(held)
         return await run(_note_committed(held, asked_at, response))

@@ -40,7 +40,7 @@ from odradek.node.gateway.own_requests import work_on
 from odradek.node.gateway.publish import PublishService
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls
+from odradek.node.requests.router import Router
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.errors import ErrorCode
@@ -57,7 +57,7 @@ class Consumer:
 
     def __init__(
         self,
-        calls: Calls,
+        router: Router,
         access: Access,
         controller: Controller,
         memory: MemoryLimit,
@@ -87,14 +87,14 @@ class Consumer:
         self._failure: ConsumeError | None = None
         self._retry: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        self._fetcher = Fetcher(calls, controller, memory, context, subscription.isolation_level, self.wake)
+        self._fetcher = Fetcher(router, controller, memory, context, subscription.isolation_level, self.wake)
         self.membership: Membership | None = None
         if subscription.group_id and not subscription.assigned:
-            self.membership = Membership(calls, controller, context, subscription, self.wake)
+            self.membership = Membership(router, controller, context, subscription, self.wake)
         self.is_exactly_once = publish is not None
-        shared = calls, controller, context, subscription, self.membership, self._progress
+        shared = router, controller, context, subscription, self.membership, self._progress
         self._commits = Commits(*shared) if publish is None else TransactionalCommits(publish, *shared)
-        self._positions = Positions(calls, controller, context, subscription, self._commits)
+        self._positions = Positions(router, controller, context, subscription, self._commits)
         self._delivery = Delivery(
             memory, self._fetcher, self._positions, self._progress, self._commits, write, counts_bytes
         )

@@ -18,7 +18,13 @@ from odradek.node.gateway.consume.commits import Commits
 from odradek.node.gateway.consume.progress import tick
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S, ConsumeError
 from odradek.node.gateway.publish import PublishCommand, PublishError, PublishService
-from odradek.node.gateway.transactions import FENCED, Member, Transaction, TransactionCalls, TransactionError
+from odradek.node.gateway.transactions import (
+    FENCED,
+    Member,
+    Transaction,
+    TransactionError,
+    TransactionRequests,
+)
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
@@ -53,7 +59,7 @@ class TransactionalCommits(Commits):
         async with self._turn:
             if self._subscription.instance_id is not None:
                 with suppress(TransactionError):
-                    self._next = self._next or await self._init(self._calls_for(REQUEST_TIMEOUT_S))
+                    self._next = self._next or await self._init(self._requests_for(REQUEST_TIMEOUT_S))
 
     async def transact(self, asked: Transact) -> pb.ConsumeResponse:
         """Raises ConsumeError."""
@@ -102,20 +108,20 @@ class TransactionalCommits(Commits):
         outputs: Sequence[PublishCommand],
         asked_at: int,
     ) -> None:
-        calls = self._calls_for(self._subscription.transaction_timeout_ms / 1000)
+        requests = self._requests_for(self._subscription.transaction_timeout_ms / 1000)
         transaction, self._next = self._next, None
         try:
-            transaction = transaction or await self._init(calls)
+            transaction = transaction or await self._init(requests)
             try:
-                await calls.send_offsets(transaction, member, offsets)
+                await requests.send_offsets(transaction, member, offsets)
                 for output in outputs:
                     command = output._replace(transaction=transaction)
-                    await self._publish.publish(self._context, command, calls.deadline)
+                    await self._publish.publish(self._context, command, requests.deadline)
             except (TransactionError, PublishError):
                 with suppress(TransactionError):  # then it times out
-                    await self._calls_for(REQUEST_TIMEOUT_S).end(transaction, commits=False)
+                    await self._requests_for(REQUEST_TIMEOUT_S).end(transaction, commits=False)
                 raise
-            self._next = await calls.end(transaction, commits=True)
+            self._next = await requests.end(transaction, commits=True)
         except (TransactionError, PublishError) as failure:
             if failure.error in FENCED or failure.error is ErrorCode.INVALID_TXN_STATE:
                 message = "the transaction has timed out or was fenced: open another stream"
@@ -142,12 +148,12 @@ class TransactionalCommits(Commits):
                 self.acknowledge(progress, offset)  # a marker may have come meanwhile
             yield
 
-    def _calls_for(self, timeout_s: float) -> TransactionCalls:
-        return TransactionCalls(self._calls, self._context, after(timeout_s))
+    def _requests_for(self, timeout_s: float) -> TransactionRequests:
+        return TransactionRequests(self._router, self._context, after(timeout_s))
 
-    async def _init(self, calls: TransactionCalls) -> Transaction:
+    async def _init(self, requests: TransactionRequests) -> Transaction:
         name = f"{self._member.group_id}/{self._member.instance_id or self._member.member_id}"
-        return await calls.init(name, self._subscription.transaction_timeout_ms)
+        return await requests.init(name, self._subscription.transaction_timeout_ms)
 
 
 def _refused(one: pb.Input, why: str) -> ConsumeError:

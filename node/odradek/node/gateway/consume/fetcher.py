@@ -18,7 +18,7 @@ from odradek.node.gateway.own_requests import fetch_within_limit
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 
@@ -43,14 +43,14 @@ class Fetch(NamedTuple):
 class Fetcher:
     def __init__(
         self,
-        calls: Calls,
+        router: Router,
         controller: Controller,
         memory: MemoryLimit,
         context: RequestContext,
         isolation_level: int,
         wake: Callable[[], None],
     ) -> None:
-        self._calls = calls
+        self._router = router
         self._controller = controller
         self._memory = memory
         self._context = context
@@ -127,8 +127,8 @@ class Fetcher:
     async def _fetch(self, leader: int, request: FetchRequest, claim: Claim) -> FetchResponse:
         def ask(request: FetchRequest) -> Awaitable[FetchResponse]:
             if leader == self._controller.node_id:  # it needs no timer
-                return settled(self._calls.here(self._context, request))
-            return self._calls.attempt(self._context, request, after(TIMEOUT_S), to=leader)
+                return settled(self._router.handle_locally(self._context, request))
+            return self._router.attempt(self._context, request, after(TIMEOUT_S), to=leader)
 
         try:
             return await fetch_within_limit(ask, request, claim, RECORD_COPIES)

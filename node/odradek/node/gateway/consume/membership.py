@@ -36,7 +36,7 @@ from odradek.node.groups.classic.consumer_protocol import (
 )
 from odradek.node.groups.classic.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls, NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
     HeartbeatRequest,
@@ -61,13 +61,13 @@ class Membership:
 
     def __init__(
         self,
-        calls: Calls,
+        router: Router,
         controller: Controller,
         context: RequestContext,
         subscription: Subscription,
         wake: Callable[[], None],
     ) -> None:
-        self._calls = calls
+        self._router = router
         self._controller = controller
         self._context = replace(context, client_id=context.client_id or "odradek-grpc")
         self._subscription = subscription
@@ -89,7 +89,7 @@ class Membership:
     async def _ask(self, request: Message, timeout_s: float = REQUEST_TIMEOUT_S) -> tuple[ErrorCode, Any]:
         """One attempt at the coordinator: the error, and the response if there is one."""
         try:
-            response = await self._calls.attempt(self._context, request, after(timeout_s))
+            response = await self._router.attempt(self._context, request, after(timeout_s))
         except NoAnswerError:
             return ErrorCode.COORDINATOR_NOT_AVAILABLE, None
         return ErrorCode(response.error_code), response

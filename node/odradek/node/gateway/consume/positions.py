@@ -25,7 +25,7 @@ from odradek.node.gateway.consume.subscription import (
 )
 from odradek.node.gateway.own_requests import PARTITIONS_MAX, Listed, list_offsets
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import Calls, after
+from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.offsets import OffsetFetchRequest, OffsetFetchResponse
@@ -37,14 +37,14 @@ ELECTION_WAIT_S: Final = 15.0
 class Positions:
     def __init__(
         self,
-        calls: Calls,
+        router: Router,
         controller: Controller,
         context: RequestContext,
         subscription: Subscription,
         commits: Commits,
     ) -> None:
         self._commits = commits
-        self._calls = calls
+        self._router = router
         self._controller = controller
         self._context = context
         self._subscription = subscription
@@ -136,7 +136,7 @@ class Positions:
     ) -> dict[TopicPartition, Listed]:
         def ask(_leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
             # Without the leader's id, so that the attempt ends when a frozen leader is replaced.
-            return self._calls.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+            return self._router.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
 
         return await list_offsets(ask, self._controller.image, timestamps, self._subscription.isolation_level)
 
@@ -154,7 +154,7 @@ class Positions:
         group = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=topics)
         request = OffsetFetchRequest(groups=[group], require_stable=True)
         while True:  # the coordinator of a transaction ends it within its timeout
-            response: OffsetFetchResponse = await self._calls.call(
+            response: OffsetFetchResponse = await self._router.send(
                 self._context, request, after(ELECTION_WAIT_S)
             )
             errors = (one.error_code for topic in response.groups[0].topics for one in topic.partitions)

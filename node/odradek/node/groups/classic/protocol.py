@@ -20,8 +20,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from odradek.node.coordinator.config import GroupConfig
-from odradek.node.coordinator.result import Instant, Result, Token
+from odradek.node.coordinator.config import CoordinatorConfig
+from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.classic.group import ClassicGroup, Member
 from odradek.node.groups.classic.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
 from odradek.node.groups.classic.subscription import subscribed_topics
@@ -65,7 +65,7 @@ class ClassicProtocol:
 
     def __init__(
         self,
-        config: GroupConfig,
+        config: CoordinatorConfig,
         groups: dict[str, ClassicGroup],
         rebalances: Rebalances,
         new_member_id: Callable[[str], str],
@@ -77,7 +77,7 @@ class ClassicProtocol:
 
     # Join
 
-    def join(self, command: JoinGroup, token: Token, now: Instant, out: Result[JoinResult]) -> None:
+    def join(self, command: JoinGroup, token: Token, now: MachineContext, out: Result[JoinResult]) -> None:
         group = self._groups.get(command.group_id)
         if group is None:
             if command.member_id != NO_MEMBER_ID:
@@ -107,7 +107,12 @@ class ClassicProtocol:
         return member is not None or len(group.members) < self._config.max_size
 
     def _join_new(
-        self, group: ClassicGroup, command: JoinGroup, token: Token, now: Instant, out: Result[JoinResult]
+        self,
+        group: ClassicGroup,
+        command: JoinGroup,
+        token: Token,
+        now: MachineContext,
+        out: Result[JoinResult],
     ) -> None:
         new_id = self._new_member_id(
             command.client_id if command.instance_id is None else command.instance_id
@@ -125,7 +130,12 @@ class ClassicProtocol:
             self._add_member(group, command, new_id, token, now, out)
 
     def _join_known(
-        self, group: ClassicGroup, command: JoinGroup, token: Token, now: Instant, out: Result[JoinResult]
+        self,
+        group: ClassicGroup,
+        command: JoinGroup,
+        token: Token,
+        now: MachineContext,
+        out: Result[JoinResult],
     ) -> None:
         member_id = command.member_id
         if member_id in group.pending_joins:
@@ -171,7 +181,7 @@ class ClassicProtocol:
         command: JoinGroup,
         member_id: str,
         token: Token,
-        now: Instant,
+        now: MachineContext,
         out: Result[JoinResult],
     ) -> None:
         member = Member(
@@ -198,7 +208,7 @@ class ClassicProtocol:
         command: JoinGroup,
         new_id: str,
         token: Token,
-        now: Instant,
+        now: MachineContext,
         out: Result[JoinResult],
     ) -> None:
         """A static member came back without its id: it gets a new one, and the old one is fenced."""
@@ -243,7 +253,7 @@ class ClassicProtocol:
 
     # Sync
 
-    def sync(self, command: SyncGroup, token: Token, now: Instant, out: Result[SyncResult]) -> None:
+    def sync(self, command: SyncGroup, token: Token, now: MachineContext, out: Result[SyncResult]) -> None:
         group = self._groups.get(command.group_id)
         error = self._check_sync(group, command)
         if group is None or error is not ErrorCode.NONE:
@@ -278,7 +288,9 @@ class ClassicProtocol:
             return ErrorCode.REBALANCE_IN_PROGRESS
         return ErrorCode.NONE
 
-    def on_assignment_stored(self, stored: AssignmentStored, now: Instant, out: Result[object]) -> None:
+    def on_assignment_stored(
+        self, stored: AssignmentStored, now: MachineContext, out: Result[object]
+    ) -> None:
         group = stored.group
         if group.is_in(COMPLETING) and group.generation == stored.generation:
             self._rebalances.assign(group, stored.assignments, now, out)
@@ -286,14 +298,16 @@ class ClassicProtocol:
     # What could not be stored
 
     def on_assignment_refused(
-        self, stored: AssignmentStored, error: ErrorCode, now: Instant, out: Result[object]
+        self, stored: AssignmentStored, error: ErrorCode, now: MachineContext, out: Result[object]
     ) -> None:
         group = stored.group
         if group.is_in(COMPLETING) and group.generation == stored.generation:
             self._rebalances.answer_all_syncs(group, error, now, out)
             self._rebalances.prepare(group, now, out)
 
-    def on_static_member_refused(self, stored: StaticMemberStored, now: Instant, out: Result[object]) -> None:
+    def on_static_member_refused(
+        self, stored: StaticMemberStored, now: MachineContext, out: Result[object]
+    ) -> None:
         """The next generation's record will hold the new id; until then its join stays parked."""
         group = self._groups.get(stored.group_id)
         member = group.members.get(stored.member_id) if group is not None else None
@@ -319,7 +333,7 @@ class ClassicProtocol:
         self._rebalances.extend_session(group, group.members[command.member_id], now_ms)
         return ErrorCode.REBALANCE_IN_PROGRESS if group.is_in(PREPARING) else ErrorCode.NONE
 
-    def leave(self, command: LeaveGroup, token: Token, now: Instant, out: Result[LeaveResult]) -> None:
+    def leave(self, command: LeaveGroup, token: Token, now: MachineContext, out: Result[LeaveResult]) -> None:
         group = self._groups.get(command.group_id)
         if group is None:
             unknown = ErrorCode.UNKNOWN_MEMBER_ID

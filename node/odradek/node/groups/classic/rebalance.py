@@ -13,8 +13,8 @@ Kafka's pending sync timeout (KAFKA-13435); compared with Kafka 4.3's `GroupMeta
 
 from __future__ import annotations
 
-from odradek.node.coordinator.config import GroupConfig
-from odradek.node.coordinator.result import Instant, Result
+from odradek.node.coordinator.config import CoordinatorConfig
+from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.coordinator.timers import Timers
 from odradek.node.groups.classic.group import ClassicGroup, GroupState, InitialDelay, Member
 from odradek.node.groups.commands import NO_MEMBER_ID, JoinResult, SyncResult
@@ -40,29 +40,29 @@ class Rebalances:
     """What all groups of a shard share. Every method works on one group and fills a Result."""
 
     def __init__(
-        self, config: GroupConfig, groups: dict[str, ClassicGroup], timers: Timers[TimerKey]
+        self, config: CoordinatorConfig, groups: dict[str, ClassicGroup], timers: Timers[TimerKey]
     ) -> None:
         self._config = config
         self._groups = groups
         self._timers = timers
 
-    def create_group(self, group_id: str, now: Instant) -> ClassicGroup:
+    def create_group(self, group_id: str, now: MachineContext) -> ClassicGroup:
         group = self._groups[group_id] = ClassicGroup(group_id, now.wall_ms)
         self.check_expiry_soon(group, now)
         return group
 
-    def check_expiry_soon(self, group: ClassicGroup, now: Instant) -> None:
+    def check_expiry_soon(self, group: ClassicGroup, now: MachineContext) -> None:
         """What can expire may have changed; looked at once per check interval at most."""
         self.check_expiry_in(group, self._config.offsets_retention_check_interval_ms, now)
 
-    def check_expiry_in(self, group: ClassicGroup, delay_ms: int, now: Instant) -> None:
+    def check_expiry_in(self, group: ClassicGroup, delay_ms: int, now: MachineContext) -> None:
         key = (EXPIRY, group.group_id, "")
         deadline_ms = now.monotonic_ms + max(delay_ms, self._config.offsets_retention_check_interval_ms)
         current_ms = self._timers.deadline_of(key)
         if current_ms is None or deadline_ms < current_ms:
             self._timers.set(key, deadline_ms)
 
-    def forget_group(self, group: ClassicGroup, now: Instant) -> None:
+    def forget_group(self, group: ClassicGroup, now: MachineContext) -> None:
         """The group is deleted: it is Empty, so nothing is parked in it."""
         assert group.is_in(EMPTY), f"{group.group_id} is {group.state.value}"
         group.move_to(DEAD, now.wall_ms)
@@ -88,7 +88,7 @@ class Rebalances:
         self._timers.cancel((SESSION, group.group_id, member_id))
 
     def on_session_deadline(
-        self, group: ClassicGroup, member_id: str, now: Instant, out: Result[object]
+        self, group: ClassicGroup, member_id: str, now: MachineContext, out: Result[object]
     ) -> None:
         if member_id in group.pending_joins:
             group.remove(member_id)
@@ -125,7 +125,7 @@ class Rebalances:
             self.end_session(group, member_id)
             group.remove(member_id)
 
-    def after_removal(self, group: ClassicGroup, now: Instant, out: Result[object]) -> None:
+    def after_removal(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         if group.is_in(STABLE, COMPLETING):
             self.prepare(group, now, out)
         else:
@@ -133,13 +133,13 @@ class Rebalances:
 
     # The join barrier
 
-    def prepare_or_complete(self, group: ClassicGroup, now: Instant, out: Result[object]) -> None:
+    def prepare_or_complete(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         if group.is_in(PREPARING):
             self.maybe_complete_join(group, now, out)
         else:
             self.prepare(group, now, out)
 
-    def prepare(self, group: ClassicGroup, now: Instant, out: Result[object]) -> None:
+    def prepare(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         """Everybody must join again: close the sync barrier if it is open, and open the join barrier."""
         if group.is_in(COMPLETING):
             self.answer_all_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS, now, out)
@@ -156,12 +156,12 @@ class Rebalances:
         else:
             self._timers.set((JOIN, group.group_id, ""), now.monotonic_ms + group.rebalance_timeout_ms)
 
-    def maybe_complete_join(self, group: ClassicGroup, now: Instant, out: Result[object]) -> None:
+    def maybe_complete_join(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         """Open the join barrier if all are there; the initial rebalance waits for its deadline regardless."""
         if group.is_in(PREPARING) and group.initial_delay is None and group.all_members_joined:
             self.complete_join(group, now, out)
 
-    def on_join_deadline(self, group: ClassicGroup, now: Instant, out: Result[object]) -> None:
+    def on_join_deadline(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         if not group.is_in(PREPARING):
             return
         delay = group.initial_delay
@@ -173,7 +173,7 @@ class Rebalances:
             return
         self.complete_join(group, now, out)
 
-    def complete_join(self, group: ClassicGroup, now: Instant, out: Result[object]) -> None:
+    def complete_join(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         """The join barrier opens: dynamic members that did not come are out; a new generation begins."""
         self._timers.cancel((JOIN, group.group_id, ""))
         missing = [m for m in group.members.values() if m.join_token is None and m.instance_id is None]
@@ -224,7 +224,7 @@ class Rebalances:
         if not group.pending_syncs:
             self._timers.cancel((SYNC, group.group_id, ""))
 
-    def on_sync_deadline(self, group: ClassicGroup, now: Instant, out: Result[object]) -> None:
+    def on_sync_deadline(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         """Members that joined and never synced would hold the others' partitions: out, and once more."""
         if not group.is_in(COMPLETING, STABLE) or not group.pending_syncs:
             return
@@ -233,7 +233,7 @@ class Rebalances:
         self.prepare(group, now, out)
 
     def assign(
-        self, group: ClassicGroup, assignments: dict[str, bytes], now: Instant, out: Result[object]
+        self, group: ClassicGroup, assignments: dict[str, bytes], now: MachineContext, out: Result[object]
     ) -> None:
         """The assignment is committed: the sync barrier opens."""
         for member in group.members.values():
@@ -242,7 +242,7 @@ class Rebalances:
         self.answer_all_syncs(group, ErrorCode.NONE, now, out)
 
     def answer_all_syncs(
-        self, group: ClassicGroup, error: ErrorCode, now: Instant, out: Result[object]
+        self, group: ClassicGroup, error: ErrorCode, now: MachineContext, out: Result[object]
     ) -> None:
         for member in group.members.values():
             if error is not ErrorCode.NONE:

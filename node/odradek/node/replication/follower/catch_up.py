@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Iterator
 from enum import Enum
 from typing import Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
 from odradek.node.partition.partition import Partition
 from odradek.node.partition.replicas import Replicas
@@ -29,7 +29,7 @@ from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
 from odradek.storage.log.follower_append import set_purge_point
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
-from odradek.storage.log.truncation import shed
+from odradek.storage.log.truncation import truncate_step
 from odradek.storage.validation.batch_validator import LARGE_BYTES
 
 log = logging.getLogger(__name__)
@@ -55,7 +55,7 @@ class CatchUp:
     def __init__(self, replicas: Replicas, clock: Callable[[], int]) -> None:
         self._replicas = replicas
         self._clock = clock
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
 
     def take(
         self,
@@ -116,7 +116,7 @@ class CatchUp:
                     "%s: is copied again: it ends at offset %d, and the leader has purged tombstones up to %d"
                 )
                 log.warning(text, partition, end, point.offset)
-            # Not by `_shed`: compacted segments have no snapshots, so each of its cuts would replay the whole log.
+            # Not by `_truncate`: compacted segments have no snapshots, so each of its cuts would replay the whole log.
             if store.truncate_fully_to(log_start_offset) is not ErrorCode.NONE:
                 return self._failure(partition, has_moved=store.log_end_offset != end)
             partition.replica.on_truncated(log_start_offset)
@@ -127,16 +127,16 @@ class CatchUp:
             return self._failure(partition, has_moved=store.log_end_offset != end)
         return step
 
-    def mend(self, partition: Partition) -> None:
+    def repair(self, partition: Partition) -> None:
         """Cut the log at its first loss; the leader has what follows. See `damaged`."""
         store, replica = partition.log, partition.replica
         if replica.is_counted_on:
             return
         before = store.log_end_offset
-        if store.mend():
+        if store.repair():
             self._say_mended(partition, before)
 
-    def mend_epochs(self, partition: Partition) -> Step:
+    def repair_epochs(self, partition: Partition) -> Step:
         """The leader does not know the last epoch of this log.
 
         An epoch above the leader's own comes from damage, for the checksum of a batch does not cover it: that batch
@@ -168,7 +168,7 @@ class CatchUp:
     def truncate_to(self, partition: Partition, offset: int) -> Steps[Step]:
         """Drop everything from `offset` on."""
         before, high_watermark = partition.log.log_end_offset, partition.replica.high_watermark
-        yield from _shed(partition, offset, fully=False)
+        yield from _truncate(partition, offset, fully=False)
         if partition.log.truncate_to(offset) is not ErrorCode.NONE:
             return self._failure(partition)
         self._after_truncation(partition, before, high_watermark)
@@ -176,7 +176,7 @@ class CatchUp:
 
     def start_at(self, partition: Partition, offset: int) -> Steps[Step]:
         """The leader has nothing before `offset`, and this log ends before it."""
-        yield from _shed(partition, offset, fully=True)
+        yield from _truncate(partition, offset, fully=True)
         store = partition.log
         before = store.log_end_offset
         if store.truncate_fully_to(offset) is not ErrorCode.NONE:
@@ -211,8 +211,8 @@ class CatchUp:
         return Step.MOVED if has_moved else Step.RETRY
 
 
-def _shed(partition: Partition, offset: int, *, fully: bool) -> Steps[None]:
-    while shed(partition.log, offset, fully=fully):
+def _truncate(partition: Partition, offset: int, *, fully: bool) -> Steps[None]:
+    while truncate_step(partition.log, offset, fully=fully):
         partition.replica.on_truncated(partition.log.log_end_offset)
         partition.replica.on_log_start_moved()
         yield

@@ -29,13 +29,13 @@ class Fetchers:
     def follow(self, partition: Partition) -> None:
         """Follow the leader that the partition has now, if it has one."""
         leader = partition.replica.leader
-        key = (leader, partition.log.home.path)
+        key = (leader, partition.log.log_dir.path)
         if self._source_of.get(partition) is not self._sources.get(key):
             self.unfollow(partition)
         if leader < 0 or self._is_stopped or partition.log.is_offline:
             return
-        self._ports.catch_up.mend(partition)
-        if partition.log.home.error is not None:
+        self._ports.catch_up.repair(partition)
+        if partition.log.log_dir.error is not None:
             return
         source = self._sources.get(key)
         if source is None:

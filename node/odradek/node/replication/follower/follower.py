@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from odradek.common import slices
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
 from odradek.node.net.peer import Peers
 from odradek.node.partition.partition import Partition
@@ -95,7 +95,7 @@ class Source:
         self.node_id = node_id
         self.wait_ms_max = wait_ms_max
         """A smaller bound on how long the source may wait, while more partitions are about to follow it."""
-        self.refusals = Repeats(log)
+        self.refusals = RateLimitedLog(log)
         self.main_returns_soon = asyncio.Event()
         self.main_returns_soon.set()
         self.tracks = [SourceFetcher(self, track, ports) for track in Track]
@@ -407,7 +407,7 @@ class SourceFetcher:
             await slices.run(self._start_at(partition, followed, start))
             return
         else:
-            step = self._ports.catch_up.mend_epochs(partition)
+            step = self._ports.catch_up.repair_epochs(partition)
         self._settle(partition, followed, step)
 
     async def _listed(self, partition: Partition, position: int) -> int | ErrorCode:

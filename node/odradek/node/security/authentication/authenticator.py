@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NoReturn, TypeVar
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.data_format import DataFormat
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
@@ -33,7 +33,7 @@ from odradek.node.security.authentication.scram_users import STARTING, ScramUser
 from odradek.node.security.authentication.tokens import Tokens
 from odradek.proto.kafka.config_types import trim
 
-__all__ = ["Login", "LoginError", "Logins", "TryLaterError"]
+__all__ = ["Authenticator", "Login", "LoginError", "TryLaterError"]
 
 _STRETCHING_THREADS: Final = 2
 _STRETCHINGS_MAX: Final = 4096
@@ -47,7 +47,7 @@ T = TypeVar("T")
 log = logging.getLogger(__name__)
 
 
-class Logins:
+class Authenticator:
     def __init__(
         self,
         config: Callable[[], NodeConfig],
@@ -70,7 +70,7 @@ class Logins:
         self.successes: Counter[tuple[str, str]] = Counter()
         self.failures: Counter[tuple[str, str]] = Counter()
         """By listener and mechanism, which is empty if the client has named none that the listener offers."""
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
         self._threads = ThreadPoolExecutor(_STRETCHING_THREADS, "stretch")
         self._stretching: dict[object, asyncio.Future[Any]] = {}
         self._tasks: list[asyncio.Task[None]] = []

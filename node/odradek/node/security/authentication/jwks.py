@@ -18,7 +18,7 @@ from typing import Any, Final
 import jwt
 
 from odradek.common import text_files
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError
 from odradek.node.config.security import ListenerSecurity
 from odradek.node.security.authentication.oauth import invalid, login_of, unverified
@@ -88,7 +88,7 @@ class SignedTokens:
 
     async def refresh(self) -> None:
         """Runs until it is cancelled. While the provider cannot be reached, the last keys count."""
-        failures = Repeats(log)
+        failures = RateLimitedLog(log)
         while True:
             wait_s, has_failed = self._refresh_s, False
             try:

@@ -19,14 +19,14 @@ from dataclasses import replace
 from functools import cache
 from typing import Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import run
 from odradek.node.cluster.data_format import DataFormat
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.controller import TIMEOUT_MS, Controller, ControllerError
 from odradek.node.metadata.records import Result
 from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
-from odradek.node.requests.router import Calls, after
+from odradek.node.requests.router import Router, after
 from odradek.node.security.audit import Audit
 from odradek.node.security.authentication import own_login, scram
 from odradek.node.security.authentication.sasl import TryLaterError
@@ -73,7 +73,7 @@ class ScramUsers:
         self._has_silent_peer = self._has_reminded = False
         self._provisional: dict[asyncio.Transport, _Claim] = {}
         self._writing: asyncio.Task[None] | None = None
-        self._failures = Repeats(log)
+        self._failures = RateLimitedLog(log)
         controller.subscribe(self._on_image)
 
     @property
@@ -170,7 +170,7 @@ class ScramUsers:
         self.is_current, self._told = True, {}
         self._review()
 
-    async def recover(self, calls: Calls, audit: Audit, current: Callable[[], Awaitable[None]]) -> None:
+    async def recover(self, router: Router, audit: Audit, current: Callable[[], Awaitable[None]]) -> None:
         """Returns when the cluster has the passwords of `odradek.scram.recovery.users`."""
         if not self._recovered:
             return
@@ -178,7 +178,7 @@ class ScramUsers:
             for mechanism, credential in credentials.items():
                 request = _upsertion(user, mechanism, credential)
                 while True:
-                    response = await calls.call(calls.own, request, after(TIMEOUT_MS / 1000))
+                    response = await router.send(router.own, request, after(TIMEOUT_MS / 1000))
                     if not (error := response.results[0].error_code):
                         break
                     reason = response.results[0].error_message or ErrorCode(error).name
@@ -187,7 +187,7 @@ class ScramUsers:
                     )
                     await asyncio.sleep(_RETRY_S)
                 if "change" in audit.events:
-                    await run(audit.changes(calls.own, request, response))
+                    await run(audit.changes(router.own, request, response))
         await current()
         text = "%s has set the password of %s, and does so at each start: remove this setting now"
         log.warning(text, _RECOVERY, ", ".join(self._recovered))

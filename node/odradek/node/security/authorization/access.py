@@ -1,6 +1,6 @@
 """The step in the request path that decides what a principal may do.
 
-`Calls` passes every request through `guard`, on the node that carries it out. `security/authorization/rules` says what
+`Router` passes every request through `guard`, on the node that carries it out. `security/authorization/rules` says what
 each API needs, and `security/authorization/authorizer` what the ACLs permit. Code that reads the node's state for a
 client asks `refusal` or `allows`.
 """
@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.metadata.image import MetadataImage
@@ -62,7 +62,7 @@ class Access:
         """By the name of the resource type."""
         self._between_nodes = {config.inter_broker_listener_name, *config.controller_listener_names}
         self._is_idle = not self.is_enabled and "change" not in self.audit.events
-        self._warnings = Repeats(log)
+        self._warnings = RateLimitedLog(log)
 
     def on_current(self) -> None:
         """The node has applied all metadata that was committed before it started."""
@@ -84,7 +84,7 @@ class Access:
     ) -> bool:
         return bool(self.operations(context, resource, name) >> operation & 1)
 
-    def lane_allows(
+    def fast_path_allows(
         self, context: RequestContext, operation: Operation, resource: Resource, name: str
     ) -> bool:
         """A lane leaves to `guard` what is denied, and what the audit log has to show."""

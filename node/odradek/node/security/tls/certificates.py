@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from odradek.common.rate_limited_log import Repeats
+from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.definitions import broker_names
 
@@ -53,7 +53,7 @@ class Certificates:
         """By listener name."""
         self.failed_handshakes: dict[str, int] = {}
         """By listener name."""
-        self._refusals = Repeats(log)
+        self._refusals = RateLimitedLog(log)
         self._sources: dict[str, _Source] = {}
         self._refused: dict[str, tuple[_Source, float]] = {}  # with the time of the next attempt
         self._watched: NodeConfig | None = None  # the thread must not call `_config`

@@ -15,7 +15,7 @@ from odradek.node.api.grpc import methods
 from odradek.node.config import NodeConfig
 from odradek.node.ports import system_ports
 from odradek.node.requests.api import settled
-from odradek.node.server.server import Broker
+from odradek.node.server.server import Server
 from odradek.proto.kafka.record_batch import build_batch
 from odradek.proto.kafka.records import Record
 from odradek.testing.memory import ROOT, VolatileDisk, memory_ports
@@ -74,7 +74,7 @@ def giving_up_early():
 
 class Client:
     def __init__(self, broker):
-        self.broker, self.node = broker, broker._services
+        self.broker, self.node = broker, broker._node
         self.node_id = self.node.controller.node_id
         self.carrier = GrpcCarrier(broker.grpc_address)
 
@@ -108,7 +108,7 @@ class Cluster:
         voters = ",".join(f"{node}@127.0.0.1:{port}" for node, port in ports.items())
         transport = system_ports(asyncio.get_running_loop()).raft_transport
         self.brokers = [
-            Broker(
+            Server(
                 NodeConfig(
                     {k: v.format(node=node, port=port, voters=voters) for k, v in self._settings.items()}
                 ),
@@ -151,20 +151,20 @@ class Staged:
     """
 
     def __init__(self, node):
-        self._node, self.calls, self.owner = node, self, node.calls.owner
+        self._node, self.router, self.owner = node, self, node.router.owner
         self.edits, self.asked = {}, []
 
     def __getattr__(self, name):
         return getattr(self._node, name)
 
-    async def call(self, context, request, deadline):
-        return self._edit(request, await self._node.calls.call(context, request, deadline), None)
+    async def send(self, context, request, deadline):
+        return self._edit(request, await self._node.router.send(context, request, deadline), None)
 
     async def attempt(self, context, request, deadline, to):
-        return self._edit(request, await self._node.calls.attempt(context, request, deadline, to=to), to)
+        return self._edit(request, await self._node.router.attempt(context, request, deadline, to=to), to)
 
-    async def here(self, context, request):
-        return self._edit(request, await settled(self._node.calls.here(context, request)), None)
+    async def handle_locally(self, context, request):
+        return self._edit(request, await settled(self._node.router.handle_locally(context, request)), None)
 
     def _edit(self, request, response, to):
         self.asked.append(request)

@@ -68,7 +68,7 @@ async def test_every_method_but_the_health_check_needs_a_login(ca):
         asked = reflection_pb2.ServerReflectionRequest(list_services="")
         async for answer in reflect([asked], metadata=[("authorization", basic("alice"))]):
             assert "odradek.v1.SecurityService" in str(answer)
-        (endpoints,) = (one.endpoints for one in broker._node._services.image.live_brokers)
+        (endpoints,) = (one.endpoints for one in broker._server._node.image.live_brokers)
         assert endpoints["GRPC"][2] == "SASL_SSL"
 
 
@@ -101,9 +101,9 @@ async def test_the_request_of_a_stranger_is_not_read(ca):
 async def test_a_stream_ends_when_its_login_expires(ca):
     async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:
         await broker.create_topic("t")
-        node, metadata = broker._node._services, [("authorization", f"Bearer {token('root', 100)}")]
+        node, metadata = broker._server._node, [("authorization", f"Bearer {token('root', 100)}")]
         wall_ms = node.wall_ms
-        node.logins._wall_ms = lambda: wall_ms() + 99_700
+        node.authenticator._wall_ms = lambda: wall_ms() + 99_700
         stream = record_service_pb2_grpc.RecordServiceStub(channel).Consume(metadata=metadata)
         await stream.write(pb.ConsumeRequest(subscribe={"topics": ["t"]}, credit=1))
 
@@ -146,7 +146,7 @@ async def test_the_relay_keeps_the_client_s_address_and_nobody_gets_past_it(ca):
         async with Admin(broker.grpc_servers, security=root) as admin:
             await admin.create_acls([acl])
         assert await publish(channel) == "OK"
-        relay = broker._node._grpc._security.relay
+        relay = broker._server._grpc._security.relay
         async with grpc.aio.insecure_channel(relay.address) as inner:
             assert "must come through the gRPC listener" in await publish(inner)
         await channel.close()
@@ -163,7 +163,7 @@ async def stalled_reader(broker, ca):
     async with channel_to(broker, ca, ca.issue()) as channel:
         for _ in range(10):
             assert await publish(channel, value=bytes(900_000)) == "OK"
-    relay, window = broker._node._grpc._security.relay, (2**30).to_bytes(4)
+    relay, window = broker._server._grpc._security.relay, (2**30).to_bytes(4)
     await until(lambda: not relay.callers)
     headers = [":method", "POST", ":scheme", "https", ":path", "/odradek.v1.RecordService/Consume"]
     headers += [":authority", "x", "content-type", "application/grpc", "te", "trailers"]
@@ -208,7 +208,7 @@ async def test_certificates_are_replaced_while_connections_go_on(ca, tmp_path):
     settings, new_ca = secured(ca, "SSL"), Authority(tmp_path / "new")
     async with Broker(settings=settings) as broker, channel_to(broker, ca) as old:
         assert await publish(old) == "OK"
-        certificates = broker._node._services.certificates
+        certificates = broker._server._node.certificates
         before = certificates.of("GRPC")
         os.replace(new_ca.issue("CN=node").pem_file(), settings["ssl.keystore.location"])
         certificates.on_config()

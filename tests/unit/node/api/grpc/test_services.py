@@ -119,7 +119,7 @@ async def test_why_a_node_gave_no_answer(error, silent_s, client_s, told):
 
     now_s = asyncio.get_running_loop().time
     call = Call(
-        SimpleNamespace(calls=SimpleNamespace(attempt=attempt), memory=None), None, now_s() + client_s
+        SimpleNamespace(router=SimpleNamespace(attempt=attempt), memory=None), None, now_s() + client_s
     )
     with pytest.raises(RefusalError, match=told):
         await call.ask_node(2, DescribeLogDirsRequest())

@@ -40,8 +40,10 @@ async def started(settings):
         channel = await stack.enter_async_context(grpc.aio.insecure_channel(broker.grpc_servers))
         bob = Security(tls=False, username="bob", password="bob-secret")
         admin = await stack.enter_async_context(Admin(broker.grpc_servers, security=bob))
-        logins = broker._node._services.logins
-        yield SimpleNamespace(broker=broker, channel=channel, admin=admin, logins=logins, provider=provider)
+        authenticator = broker._server._node.authenticator
+        yield SimpleNamespace(
+            broker=broker, channel=channel, admin=admin, authenticator=authenticator, provider=provider
+        )
 
 
 async def watch(node, metadata):
@@ -60,8 +62,8 @@ async def refusal_of(call):
 
 async def checked_again(node):
     """Returns when the node has checked logins several times more."""
-    checks, by_scheme = [], node.logins._by_scheme
-    node.logins._by_scheme = lambda *given: checks.append(1) or by_scheme(*given)
+    checks, by_scheme = [], node.authenticator._by_scheme
+    node.authenticator._by_scheme = lambda *given: checks.append(1) or by_scheme(*given)
     await until(lambda: len(checks) > 8)
 
 
@@ -92,7 +94,7 @@ async def test_a_request_that_is_kept_back_needs_a_login_that_still_holds(monkey
     monkeypatch.setattr(server, "LATE_REQUEST_S", 0)
     async with started({}) as node:
         call = node.channel.stream_unary("/odradek.v1.RecordService/Publish")(metadata=ALICE)
-        await until(lambda: node.logins.successes["GRPC", "SCRAM-SHA-256"])
+        await until(lambda: node.authenticator.successes["GRPC", "SCRAM-SHA-256"])
         await node.admin.delete_user("alice")
         await call.write(pb.PublishRequest(topic="t", records=[{"value": b"v"}]).SerializeToString())
         assert "UNAUTHENTICATED" in str(await refusal_of(call))
@@ -122,8 +124,8 @@ async def test_the_allowed_clock_skew_does_not_prolong_a_stream():
         stream = await watch(node, [("authorization", f"Bearer {node.provider.token()}")])
         await checked_again(node)
         assert not stream.done()
-        wall_ms = node.logins._wall_ms
-        node.logins._wall_ms = lambda: wall_ms() + 1_201_000
+        wall_ms = node.authenticator._wall_ms
+        node.authenticator._wall_ms = lambda: wall_ms() + 1_201_000
         assert ENDED in str(await refusal_of(stream.read()))
 
 

@@ -25,7 +25,7 @@ async def broker(monkeypatch):
     monkeypatch.setattr("odradek.node.api.grpc.throttle._PAUSE_S_MAX", 0.005)
     async with Broker() as broker, grpc.aio.insecure_channel(broker.grpc_servers) as channel:
         broker.log, broker.service = LogServiceStub(channel), RecordServiceStub(channel)
-        broker.quotas = broker._node._services.quotas
+        broker.quotas = broker._server._node.quotas
         broker.quotas.now_ms = lambda: 0
         await broker.service.Publish(PUBLISH)
         yield broker

@@ -12,7 +12,7 @@ async def broker(request):
 
 @pytest.fixture
 def server(broker):
-    return broker._node._http
+    return broker._server._http
 
 
 @pytest.fixture

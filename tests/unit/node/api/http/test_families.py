@@ -91,7 +91,7 @@ async def test_counters_of_the_parts_appear_under_their_names(server, node):
     listener.accepted, listener.refused, listener.bytes_in, listener.bytes_out = 1, 2, 3, 4
     node.replicas.isr_expands, node.replicas.isr_shrinks = 5, 6
     node.replicas.traffic.of("t").replication_bytes_in = 7
-    node.calls.durations[ApiKey.FETCH][20] += 8
+    node.router.durations[ApiKey.FETCH][20] += 8
     found = await scrape(server)
     names = "accepted_connections_total refused_connections_total received_bytes_total sent_bytes_total"
     assert values(found, "odradek_listener_", names, "PLAINTEXT") == [1, 2, 3, 4]
@@ -112,18 +112,18 @@ async def test_counters_of_the_parts_appear_under_their_names(server, node):
 
 
 async def test_a_full_log_directory_is_online_and_a_failed_one_is_not(server, node):
-    (home,) = node.log_dirs.dirs
+    (log_dir,) = node.log_dirs.dirs
     for error, obstacle, expected in (
         (None, None, [1, 1]),
         (None, "full", [1, 0]),
         (OSError(), None, [0, 0]),
     ):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(home, "error", error)
-            patch.setattr(home, "obstacle", lambda _, obstacle=obstacle: obstacle)
+            patch.setattr(log_dir, "error", error)
+            patch.setattr(log_dir, "obstacle", lambda _, obstacle=obstacle: obstacle)
             found = await scrape(server)
-        assert values(found, "odradek_log_directory_", "online writable", home.path) == expected
-        assert found[REPLICAS + "offlinereplicacount"][""] == (home.log_count if error else 0)
+        assert values(found, "odradek_log_directory_", "online writable", log_dir.path) == expected
+        assert found[REPLICAS + "offlinereplicacount"][""] == (log_dir.log_count if error else 0)
         assert found["kafka_log_logmanager_offlinelogdirectorycount"][""] == bool(error)
 
 
@@ -161,7 +161,7 @@ async def test_the_leader_reports_a_partition_and_the_active_controller_the_rest
 async def test_a_scrape_takes_an_unused_log_from_its_checkpoint_and_does_not_load_it(broker):
     await broker.restart()
     for _ in range(2):
-        found = await scrape(broker._node._http)
+        found = await scrape(broker._server._http)
         assert found["kafka_topic_partition_current_offset"]["0 t"] == 10
         assert "kafka_topic_partition_oldest_offset" not in found and found["kafka_log_size"] == {"2 t": 0}
 

@@ -18,7 +18,7 @@ def ca(tmp_path):
 
 async def get(broker, context, path="/metrics", authorization=None):
     """Status, text and headers. Without `context` in plain text."""
-    url = f"http{'s' if context else ''}://{broker._node._http.address}{path}"
+    url = f"http{'s' if context else ''}://{broker._server._http.address}{path}"
     request = Request(url, headers={"Authorization": authorization} if authorization else {})
 
     def ask():
@@ -76,7 +76,7 @@ async def test_only_the_health_checks_are_served_without_a_required_certificate(
 
 async def test_a_stranger_does_not_learn_why_the_node_has_failed(ca):
     async with Broker(settings=secured(ca, "SASL_PLAINTEXT"), grpc=False) as broker:
-        broker._node._fail(OSError("/secret/path"))
+        broker._server._fail(OSError("/secret/path"))
         assert (await get(broker, None, "/healthz/live"))[:2] == (
             503,
             "the node failed and has to be started again\n",

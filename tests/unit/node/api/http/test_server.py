@@ -79,14 +79,14 @@ async def test_health_gives_the_first_reason_and_only_a_failure_asks_for_a_resta
     with pytest.MonkeyPatch.context() as patch:
         for part, name, value, word in (
             (type(node.lease), "is_held", lambda _: False, "heartbeat"),
-            (broker._node, "_is_joined", False, "joined"),
+            (broker._server, "_is_joined", False, "joined"),
             (node, "lifecycle", SimpleNamespace(is_serving=False), "fenced"),
         ):
             patch.setattr(part, name, value)
             status, reason = await peer.get("/healthz/ready")
             assert status == 503 and word in reason and reason.count("\n") == 1
             assert await peer.get("/healthz/live") == (200, "ok\n")
-    broker._node._fail(OSError("gone"))
+    broker._server._fail(OSError("gone"))
     for path in ("/healthz/live", "/healthz/ready"):
         assert await peer.get(path) == (503, "the node failed and has to be started again: OSError('gone')\n")
 
@@ -199,4 +199,4 @@ async def test_an_address_in_use_stops_the_start_and_releases_the_data(server, t
     with pytest.raises(ValueError, match=f"cannot listen on {server.address}"):
         await Broker(settings={"odradek.http.listener": server.address}, data=tmp_path, grpc=False).start()
     async with Broker(data=tmp_path, grpc=False) as again:
-        assert again._node._http is None
+        assert again._server._http is None

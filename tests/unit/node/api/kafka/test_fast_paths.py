@@ -30,7 +30,7 @@ class Side(World):
     peer_host, peer_port = "client", 1
     memory = None
 
-    def __init__(self, config, *, has_lanes):
+    def __init__(self, config, *, has_fast_paths):
         super().__init__()
         self.topics.config = config
         self.topics.known["t"].partitions = [Place(replicas=(1, 2))] * 2
@@ -43,10 +43,10 @@ class Side(World):
                 api,
                 partial(self.handle, api.handler),
                 new_durations(),
-                partial(api.lane, self.node) if has_lanes else None,
+                partial(api.fast_path, self.node) if has_fast_paths else None,
             )
             for api in TABLE
-            if api.lane
+            if api.fast_path
         }
         self.session = self.connect()
 
@@ -122,7 +122,7 @@ def draw_frame(random, world):
 async def test_lanes_and_handlers_give_the_same_bytes(seed, config):
     asyncio.get_running_loop().slice_clock = int  # long work never pauses
     random = Random(seed)
-    sides = direct, general = Side(config, has_lanes=True), Side(config, has_lanes=False)
+    sides = direct, general = Side(config, has_fast_paths=True), Side(config, has_fast_paths=False)
     for _ in range(1500):
         frame, fate = draw_frame(random, direct), random.random()
         for side in sides:
@@ -141,7 +141,7 @@ async def test_lanes_and_handlers_give_the_same_bytes(seed, config):
 
 
 def test_the_id_of_a_deleted_topic_does_not_reach_a_new_topic_of_its_name():
-    side = Side(LogConfig(flush_messages=9), has_lanes=True)
+    side = Side(LogConfig(flush_messages=9), has_fast_paths=True)
     frame = b"".join(
         encode_request_frame(RequestHeader(0, 13, 1, "a"), produce_request([("u", 0, batch())]))
     )[4:]
@@ -154,11 +154,11 @@ def test_the_id_of_a_deleted_topic_does_not_reach_a_new_topic_of_its_name():
 
 
 @pytest.mark.parametrize("acks", [-1, 1])
-@pytest.mark.parametrize("has_lanes", [False, True])
-def test_a_lease_that_ends_after_the_append_changes_no_answer(has_lanes, acks):
+@pytest.mark.parametrize("has_fast_paths", [False, True])
+def test_a_lease_that_ends_after_the_append_changes_no_answer(has_fast_paths, acks):
     request = produce_request([("u", 0, batch())], acks)
     frame = b"".join(encode_request_frame(RequestHeader(0, 9, 1, "a"), request))[4:]
-    sides = steady, lapsed = [Side(LogConfig(), has_lanes=has_lanes) for _ in range(2)]
+    sides = steady, lapsed = [Side(LogConfig(), has_fast_paths=has_fast_paths) for _ in range(2)]
     for side in sides:
         for is_held in (True, side is steady):  # the first request opens the partition for the lane
             side.send(frame)

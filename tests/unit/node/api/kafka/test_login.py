@@ -55,7 +55,7 @@ async def start(provider):
                 | {"connection.failed.authentication.delay.ms": 1}
             )
             broker = await stack.enter_async_context(Broker(settings=usual | (settings or {}), grpc=grpc))
-            node = broker._node._services
+            node = broker._server._node
             node.address, node.test_broker = ("127.0.0.1", broker._port), broker
 
             async def connect(user=None, address=node.address):
@@ -78,7 +78,7 @@ async def node(start):
 async def header(node, text):
     """The principal, or None."""
     with contextlib.suppress(LoginError):
-        return (await node.logins.by_header("PLAINTEXT", text, "127.0.0.1")).principal
+        return (await node.authenticator.by_header("PLAINTEXT", text, "127.0.0.1")).principal
 
 
 def upsertion(name, password="new", mechanism=1, iterations=4096):
@@ -128,7 +128,7 @@ async def test_a_refusal_is_answered_and_ends_the_connection(node, caplog):
             await refusal(handshake, SaslAuthenticateRequest(auth_bytes=message))
             == E.SASL_AUTHENTICATION_FAILED
         )
-    assert node.logins.failures == {("PLAINTEXT", ""): 2, ("PLAINTEXT", "PLAIN"): 7}
+    assert node.authenticator.failures == {("PLAINTEXT", ""): 2, ("PLAINTEXT", "PLAIN"): 7}
     assert caplog.text.count("login from 127.0.0.1") == 2
     assert "hunter2" not in caplog.text
 
@@ -220,11 +220,11 @@ async def test_a_wrong_bearer_token_gets_a_challenge_and_then_the_error(node, pr
     client = await node.connect()
     challenge = await client.begin("OAUTHBEARER", oauth.first_message(provider.token(aud="x")))
     assert (challenge.error_code, challenge.auth_bytes) == (E.NONE, b'{"status":"invalid_token"}')
-    assert node.logins.failures.total() == 1
+    assert node.authenticator.failures.total() == 1
     assert (
         await client.send(oauth.first_message(provider.token()))
     ).error_code == E.SASL_AUTHENTICATION_FAILED
-    assert (await client.read(), node.logins.failures.total()) == (None, 1)
+    assert (await client.read(), node.authenticator.failures.total()) == (None, 1)
 
 
 # -- SCRAM users
@@ -284,7 +284,7 @@ async def test_a_denied_change_has_a_result_for_each_user(start):
 async def test_a_deleted_first_user_stays_away_after_a_restart_and_in_a_snapshot(node, monkeypatch):
     await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 1)]), 0)
     await (await node.connect("bob")).ask(Alter(deletions=[deletion("alice", 2)]), 0)
-    await asyncio.wait([node.logins.users._writing])
+    await asyncio.wait([node.authenticator.users._writing])
     loaded = MetadataState(lambda *_: None)
     finish(loaded.restore(b"".join(node.controller.machine.snapshot())))
     assert loaded.image.has_had_scram_users and not loaded.image.scram

@@ -34,12 +34,12 @@ async def test_a_node_that_lags_does_not_call_a_new_password_or_token_wrong(node
         machine.image = old
         return await attempt
 
-    node.logins._current = catch_up
+    node.authenticator._current = catch_up
     assert (await lagging((await node.connect()).token(token))).error_code == E.NONE
     assert (await lagging((await node.connect()).scram("dave", "new"))).error_code == E.NETWORK_EXCEPTION
     assert await lagging(header(node, basic("dave", "new"))) == "User:dave"
     assert await lagging(header(node, basic(token.token_id, b64encode(token.hmac).decode()))) == "User:bob"
-    assert not node.logins.failures
+    assert not node.authenticator.failures
     assert (
         await lagging((await node.connect()).scram("eve", "new"))
     ).error_code == E.SASL_AUTHENTICATION_FAILED
@@ -50,14 +50,14 @@ async def test_without_a_controller_a_known_password_counts_and_others_are_to_be
 ):
     node = await start({"odradek.audit.log": str(tmp_path / "audit"), "odradek.audit.events": "login_failed"})
     monkeypatch.setattr(logins, "_CATCH_UP_S", 0.01)
-    node.logins._current = asyncio.Event().wait
+    node.authenticator._current = asyncio.Event().wait
     assert (await (await node.connect()).scram("alice", PASSWORDS[SHA256.name])).error_code == E.NONE
     for user in "alice", "nobody":
         assert (await (await node.connect()).scram(user, "other")).error_code == E.NETWORK_EXCEPTION
     with pytest.raises(logins.TryLaterError):
-        await node.logins.by_header("PLAINTEXT", basic("guessed", "other"), "host")
+        await node.authenticator.by_header("PLAINTEXT", basic("guessed", "other"), "host")
     # Else passwords could be guessed without a trace for as long as there is no quorum.
-    assert node.logins.failures.total() == 3
+    assert node.authenticator.failures.total() == 3
     await node.test_broker.stop()
     lines = map(json.loads, (tmp_path / "audit").read_text().splitlines())
     assert [line["principal"] for line in lines] == ["User:alice", "User:nobody", "User:guessed"]
@@ -74,7 +74,7 @@ async def test_passwords_beyond_the_limit_are_to_be_repeated(start, monkeypatch)
                 ListUsersRequest(), metadata=[("authorization", right)]
             )
             status = await call.code()
-        web = await node.connect(address=node.test_broker._node._http.address.split(":"))
+        web = await node.connect(address=node.test_broker._server._http.address.split(":"))
         web.writer.write(f"GET /metrics HTTP/1.1\r\nhost: x\r\nauthorization: {right}\r\n\r\n".encode())
         kafka = await (await node.connect()).token(token)
         return status, (await web.reader.readline()).split()[1], kafka.error_code
@@ -83,4 +83,4 @@ async def test_passwords_beyond_the_limit_are_to_be_repeated(start, monkeypatch)
         patch.setattr(logins, "_STRETCHINGS_MAX", 0)
         assert await outcomes() == (grpc.StatusCode.UNAVAILABLE, b"503", E.NETWORK_EXCEPTION)
     assert await outcomes() == (grpc.StatusCode.OK, b"200", E.NONE)
-    assert not node.logins.failures
+    assert not node.authenticator.failures

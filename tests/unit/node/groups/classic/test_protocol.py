@@ -3,7 +3,7 @@
 import pytest
 from tests.support.group_world import World
 
-from odradek.node.coordinator.config import GroupConfig
+from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (
     GroupProtocol,
     Heartbeat,
@@ -68,7 +68,7 @@ def test_no_common_protocol(world):
 
 
 def test_a_full_group_takes_only_its_members():
-    world = World(GroupConfig(initial_rebalance_delay_ms=0, max_size=1))
+    world = World(CoordinatorConfig(initial_rebalance_delay_ms=0, max_size=1))
     first = stable(world)
     assert world.ask(GroupShard.join, join()) == JoinResult(ErrorCode.GROUP_MAX_SIZE_REACHED, "")
     assert world.ask(GroupShard.join, join(first.member_id)).error is ErrorCode.NONE
@@ -80,7 +80,7 @@ def test_a_group_that_is_too_large_for_a_new_limit_shrinks_at_once():
     world.do(GroupShard.join, join())
     rejoined = world.ask(GroupShard.join, join(first.member_id))
     world.ask(GroupShard.sync, sync(first.member_id, rejoined.generation))
-    world.config = GroupConfig(initial_rebalance_delay_ms=0, max_size=1)
+    world.config = CoordinatorConfig(initial_rebalance_delay_ms=0, max_size=1)
     world.restart()
     # The first one back keeps its place, and pushes the other out.
     again = world.do(GroupShard.join, join(first.member_id))

@@ -57,31 +57,31 @@ def test_a_blank_log_is_not_loaded_for_nothing():
 def test_an_epoch_above_that_of_the_leader_is_damage_and_fetched_again():
     _, partition, catch_up = follower()
     finish(catch_up.take(partition, records(2, 2), 4, 0))
-    assert catch_up.mend_epochs(partition) is Step.RETRY and partition.log.log_end_offset == 4
+    assert catch_up.repair_epochs(partition) is Step.RETRY and partition.log.log_end_offset == 4
     finish(catch_up.take(partition, records(2, at=4, epoch=85), 6, 0))
-    assert catch_up.mend_epochs(partition) is Step.MOVED
+    assert catch_up.repair_epochs(partition) is Step.MOVED
     assert partition.log.log_end_offset == partition.replica.log_end_offset == 4
     assert partition.log.latest_epoch == 0
 
 
 def test_what_has_rotted_is_cut_and_fetched_again():
     world, partition, catch_up = follower()
-    catch_up.mend(partition)
+    catch_up.repair(partition)
     assert partition.log.is_blank, "nothing is loaded for nothing"
     finish(catch_up.take(partition, records(2, 2, 2), 6, 0))
     world.flush()
-    catch_up.mend(partition)
+    catch_up.repair(partition)
     assert partition.log.log_end_offset == 6
     local = partition.log.load()
     assert local is not None
     local.damaged_offset = 2
-    local.home.recovery_points[partition.log.name] = 6
+    local.log_dir.recovery_points[partition.log.name] = 6
     file = world.disk.open("d/t-0/00000000000000000000.log")
     file.pwrite(file.size // 3 + 70, b"rot")
-    catch_up.mend(partition)
+    catch_up.repair(partition)
     assert partition.log.log_end_offset == 6, "others may count on a replica in the ISR"
     partition.replica.is_counted_on = False
-    catch_up.mend(partition)
+    catch_up.repair(partition)
     assert partition.log.log_end_offset == 2 == partition.replica.log_end_offset
     assert partition.replica.high_watermark == 2
     assert finish(catch_up.take(partition, records(2, 2, at=2), 6, 0)) is Step.MOVED

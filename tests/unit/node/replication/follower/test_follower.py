@@ -115,7 +115,7 @@ async def test_a_disk_that_fails_stops_its_own_partitions_only():
     for node in cluster.nodes.values():
         await cluster.until(lambda node=node: len(node.replicas.opened()) == 6, ms_per_turn=1)
     node = cluster.nodes[3]
-    failed = [one for one in node.replicas.opened().values() if one.log.home is node.dirs.dirs[0]]
+    failed = [one for one in node.replicas.opened().values() if one.log.log_dir is node.dirs.dirs[0]]
     assert 0 < len(failed) < 6
     node.dirs.dirs[0].fail(DiskError("d", "broken"))
     followed = [one for one in node.replicas.opened().values() if not one.replica.is_leader]
@@ -135,8 +135,8 @@ async def test_a_disk_that_hangs_holds_up_its_own_partitions_only():
     await cluster.until(lambda: len(follower.replicas.opened()) >= 2, ms_per_turn=1)
     hanging, healthy = follower.dirs.dirs
     led = [one for one in follower.replicas.opened().values() if one.replica.leader == 1]
-    slow = next(one for one in led if one.log.home is hanging)
-    good = next(one for one in led if one.log.home is healthy)
+    slow = next(one for one in led if one.log.log_dir is hanging)
+    good = next(one for one in led if one.log.log_dir is healthy)
     hanging.flusher.submit = lambda *entry: None
     leader = cluster.nodes[1]
     waiting = leader.produce(batch(), index=slow.index)

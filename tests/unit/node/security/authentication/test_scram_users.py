@@ -57,9 +57,9 @@ async def cluster(controllers):
     async def alter(**changes):
         """As the user `same`, at the active controller."""
         nodes = controllers.nodes
-        await until(lambda: all(node._services.image.scram for node in nodes.values()))
-        await until(lambda: any(node._services.controller.is_active for node in nodes.values()))
-        active = next(number for number, node in nodes.items() if node._services.controller.is_active)
+        await until(lambda: all(node._node.image.scram for node in nodes.values()))
+        await until(lambda: any(node._node.controller.is_active for node in nodes.values()))
+        active = next(number for number, node in nodes.items() if node._node.controller.is_active)
         _, client = await login(active, "same", "first")
         assert not any(one.error_code for one in (await client.ask(Alter(**changes), 0)).results)
 
@@ -114,7 +114,7 @@ async def test_no_password_counts_before_the_controller_has_applied_its_log(clus
 @pytest.mark.parametrize("disk", ["outdated", "empty"])
 async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_quorum(cluster, disk):
     await asyncio.gather(*cluster.start(1, 2, 3))
-    await until(lambda: cluster.nodes[3]._services.image.scram)
+    await until(lambda: cluster.nodes[3]._node.image.scram)
     await cluster.stop(3)
     await cluster.alter(deletions=[deletion("gone")], upsertions=[upsertion("admin"), upsertion("node")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
@@ -148,7 +148,7 @@ async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_
     _, raft = await cluster.login(1, "node", "outdated")
     assert (await raft.ask(OpenRaftStreamRequest(), 0)).error_code == E.NONE
     cluster.start(2, voters=(1, 2), password="outdated")
-    await until(lambda: first.done() or cluster.nodes[1]._services.logins.users.are_known)
+    await until(lambda: first.done() or cluster.nodes[1]._node.authenticator.users.are_known)
     async with asyncio.timeout(5):  # a silent connection of Raft would be closed after 10 s anyway
         assert await raft.read() is None
 
@@ -156,7 +156,7 @@ async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_
 async def test_a_controller_learns_the_users_that_the_others_got_while_it_was_down(cluster):
     before, after = {1: "admin", 2: "gone"}, {1: "admin", 2: "created"}
     await asyncio.gather(*cluster.start(3), *(cluster.start(one, user=before[one])[0] for one in before))
-    await until(lambda: cluster.nodes[3]._services.image.scram)
+    await until(lambda: cluster.nodes[3]._node.image.scram)
     await cluster.stop(3)
     await cluster.alter(upsertions=[upsertion(user) for user in after.values()])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
@@ -176,9 +176,9 @@ async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other
         *cluster.start(1, 2, voters=(1, 2), more=recovery | {"odradek.audit.log": str(audit)})
     )
     await until(lambda: '"upsertions": {"name": "node"' in audit.read_text())
-    assert all("node" in node._services.image.scram for node in cluster.nodes.values())
+    assert all("node" in node._node.image.scram for node in cluster.nodes.values())
     await cluster.alter(upsertions=[upsertion("node")])
-    await until(lambda: len({node._services.image.applied_index for node in cluster.nodes.values()}) == 1)
+    await until(lambda: len({node._node.image.applied_index for node in cluster.nodes.values()}) == 1)
     for number in 1, 2:
         assert (await cluster.login(number, "node", "new"))[0] == E.NONE
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.controller.operations import ControllerError
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authorization import acls
 from odradek.node.security.authorization.acls import CHANGES_MAX, Acl, Filter
@@ -26,7 +26,7 @@ _TOO_MANY: Final = f"one request can change at most {CHANGES_MAX} ACLs"
 
 
 def describe_acls(
-    node: Services, context: RequestContext, request: DescribeAclsRequest, version: int
+    node: Node, context: RequestContext, request: DescribeAclsRequest, version: int
 ) -> Steps[DescribeAclsResponse]:
     if not node.access.is_enabled:
         return DescribeAclsResponse(error_code=ErrorCode.SECURITY_DISABLED, error_message=_DISABLED)
@@ -44,7 +44,7 @@ def describe_acls(
 
 
 async def create_acls(
-    node: Services, context: RequestContext, request: CreateAclsRequest, version: int
+    node: Node, context: RequestContext, request: CreateAclsRequest, version: int
 ) -> CreateAclsResponse:
     _require(node, len(request.creations))
     asked = await run(collect(map(_acl, request.creations)))
@@ -58,7 +58,7 @@ async def create_acls(
 
 
 async def delete_acls(
-    node: Services, context: RequestContext, request: DeleteAclsRequest, version: int
+    node: Node, context: RequestContext, request: DeleteAclsRequest, version: int
 ) -> DeleteAclsResponse:
     _require(node, len(request.filters))
     filters = await run(collect(map(_filter, request.filters)))
@@ -91,7 +91,7 @@ def _deleted(faults: list[str | None], matches: list[list[Acl]]) -> Steps[Delete
     return response
 
 
-def _require(node: Services, count: int) -> None:
+def _require(node: Node, count: int) -> None:
     if not node.access.is_enabled:
         raise ControllerError(ErrorCode.SECURITY_DISABLED, _DISABLED)
     if count > CHANGES_MAX:

@@ -14,7 +14,7 @@ from odradek.node.controller.brokers import BrokerHeartbeat, Registration
 from odradek.node.controller.directories import AssignReplicas, DirectoryAssignment, DirectoryOutcome
 from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrOutcome, IsrProposal
 from odradek.node.metadata.image import BrokerImage, Endpoint
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest, UnregisterBrokerResponse
 from odradek.proto.kafka.messages.controller import (
@@ -31,7 +31,7 @@ from odradek.proto.kafka.messages.log_dirs import AssignReplicasToDirsRequest, A
 
 
 async def broker_registration(
-    node: Services, context: RequestContext, request: BrokerRegistrationRequest, version: int
+    node: Node, context: RequestContext, request: BrokerRegistrationRequest, version: int
 ) -> BrokerRegistrationResponse:
     outcome = await node.controller.register_broker(_registration(request))
     return BrokerRegistrationResponse(
@@ -42,7 +42,7 @@ async def broker_registration(
 
 
 async def broker_heartbeat(
-    node: Services, context: RequestContext, request: BrokerHeartbeatRequest, version: int
+    node: Node, context: RequestContext, request: BrokerHeartbeatRequest, version: int
 ) -> BrokerHeartbeatResponse:
     heartbeat = BrokerHeartbeat(
         broker_id=request.broker_id,
@@ -64,7 +64,7 @@ async def broker_heartbeat(
 
 
 async def alter_partition(
-    node: Services, context: RequestContext, request: AlterPartitionRequest, version: int
+    node: Node, context: RequestContext, request: AlterPartitionRequest, version: int
 ) -> AlterPartitionResponse:
     proposals = await slices.run(
         collect(
@@ -99,7 +99,7 @@ def _topics(outcomes: list[IsrOutcome]) -> Steps[list[AlterPartitionResponse.Top
 
 
 async def allocate_producer_ids(
-    node: Services, context: RequestContext, request: AllocateProducerIdsRequest, version: int
+    node: Node, context: RequestContext, request: AllocateProducerIdsRequest, version: int
 ) -> AllocateProducerIdsResponse:
     block = await node.controller.allocate_producer_ids_for(request.broker_id, request.broker_epoch)
     return AllocateProducerIdsResponse(
@@ -108,7 +108,7 @@ async def allocate_producer_ids(
 
 
 async def assign_replicas_to_dirs(
-    node: Services, context: RequestContext, request: AssignReplicasToDirsRequest, version: int
+    node: Node, context: RequestContext, request: AssignReplicasToDirsRequest, version: int
 ) -> AssignReplicasToDirsResponse:
     assignments = await slices.run(
         collect(
@@ -126,7 +126,7 @@ async def assign_replicas_to_dirs(
 
 
 async def unregister_broker(
-    node: Services, context: RequestContext, request: UnregisterBrokerRequest, version: int
+    node: Node, context: RequestContext, request: UnregisterBrokerRequest, version: int
 ) -> UnregisterBrokerResponse:
     outcome = await node.controller.unregister_broker(request.broker_id)
     return UnregisterBrokerResponse(error_code=outcome.error, error_message=outcome.message)

@@ -10,7 +10,7 @@ from odradek.node.config import ConfigError
 from odradek.node.config.definitions import broker_definition, plain_name
 from odradek.node.controller.configs import ConfigChange, ConfigOperation, changed
 from odradek.node.metadata.image import ResourceType
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, RejectedError, after
@@ -21,7 +21,7 @@ from odradek.proto.kafka.messages.configs import AlterConfigsRequest
 _ASK_TIMEOUT_S: Final = 10
 
 
-async def check_stores(node: Services, context: RequestContext, request: Any) -> Any:
+async def check_stores(node: Node, context: RequestContext, request: Any) -> Any:
     """The response if the listeners of the broker could not use the new `ssl.*` settings, else None."""
     broker = node.node_id if context.received_by is None else context.received_by
     own = ResourceType.BROKER, str(broker)
@@ -52,7 +52,7 @@ async def check_stores(node: Services, context: RequestContext, request: Any) ->
 
 
 async def _ask(
-    node: Services, context: RequestContext, request: Any, broker: int, changes: list[ConfigChange]
+    node: Node, context: RequestContext, request: Any, broker: int, changes: list[ConfigChange]
 ) -> Any:
     """The gRPC API changes a broker through any node. That broker runs `check_stores` for a request in an Envelope."""
     changes = [one for one in changes if plain_name(one.name).startswith("ssl.")]
@@ -61,7 +61,7 @@ async def _ask(
     trial = copy(request)
     trial.validate_only = True
     try:
-        response = await node.calls.attempt(context, trial, after(_ASK_TIMEOUT_S), to=broker)
+        response = await node.router.attempt(context, trial, after(_ASK_TIMEOUT_S), to=broker)
     except NoAnswerError as failure:
         has_passed = failure.error is ErrorCode.NOT_CONTROLLER and isinstance(failure, RejectedError)
         # A stopped node may always return to the settings of its file.

@@ -14,7 +14,7 @@ from typing import Final
 from odradek.node.cluster.addresses import BrokerAddress
 from odradek.node.controller.features import SUPPORTED, FeatureUpdate, UpgradeType, is_supported
 from odradek.node.controller.operations import ControllerError
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, after
@@ -53,7 +53,7 @@ def is_served_by_controllers(api: Api) -> bool:
 
 
 def api_versions(
-    node: Services, context: RequestContext, request: ApiVersionsRequest, version: int
+    node: Node, context: RequestContext, request: ApiVersionsRequest, version: int
 ) -> ApiVersionsResponse:
     software = request.client_software_name, request.client_software_version
     if version >= 3 and not all(map(_SOFTWARE.fullmatch, software)):
@@ -62,7 +62,7 @@ def api_versions(
         node.client_metrics.note_software(context, *software)
     response = ApiVersionsResponse(finalized_features_epoch=node.image.applied_index)
     is_controller = context.listener in node.config.controller_listener_names
-    table = tuple(node.calls.apis.values())
+    table = tuple(node.router.apis.values())
     response.api_keys = _advertised(table, is_controller, bool(node.config.http_listener))
     response.supported_features = [
         response.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
@@ -97,7 +97,7 @@ def _advertised(
 
 
 def describe_cluster(
-    node: Services, context: RequestContext, request: DescribeClusterRequest, version: int
+    node: Node, context: RequestContext, request: DescribeClusterRequest, version: int
 ) -> DescribeClusterResponse:
     served = _CONTROLLERS if context.listener in node.config.controller_listener_names else _BROKERS
     if request.endpoint_type not in _ENDPOINT_TYPES:
@@ -134,7 +134,7 @@ def describe_cluster(
     )
 
 
-def _controllers(node: Services, context: RequestContext) -> tuple[int, list[BrokerAddress]]:
+def _controllers(node: Node, context: RequestContext) -> tuple[int, list[BrokerAddress]]:
     """The active controller, and where the client reaches the controllers."""
     quorum, active_id = node.quorum, node.controller.active_controller_id
     members = {*quorum.voters, *node.image.controllers}
@@ -149,7 +149,7 @@ def _controllers(node: Services, context: RequestContext) -> tuple[int, list[Bro
 
 
 async def update_features(
-    node: Services, context: RequestContext, request: UpdateFeaturesRequest, version: int
+    node: Node, context: RequestContext, request: UpdateFeaturesRequest, version: int
 ) -> UpdateFeaturesResponse:
     """The features change together or not at all, and only to levels that every broker and controller supports."""
     updates = []
@@ -179,12 +179,12 @@ async def update_features(
     return response
 
 
-async def _unsupported(node: Services, node_id: int, wanted: Mapping[str, int]) -> str | None:
+async def _unsupported(node: Node, node_id: int, wanted: Mapping[str, int]) -> str | None:
     """Why a node does not support these levels, or None."""
     who = f"{'Broker' if node_id in node.image.brokers else 'Controller'} {node_id}"
     request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
     try:
-        response = await node.calls.attempt(node.calls.own, request, after(_ASK_TIMEOUT_S), to=node_id)
+        response = await node.router.attempt(node.router.own, request, after(_ASK_TIMEOUT_S), to=node_id)
     except NoAnswerError as error:
         advice = "start it, or unregister it"
         return f"{who} does not answer, and may run an earlier release: {advice} ({error})."

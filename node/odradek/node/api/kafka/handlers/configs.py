@@ -19,7 +19,7 @@ from odradek.node.controller.configs import ConfigAlteration, ConfigChange, Conf
 from odradek.node.controller.resource_definitions import client_metrics_definitions, group_configs
 from odradek.node.metadata.image import Configs, ResourceType
 from odradek.node.metadata.topic_names import name_error
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.security import findings
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
@@ -45,7 +45,7 @@ _ROOT_LOGGER: Final = ConfigEntry(
 
 
 def describe_configs(
-    node: Services, context: RequestContext, request: DescribeConfigsRequest, version: int
+    node: Node, context: RequestContext, request: DescribeConfigsRequest, version: int
 ) -> Steps[DescribeConfigsResponse]:
     response = DescribeConfigsResponse()
     # Topics have most entries in common. Unshared, ten thousand topics would need a million objects.
@@ -94,7 +94,7 @@ def _topic_entries(overrides: tuple[tuple[str, str], ...], config: NodeConfig) -
     return topic_entries(dict(overrides), config)
 
 
-def _describe(node: Services, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | Refusal:
+def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | Refusal:
     config, own = node.node_config, node.image.config(kind, name)
     if kind == ResourceType.TOPIC:
         if wrong := name_error(name):
@@ -126,7 +126,7 @@ def _describe(node: Services, kind: int, name: str, wanted: set[str]) -> list[Co
     return [_entry(one, own, source, config) for one in client_metrics_definitions().values()]
 
 
-def _security_findings(node: Services) -> ConfigEntry:
+def _security_findings(node: Node) -> ConfigEntry:
     found = findings.findings(node.node_config, node.certificates.loaded, node.wall_ms())
     text = json.dumps([one._asdict() for one in found])
     return ConfigEntry(
@@ -150,7 +150,7 @@ def _entry(
 
 
 async def alter_configs(
-    node: Services,
+    node: Node,
     context: RequestContext,
     request: AlterConfigsRequest | IncrementalAlterConfigsRequest,
     version: int,
@@ -218,7 +218,7 @@ def _other_broker(asked: int, name: str) -> Refusal | None:
 
 
 def list_config_resources(
-    node: Services, context: RequestContext, request: ListConfigResourcesRequest, version: int
+    node: Node, context: RequestContext, request: ListConfigResourcesRequest, version: int
 ) -> Steps[ListConfigResourcesResponse]:
     """Version 0 lists only client metrics subscriptions."""
     kinds: Iterable[int] = [ResourceType.CLIENT_METRICS] if version == 0 else request.resource_types

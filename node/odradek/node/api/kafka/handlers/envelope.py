@@ -14,7 +14,7 @@ from odradek.common.durations import SUM
 from odradek.common.slices import Steps
 from odradek.node.api.kafka.error_codes import for_client
 from odradek.node.controller.operations import ControllerError
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Owner, settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.envelope import IdentityError, unwrap, wrap_response
@@ -36,14 +36,14 @@ _NOT_CARRIED_OUT: Final = (
 
 
 async def envelope(
-    node: Services, context: RequestContext, request: EnvelopeRequest, version: int
+    node: Node, context: RequestContext, request: EnvelopeRequest, version: int
 ) -> EnvelopeResponse:
     response = await _carry_out(node, context, request)
-    response.clock_us = node.calls.order.now_us()
+    response.clock_us = node.router.order.now_us()
     return response
 
 
-async def _carry_out(node: Services, context: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse:
+async def _carry_out(node: Node, context: RequestContext, request: EnvelopeRequest) -> EnvelopeResponse:
     try:
         client = unwrap(request, context, node.monotonic_ms())
         header, inner = await slices.run(_decode(node, request.request_data))
@@ -53,14 +53,14 @@ async def _carry_out(node: Services, context: RequestContext, request: EnvelopeR
         return EnvelopeResponse(error_code=error.error)
     except DecodeError:
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
-    api = node.calls.apis[header.api_key]
+    api = node.router.apis[header.api_key]
     if api.is_inter_broker:
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
     if api.owner is not Owner.CONTROLLER and not node.controller.is_open:
         return EnvelopeResponse(error_code=ErrorCode.BROKER_NOT_AVAILABLE)
     client = replace(client, client_id=header.client_id)
     order, stamp, subjects = (
-        node.calls.order,
+        node.router.order,
         client.stamp,
         subjects_of(api, client, inner, header.api_version),
     )
@@ -69,7 +69,7 @@ async def _carry_out(node: Services, context: RequestContext, request: EnvelopeR
     response = None
     if api.precheck and client.received_by == node.node_id:
         response = await api.precheck(node, client, inner)
-    response = response or await settled(node.calls.here(client, inner, header.api_version))
+    response = response or await settled(node.router.handle_locally(client, inner, header.api_version))
     if not isinstance(response, Message):  # a Produce with acks=0
         return EnvelopeResponse(error_code=ErrorCode.INVALID_REQUEST)
     if (
@@ -87,24 +87,24 @@ async def _carry_out(node: Services, context: RequestContext, request: EnvelopeR
     return await slices.run(wrap_response(request, data))
 
 
-async def answer_node(node: Services, frame: bytes) -> bytes:
+async def answer_node(node: Node, frame: bytes) -> bytes:
     """The response on the controller listener. Raises ValueError for a request that is not served there."""
     started_ns = perf_counter_ns()
     try:
         header, request = await slices.run(_decode(node, frame))
     except ControllerError as error:
         raise ValueError(str(error)) from None
-    response = await settled(node.calls.here(node.calls.own, request, header.api_version))
+    response = await settled(node.router.handle_locally(node.router.own, request, header.api_version))
     elapsed_ns = perf_counter_ns() - started_ns
-    node.calls.durations[header.api_key][elapsed_ns.bit_length()] += 1
-    node.calls.durations[header.api_key][SUM] += elapsed_ns
+    node.router.durations[header.api_key][elapsed_ns.bit_length()] += 1
+    node.router.durations[header.api_key][SUM] += elapsed_ns
     return bytes(await slices.run(_encode(header, response)))
 
 
-def _decode(node: Services, frame: bytes) -> Steps[tuple[RequestHeader, Message]]:
+def _decode(node: Node, frame: bytes) -> Steps[tuple[RequestHeader, Message]]:
     header, position = decode_request_header(frame)
     key, version = header.api_key, header.api_version
-    api = node.calls.apis.get(key)
+    api = node.router.apis.get(key)
     if api is None:
         raise ControllerError(ErrorCode.INVALID_REQUEST, f"API key {key} is not supported")
     if not api.min_version <= version <= api.max_version:

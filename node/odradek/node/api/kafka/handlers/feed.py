@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -21,7 +21,7 @@ _QUORUM_TIMEOUT_S: Final = 1.0
 
 
 async def poll_controller(
-    node: Services, context: RequestContext, request: PollControllerRequest, version: int
+    node: Node, context: RequestContext, request: PollControllerRequest, version: int
 ) -> PollControllerResponse:
     """A request without a broker id only asks for the voters.
 
@@ -49,14 +49,14 @@ async def poll_controller(
 
 
 def answer_controller(
-    node: Services, context: RequestContext, request: AnswerControllerRequest, version: int
+    node: Node, context: RequestContext, request: AnswerControllerRequest, version: int
 ) -> AnswerControllerResponse:
     node.feed.on_answer(request.broker_id, request.request_id, request.frame)
     return AnswerControllerResponse()
 
 
 async def read_index(
-    node: Services, context: RequestContext, request: ReadIndexRequest, version: int
+    node: Node, context: RequestContext, request: ReadIndexRequest, version: int
 ) -> ReadIndexResponse:
     index = await _read_index(node)
     return (
@@ -66,7 +66,7 @@ async def read_index(
     )
 
 
-async def _read_index(node: Services) -> int | None:
+async def _read_index(node: Node) -> int | None:
     try:
         async with asyncio.timeout(_QUORUM_TIMEOUT_S):
             await node.current()

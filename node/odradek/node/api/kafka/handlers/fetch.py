@@ -15,12 +15,12 @@ from typing import Any, cast
 
 from odradek.common import slices
 from odradek.node.api.kafka.leader_hints import add_leader_hint
-from odradek.node.api.kafka.replies import Lane, Reply, SessionRoute
+from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.dataplane.fetch import Fetch
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_RACK, FIRST_WITH_TOPIC_IDS, READ_COMMITTED
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, PIECE_BYTES
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.codec import decode, decode_steps
@@ -38,7 +38,7 @@ _LED_ELSEWHERE = frozenset((ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_L
 
 
 def fetch(
-    node: Services, context: RequestContext, request: FetchRequest, version: int
+    node: Node, context: RequestContext, request: FetchRequest, version: int
 ) -> Deferred[FetchResponse]:
     pending = _PendingFetch(node, context)
     if pending.start(node.fetch, node.access, context, request, version):
@@ -51,7 +51,7 @@ class _PendingFetch(Fetch):
 
     copied_bytes_max = 64 * 1024
 
-    def __init__(self, node: Services, context: RequestContext) -> None:
+    def __init__(self, node: Node, context: RequestContext) -> None:
         self._node = node
         self._context = context
         self.response: Deferred[FetchResponse] = Deferred(self.abandon)
@@ -81,9 +81,7 @@ def _copy(region: Region) -> slices.Steps[Buffer]:
     return records
 
 
-def _fill(
-    response: FetchResponse, node: Services, context: RequestContext, done: Fetch
-) -> slices.Steps[None]:
+def _fill(response: FetchResponse, node: Node, context: RequestContext, done: Fetch) -> slices.Steps[None]:
     """Empties `done.reads`, so that they are freed in steps too."""
     topics: list[FetchResponse.FetchableTopicResponse] = []
     response.error_code, response.session_id = done.plan.error, done.plan.session_id
@@ -132,7 +130,7 @@ _HEAD, _FLEXIBLE_HEAD = Struct(">ii6xii"), Struct(">ii7xiB")
 _PARTITION, _FLEXIBLE_PARTITION = Struct(">i2xqqqiii"), Struct(">i2xqqqBi")
 
 
-def lane(node: Services, route: SessionRoute) -> Lane:
+def fast_path(node: Node, route: SessionRoute) -> FastPath:
     def take(frame: memoryview, correlation_id: int) -> Reply:
         reply = _FetchReply(route, correlation_id)
         reply.node = node
@@ -152,7 +150,7 @@ def lane(node: Services, route: SessionRoute) -> Lane:
 
 
 class _FetchReply(Fetch, Reply):
-    node: Services
+    node: Node
     copied_bytes_max = DIRECT_BYTES_MAX
 
     def start_long(self, frame: memoryview) -> None:

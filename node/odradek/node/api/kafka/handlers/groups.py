@@ -14,7 +14,7 @@ from odradek.node.groups import commands
 from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, TRANSACTION_STATE
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.coordinator_proxy import front_of
@@ -51,7 +51,7 @@ _UNSUPPORTED: Final = {
 
 
 def find_coordinator(
-    node: Services, context: RequestContext, request: FindCoordinatorRequest, version: int
+    node: Node, context: RequestContext, request: FindCoordinatorRequest, version: int
 ) -> Steps[FindCoordinatorResponse]:
     if request.key_type in _INTERNAL_TOPICS:
         node.internal_topics.note_use(_INTERNAL_TOPICS[request.key_type])
@@ -67,9 +67,7 @@ def find_coordinator(
     )
 
 
-def _find(
-    node: Services, context: RequestContext, kind: int, key: str
-) -> FindCoordinatorResponse.Coordinator:
+def _find(node: Node, context: RequestContext, kind: int, key: str) -> FindCoordinatorResponse.Coordinator:
     """The empty group id has a coordinator too: offsets can be committed to it, as in Kafka."""
     found = FindCoordinatorResponse.Coordinator(key=key, node_id=-1, port=-1)
     leader_id = front_of(node.image, node.coordinators.leader_of(key))
@@ -86,7 +84,7 @@ def _find(
     return found
 
 
-def unsupported(node: Services, context: RequestContext, request: Message, version: int) -> Any:
+def unsupported(node: Node, context: RequestContext, request: Message, version: int) -> Any:
     """Heartbeats of KIP-848 and KIP-932, answered as by a Kafka that has these protocols switched off.
 
     They are advertised because librdkafka waits without an error for a cluster that has them.
@@ -95,7 +93,7 @@ def unsupported(node: Services, context: RequestContext, request: Message, versi
     return error_response(request, ErrorCode.UNSUPPORTED_VERSION, _reject(node, context, kind))
 
 
-def _reject(node: Services, context: RequestContext, kind: int) -> str:
+def _reject(node: Node, context: RequestContext, kind: int) -> str:
     """The message is logged too, because some clients show only the error code."""
     message = f"this cluster does not support {_UNSUPPORTED.get(kind, 'this type of coordinator')}"
     node.warnings.warn(
@@ -104,7 +102,7 @@ def _reject(node: Services, context: RequestContext, kind: int) -> str:
     return message
 
 
-def _write(node: Services, operation: Any, command: Any) -> Deferred[Any]:
+def _write(node: Node, operation: Any, command: Any) -> Deferred[Any]:
     """The result of the operation, or an ErrorCode."""
     if not command.group_id:
         return Deferred.resolved(ErrorCode.INVALID_GROUP_ID)
@@ -134,7 +132,7 @@ def _all(answers: Iterable[Deferred[Any]]) -> Steps[Deferred[list[Any]]]:
 
 
 def join_group(
-    node: Services, context: RequestContext, request: JoinGroupRequest, version: int
+    node: Node, context: RequestContext, request: JoinGroupRequest, version: int
 ) -> Deferred[JoinGroupResponse]:
     """Answered when the join barrier opens, which may take the group's rebalance timeout."""
 
@@ -182,7 +180,7 @@ def _joined(result: JoinResult, version: int) -> JoinGroupResponse:
 
 
 def sync_group(
-    node: Services, context: RequestContext, request: SyncGroupRequest, version: int
+    node: Node, context: RequestContext, request: SyncGroupRequest, version: int
 ) -> Deferred[SyncGroupResponse]:
     """Answered when the leader's assignment is committed."""
     if version >= 5 and (request.protocol_type is None or request.protocol_name is None):
@@ -205,7 +203,7 @@ def _synced(result: SyncResult | ErrorCode) -> SyncGroupResponse:
 
 
 def heartbeat(
-    node: Services, context: RequestContext, request: HeartbeatRequest, version: int
+    node: Node, context: RequestContext, request: HeartbeatRequest, version: int
 ) -> HeartbeatResponse:
     command = commands.Heartbeat(
         request.group_id, request.generation_id, request.member_id, request.group_instance_id
@@ -213,7 +211,7 @@ def heartbeat(
     return HeartbeatResponse(error_code=heartbeat_error(node, command))
 
 
-def heartbeat_error(node: Services, command: commands.Heartbeat) -> ErrorCode:
+def heartbeat_error(node: Node, command: commands.Heartbeat) -> ErrorCode:
     if not command.group_id:
         return ErrorCode.INVALID_GROUP_ID
     shard = node.coordinators.read(GroupShard, command.group_id)
@@ -224,7 +222,7 @@ def heartbeat_error(node: Services, command: commands.Heartbeat) -> ErrorCode:
 
 
 def leave_group(
-    node: Services, context: RequestContext, request: LeaveGroupRequest, version: int
+    node: Node, context: RequestContext, request: LeaveGroupRequest, version: int
 ) -> Steps[Deferred[LeaveGroupResponse]]:
     """Before version 3 one member leaves, and its error is that of the response."""
 
@@ -256,7 +254,7 @@ def leave_group(
 
 
 def describe_groups(
-    node: Services, context: RequestContext, request: DescribeGroupsRequest, version: int
+    node: Node, context: RequestContext, request: DescribeGroupsRequest, version: int
 ) -> Steps[DescribeGroupsResponse]:
     response = DescribeGroupsResponse()
     for name in request.groups:
@@ -299,7 +297,7 @@ def _described(
 
 
 def list_groups(
-    node: Services, context: RequestContext, request: ListGroupsRequest, version: int
+    node: Node, context: RequestContext, request: ListGroupsRequest, version: int
 ) -> Steps[ListGroupsResponse]:
     """The groups of the shards that this node leads. Filters ignore case."""
     states = {state.strip().lower() for state in request.states_filter}
@@ -329,7 +327,7 @@ def list_groups(
 
 
 def delete_groups(
-    node: Services, context: RequestContext, request: DeleteGroupsRequest, version: int
+    node: Node, context: RequestContext, request: DeleteGroupsRequest, version: int
 ) -> Steps[Deferred[DeleteGroupsResponse]]:
     names: dict[str, None] = {}
     for name in request.groups_names:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from struct import Struct
 
 from odradek.node.api.kafka.handlers.groups import heartbeat_error
-from odradek.node.api.kafka.replies import Lane, Reply, SessionRoute
+from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.groups.commands import Heartbeat
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
@@ -18,7 +18,7 @@ _KEPT_BYTES_MAX = 1024
 _ANSWERS = [Struct(layout) for layout in (">iih", ">ii4xh", ">ii4xh", ">ii4xh", ">ii5xhx")]
 
 
-def heartbeat_lane(node: Services, route: SessionRoute) -> Lane:
+def heartbeat_fast_path(node: Node, route: SessionRoute) -> FastPath:
     answer, access = _ANSWERS[route.version], node.access
     last: tuple[bytes, Heartbeat] | None = None
 
@@ -33,7 +33,7 @@ def heartbeat_lane(node: Services, route: SessionRoute) -> Lane:
                 body,
                 Heartbeat(asked.group_id, asked.generation_id, asked.member_id, asked.group_instance_id),
             )
-        if access.is_enabled and not access.lane_allows(
+        if access.is_enabled and not access.fast_path_allows(
             route.context, Operation.READ, Resource.GROUP, last[1].group_id
         ):
             return None

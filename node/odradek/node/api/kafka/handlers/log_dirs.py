@@ -6,7 +6,7 @@ A move is answered when it begins. DescribeLogDirs shows its copy as a future re
 from __future__ import annotations
 
 from odradek.common.slices import Steps, collect, release
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.log_dirs import (
@@ -21,7 +21,7 @@ _Partition = DescribeLogDirsResponse.DescribeLogDirsPartition
 
 
 def alter_replica_log_dirs(
-    node: Services, context: RequestContext, request: AlterReplicaLogDirsRequest, version: int
+    node: Node, context: RequestContext, request: AlterReplicaLogDirsRequest, version: int
 ) -> Steps[AlterReplicaLogDirsResponse]:
     wanted: dict[str, dict[int, str]] = {}
     for directory in request.dirs:
@@ -42,7 +42,7 @@ def alter_replica_log_dirs(
 
 
 def describe_log_dirs(
-    node: Services, context: RequestContext, request: DescribeLogDirsRequest, version: int
+    node: Node, context: RequestContext, request: DescribeLogDirsRequest, version: int
 ) -> Steps[DescribeLogDirsResponse]:
     asked = set()
     for topic in request.topics or ():

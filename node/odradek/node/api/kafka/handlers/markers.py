@@ -14,7 +14,7 @@ from odradek.common.slices import Steps, run
 from odradek.node.groups.records import OffsetMarkerRecord
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.partition.partition import Partition
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -35,7 +35,7 @@ _Written = tuple[WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult, Defer
 
 
 async def write_txn_markers(
-    node: Services, context: RequestContext, request: WriteTxnMarkersRequest, version: int
+    node: Node, context: RequestContext, request: WriteTxnMarkersRequest, version: int
 ) -> WriteTxnMarkersResponse:
     """Answered when the markers are below the high watermark."""
     response: WriteTxnMarkersResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
@@ -53,7 +53,7 @@ async def write_txn_markers(
 
 
 def _write_all(
-    node: Services, request: WriteTxnMarkersRequest, response: WriteTxnMarkersResponse
+    node: Node, request: WriteTxnMarkersRequest, response: WriteTxnMarkersResponse
 ) -> Steps[list[_Written]]:
     writes = []
     for marker, answer in zip(request.markers, response.markers, strict=True):
@@ -73,11 +73,11 @@ def _write_all(
     return writes
 
 
-def _to_groups(node: Services, marker: _Marker, index: int) -> Deferred[ErrorCode]:
+def _to_groups(node: Node, marker: _Marker, index: int) -> Deferred[ErrorCode]:
     shards = node.coordinators.state_machines()
     if not 0 <= index < len(shards):
         return Deferred.resolved(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
-    node.calls.order.on_marker(marker.producer_id)
+    node.router.order.on_marker(marker.producer_id)
     record = OffsetMarkerRecord(
         producer_id=marker.producer_id, number=marker.coordinator_epoch, is_commit=marker.transaction_result
     )
@@ -88,7 +88,7 @@ class _Write(Deferred[ErrorCode]):
     """The marker of one partition."""
 
     def __init__(
-        self, node: Services, marker: _Marker, found: Partition | ErrorCode, *, is_numbered: bool
+        self, node: Node, marker: _Marker, found: Partition | ErrorCode, *, is_numbered: bool
     ) -> None:
         super().__init__()
         if not isinstance(found, Partition):
@@ -127,7 +127,7 @@ def _is_superseded(partition: Partition, marker: _Marker) -> bool:
     )
 
 
-def _append(node: Services, marker: _Marker, partition: Partition) -> ErrorCode:
+def _append(node: Node, marker: _Marker, partition: Partition) -> ErrorCode:
     end = EndTxnMarker(marker.transaction_result, marker.coordinator_epoch)
     producer = marker.producer_id, marker.producer_epoch
     return node.replicas.append_marker(partition, *producer, end, marker.transaction_version, node.wall_ms())

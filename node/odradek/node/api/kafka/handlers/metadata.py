@@ -14,7 +14,7 @@ from odradek.common.slices import Steps, collect, in_order
 from odradek.node.cluster.auto_topics import INTERNAL_TOPICS
 from odradek.node.metadata.image import BrokerImage, PartitionImage, TopicImage
 from odradek.node.metadata.topic_names import name_error
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.api import Resource
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.error_responses import error_response_steps
@@ -32,7 +32,7 @@ _Partition = MetadataResponse.MetadataResponsePartition
 
 
 def metadata(
-    node: Services, context: RequestContext, request: MetadataRequest, version: int
+    node: Node, context: RequestContext, request: MetadataRequest, version: int
 ) -> Steps[MetadataResponse]:
     """The whole response is of the image at the request's arrival."""
     image, view = node.image, _View(node.image.brokers, context.listener)
@@ -96,7 +96,7 @@ def metadata(
 
 
 def describe_topic_partitions(
-    node: Services, context: RequestContext, request: DescribeTopicPartitionsRequest, version: int
+    node: Node, context: RequestContext, request: DescribeTopicPartitionsRequest, version: int
 ) -> Steps[Any]:
     """A page of partitions, by the name of their topic, from the cursor on. No topics ask for all."""
     cursor = request.cursor or request.Cursor()

@@ -19,7 +19,7 @@ from odradek.node.groups.commands import CommitOffsets, CommitResult, DeleteOffs
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import STEP_ITEMS, TopicOffsets
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.transactions.states import Producer
@@ -57,7 +57,7 @@ _Topic = OffsetFetchResponse.OffsetFetchResponseTopics
 
 
 def offset_commit(
-    node: Services, context: RequestContext, request: OffsetCommitRequest, version: int
+    node: Node, context: RequestContext, request: OffsetCommitRequest, version: int
 ) -> Steps[Deferred[Any] | Awaitable[Any]]:
     """Answered when the offsets are committed in the shard's log."""
     commit = _Commit(node, context, request, version, OffsetCommitResponse())
@@ -68,7 +68,7 @@ def offset_commit(
 
 
 async def txn_offset_commit(
-    node: Services, context: RequestContext, request: TxnOffsetCommitRequest, version: int
+    node: Node, context: RequestContext, request: TxnOffsetCommitRequest, version: int
 ) -> Any:
     """Stores the offsets of a transaction, which are pending until its marker."""
     commit = _Commit(node, context, request, version, TxnOffsetCommitResponse())
@@ -78,7 +78,7 @@ async def txn_offset_commit(
     if commit.offsets and not error:
         producer, place = Producer(request.producer_id, request.producer_epoch), frozenset((shard.index,))
         verified = await verify(
-            node.calls,
+            node.router,
             request.transactional_id,
             producer,
             {CONSUMER_OFFSETS: place},
@@ -94,8 +94,8 @@ async def txn_offset_commit(
 class _Admission:
     """The `admit` of a command. The shard goes on with a large one also when its caller was cancelled."""
 
-    def __init__(self, node: Services, context: RequestContext, request: Any, version: int) -> None:
-        self._admit = partial(node.calls.admit, context, request, version)
+    def __init__(self, node: Node, context: RequestContext, request: Any, version: int) -> None:
+        self._admit = partial(node.router.admit, context, request, version)
         self._is_given_up = False
 
     def __call__(self) -> bool:
@@ -113,7 +113,7 @@ class _Commit:
 
     def __init__(
         self,
-        node: Services,
+        node: Node,
         context: RequestContext,
         request: Any,
         version: int,
@@ -183,9 +183,7 @@ def _fill_in(results: Sequence[Any], errors: Sequence[ErrorCode]) -> Steps[None]
         yield
 
 
-async def offset_fetch(
-    node: Services, context: RequestContext, request: OffsetFetchRequest, version: int
-) -> Any:
+async def offset_fetch(node: Node, context: RequestContext, request: OffsetFetchRequest, version: int) -> Any:
     """No offset is older than a commit that any coordinator acknowledged before the request."""
     asked: Sequence[Any] = request.groups if version >= _FIRST_WITH_GROUPS else [request]
     shards = await run(collect(node.coordinators.shard(one.group_id) for one in asked))
@@ -219,7 +217,7 @@ async def offset_fetch(
 
 
 def _fetch(
-    node: Services,
+    node: Node,
     offsets: TopicOffsets,
     unstable: frozenset[tuple[str, int]],
     asked: Sequence[Any] | None,
@@ -274,7 +272,7 @@ def _fetch(
 
 
 async def offset_delete(
-    node: Services, context: RequestContext, request: OffsetDeleteRequest, version: int
+    node: Node, context: RequestContext, request: OffsetDeleteRequest, version: int
 ) -> OffsetDeleteResponse:
     if not request.group_id:
         return OffsetDeleteResponse(error_code=ErrorCode.INVALID_GROUP_ID)

@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from typing import Final
 
 from odradek.common.slices import Steps, collect, release, run
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.partition.partition import Partition
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -36,7 +36,7 @@ _Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 
 def list_offsets(
-    node: Services, context: RequestContext, request: ListOffsetsRequest, version: int
+    node: Node, context: RequestContext, request: ListOffsetsRequest, version: int
 ) -> Steps[ListOffsetsResponse]:
     counts: defaultdict[str, Counter[int]] = defaultdict(Counter)
     for topic in request.topics:
@@ -61,7 +61,7 @@ def list_offsets(
 
 
 def _list_offset(
-    node: Services, request: ListOffsetsRequest, topic: str, at: ListOffsetsRequest.ListOffsetsPartition
+    node: Node, request: ListOffsetsRequest, topic: str, at: ListOffsetsRequest.ListOffsetsPartition
 ) -> Steps[_Listed]:
     is_debugger = request.replica_id == _DEBUGGER
     yield from node.replicas.prepare(topic, at.partition_index)
@@ -114,7 +114,7 @@ def _look_up(partition: Partition, timestamp: int, end: int) -> Steps[_Listed]:
 
 
 def offset_for_leader_epoch(
-    node: Services, context: RequestContext, request: OffsetForLeaderEpochRequest, version: int
+    node: Node, context: RequestContext, request: OffsetForLeaderEpochRequest, version: int
 ) -> Steps[OffsetForLeaderEpochResponse]:
     response = OffsetForLeaderEpochResponse()
     for topic in request.topics:
@@ -140,7 +140,7 @@ def offset_for_leader_epoch(
 
 
 async def delete_records(
-    node: Services, context: RequestContext, request: DeleteRecordsRequest, version: int
+    node: Node, context: RequestContext, request: DeleteRecordsRequest, version: int
 ) -> DeleteRecordsResponse:
     """Answered when no live replica has the records, or at the timeout."""
     response: DeleteRecordsResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
@@ -155,7 +155,7 @@ async def delete_records(
 
 
 def _begin_deletions(
-    node: Services, request: DeleteRecordsRequest, response: DeleteRecordsResponse
+    node: Node, request: DeleteRecordsRequest, response: DeleteRecordsResponse
 ) -> Steps[list[_Deletion]]:
     deletions = []
     for topic, results in zip(request.topics, response.topics, strict=True):
@@ -171,7 +171,7 @@ class _Deletion(Deferred[None]):
 
     def __init__(
         self,
-        node: Services,
+        node: Node,
         topic: str,
         offset: int,
         result: DeleteRecordsResponse.DeleteRecordsPartitionResult,
@@ -213,7 +213,7 @@ class _Deletion(Deferred[None]):
 
 
 def describe_producers(
-    node: Services, context: RequestContext, request: DescribeProducersRequest, version: int
+    node: Node, context: RequestContext, request: DescribeProducersRequest, version: int
 ) -> Steps[DescribeProducersResponse]:
     response: DescribeProducersResponse = yield from error_response_steps(request, ErrorCode.NONE)
     for topic in response.topics:

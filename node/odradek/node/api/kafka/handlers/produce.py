@@ -17,10 +17,10 @@ from typing import cast
 
 from odradek.common.slices import Steps, begin, finish, release, run
 from odradek.node.api.kafka.leader_hints import add_leader_hint
-from odradek.node.api.kafka.replies import Lane, Reply, SessionRoute
+from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.dataplane.produce import ATTRIBUTES_AT, VALID_ACKS, Records
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.partition.replicas import Partition
 from odradek.node.requests.api import CloseConnection, Operation, Outcome, Resource
 from odradek.node.requests.context import RequestContext
@@ -55,9 +55,7 @@ _Topic = tuple[str, bytes, list[int]]
 """Name, id and partitions. The name is empty if the request has an id that is unknown."""
 
 
-def produce(
-    node: Services, context: RequestContext, request: ProduceRequest, version: int
-) -> Deferred[Outcome]:
+def produce(node: Node, context: RequestContext, request: ProduceRequest, version: int) -> Deferred[Outcome]:
     """The buffers of the batches must stay valid until the response."""
     pending = _PendingProduce(node, context, request, version)
     gate = None if request.transactional_id is None else pending.begin_verification(request)
@@ -68,9 +66,7 @@ def produce(
 class _PendingProduce(Deferred[Outcome]):
     """The `WaitingProduce` of a request with any number of partitions."""
 
-    def __init__(
-        self, node: Services, context: RequestContext, request: ProduceRequest, version: int
-    ) -> None:
+    def __init__(self, node: Node, context: RequestContext, request: ProduceRequest, version: int) -> None:
         super().__init__()
         self._node, self.context, self._version = node, context, version
         self._acks, self._timeout_ms = request.acks, request.timeout_ms
@@ -95,7 +91,7 @@ class _PendingProduce(Deferred[Outcome]):
             producer, partitions = await opening
             if partitions:
                 name, adds = request.transactional_id or "", self._version >= _FIRST_OF_V2
-                self._verified = await verify(self._node.calls, name, producer, partitions, adds=adds)
+                self._verified = await verify(self._node.router, name, producer, partitions, adds=adds)
 
         return asyncio.create_task(verify_all())
 
@@ -224,7 +220,7 @@ class _PendingProduce(Deferred[Outcome]):
 
 
 def _outcome(
-    node: Services,
+    node: Node,
     context: RequestContext,
     version: int,
     acks: int,
@@ -290,7 +286,7 @@ def _layouts(version: int, length: int) -> tuple[struct.Struct, struct.Struct, b
     return struct.Struct(request), struct.Struct(answer), end
 
 
-def lane(node: Services, route: SessionRoute) -> Lane | None:
+def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
     version, body_at = route.version, route.body_at
     if version < _FIRST_WITH_LOG_START:
         return None
@@ -302,7 +298,7 @@ def lane(node: Services, route: SessionRoute) -> Lane | None:
     appending, connection_id = produces.appending, route.context.connection_id
     may_write = None
     if node.access.is_enabled:
-        may_write = partial(node.access.lane_allows, route.context, Operation.WRITE, Resource.TOPIC)
+        may_write = partial(node.access.fast_path_allows, route.context, Operation.WRITE, Resource.TOPIC)
     last_topic: bytes | None = None
     name: str | None = None
 
@@ -365,7 +361,7 @@ class _ProduceReply(Reply):
 
     __slots__ = ("acks", "node", "partition", "result", "success")
 
-    node: Services
+    node: Node
     partition: Partition
     acks: int
     result: AppendResult

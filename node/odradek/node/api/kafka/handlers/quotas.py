@@ -14,7 +14,7 @@ from odradek.common.slices import Steps, collect
 from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.records import Result
 from odradek.node.metadata.tables import QuotaEntity, QuotaRecord
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.quotas.buckets import addresses_of
 from odradek.node.quotas.rules import CLIENT_ID, IP, USER, Quota, Table
 from odradek.node.requests.context import RequestContext
@@ -31,7 +31,7 @@ _INTEGER_MAX: Final = {Quota.PRODUCE: 2**63, Quota.FETCH: 2**63, Quota.CONNECTIO
 
 
 async def alter(
-    node: Services, context: RequestContext, request: AlterClientQuotasRequest, version: int
+    node: Node, context: RequestContext, request: AlterClientQuotasRequest, version: int
 ) -> AlterClientQuotasResponse:
     hosts = await slices.run(_new_hosts(node.image.quotas, request))
     unknown = {host for host in hosts if not await addresses_of(host)}
@@ -131,7 +131,7 @@ def _checked(quota: Quota, value: float) -> float:
 
 
 def describe(
-    node: Services, context: RequestContext, request: DescribeClientQuotasRequest, version: int
+    node: Node, context: RequestContext, request: DescribeClientQuotasRequest, version: int
 ) -> Steps[DescribeClientQuotasResponse]:
     response = DescribeClientQuotasResponse(error_message=None)
     try:

@@ -13,7 +13,7 @@ from odradek.node.controller.elections import ElectionOutcome
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.reassignment import Move, ReassignmentOutcome, list_reassignments
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.reassignment import (
@@ -30,7 +30,7 @@ _UNCLEAN: Final = 1
 
 
 async def elect_leaders(
-    node: Services, context: RequestContext, request: ElectLeadersRequest, version: int
+    node: Node, context: RequestContext, request: ElectLeadersRequest, version: int
 ) -> ElectLeadersResponse:
     """Without partitions it elects for all that are not led as asked."""
     if request.election_type not in (_PREFERRED, _UNCLEAN):
@@ -64,7 +64,7 @@ def _elected(outcomes: list[ElectionOutcome]) -> Steps[ElectLeadersResponse]:
 
 
 async def alter(
-    node: Services, context: RequestContext, request: AlterPartitionReassignmentsRequest, version: int
+    node: Node, context: RequestContext, request: AlterPartitionReassignmentsRequest, version: int
 ) -> AlterPartitionReassignmentsResponse:
     """Null replicas cancel a reassignment."""
     may_resize = request.allow_replication_factor_change
@@ -102,7 +102,7 @@ def _altered(
 
 
 async def list_ongoing(
-    node: Services, context: RequestContext, request: ListPartitionReassignmentsRequest, version: int
+    node: Node, context: RequestContext, request: ListPartitionReassignmentsRequest, version: int
 ) -> ListPartitionReassignmentsResponse:
     return await slices.run(_ongoing(node.image, request))
 

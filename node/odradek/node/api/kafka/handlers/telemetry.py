@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from odradek.common.slices import Steps
 from odradek.node.log_dirs.identity import format_uuid, random_uuid
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.compression import GZIP, LZ4, NONE, SNAPPY, ZSTD, DecompressionLimitError, decompress
 from odradek.proto.kafka.errors import ErrorCode
@@ -20,7 +20,7 @@ _CODECS = [ZSTD, LZ4, GZIP, SNAPPY]
 
 
 def get_subscriptions(
-    node: Services, context: RequestContext, request: GetTelemetrySubscriptionsRequest, version: int
+    node: Node, context: RequestContext, request: GetTelemetrySubscriptionsRequest, version: int
 ) -> GetTelemetrySubscriptionsResponse:
     instance_id = request.client_instance_id
     if instance_id == ZERO_UUID:
@@ -38,7 +38,7 @@ def get_subscriptions(
 
 
 def push(
-    node: Services, context: RequestContext, request: PushTelemetryRequest, version: int
+    node: Node, context: RequestContext, request: PushTelemetryRequest, version: int
 ) -> Steps[PushTelemetryResponse]:
     instance, now_ms = format_uuid(request.client_instance_id), node.monotonic_ms()
     subscription = node.client_metrics.subscription(node.image, context, instance)

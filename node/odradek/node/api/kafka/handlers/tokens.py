@@ -18,7 +18,7 @@ from odradek.node.log_dirs.identity import format_uuid, random_uuid
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import Result
 from odradek.node.metadata.tables import TokenRecord
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.delegation_tokens import (
@@ -37,7 +37,7 @@ _RENEWERS_MAX: Final = 1_000
 
 
 async def create(
-    node: Services, context: RequestContext, request: CreateDelegationTokenRequest, version: int
+    node: Node, context: RequestContext, request: CreateDelegationTokenRequest, version: int
 ) -> CreateDelegationTokenResponse:
     owner = context.principal
     if request.owner_principal_name:
@@ -55,7 +55,7 @@ async def create(
         expiry_timestamp_ms=token.expiry_ms,
         max_timestamp_ms=token.max_ms,
         token_id=token.token_id,
-        hmac=node.logins.tokens.hmac_of(token.token_id),
+        hmac=node.authenticator.tokens.hmac_of(token.token_id),
         **_principals(token),
     )
     await node.data_format.require_tables()
@@ -63,7 +63,7 @@ async def create(
 
 
 async def renew(
-    node: Services, context: RequestContext, request: RenewDelegationTokenRequest, version: int
+    node: Node, context: RequestContext, request: RenewDelegationTokenRequest, version: int
 ) -> RenewDelegationTokenResponse:
     until_ms = _after(node, request.renew_period_ms, "delegation.token.expiry.time.ms", node.wall_ms())
     error, expiry_ms = await _set_expiry(node, context, bytes(request.hmac), until_ms)
@@ -71,7 +71,7 @@ async def renew(
 
 
 async def expire(
-    node: Services, context: RequestContext, request: ExpireDelegationTokenRequest, version: int
+    node: Node, context: RequestContext, request: ExpireDelegationTokenRequest, version: int
 ) -> ExpireDelegationTokenResponse:
     period_ms = request.expiry_time_period_ms
     until_ms = None if period_ms < 0 else node.wall_ms() + period_ms
@@ -80,7 +80,7 @@ async def expire(
 
 
 def describe(
-    node: Services, context: RequestContext, request: DescribeDelegationTokenRequest, version: int
+    node: Node, context: RequestContext, request: DescribeDelegationTokenRequest, version: int
 ) -> Steps[DescribeDelegationTokenResponse]:
     response = DescribeDelegationTokenResponse(error_code=_refusal(node, context))
     if response.error_code:
@@ -95,7 +95,7 @@ def describe(
                 expiry_timestamp=token.expiry_ms,
                 max_timestamp=token.max_ms,
                 token_id=token.token_id,
-                hmac=node.logins.tokens.hmac_of(token.token_id),
+                hmac=node.authenticator.tokens.hmac_of(token.token_id),
                 renewers=[response.DescribedDelegationTokenRenewer(**_split(one)) for one in token.renewers],
                 **_principals(token),
             )
@@ -103,11 +103,13 @@ def describe(
     return response
 
 
-def _refusal(node: Services, context: RequestContext) -> ErrorCode:
+def _refusal(node: Node, context: RequestContext) -> ErrorCode:
     """A client that has logged in with a token could otherwise prolong its access for ever."""
     if context.is_token_login or context.principal == "User:ANONYMOUS":
         return ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
-    return ErrorCode.NONE if node.logins.tokens.are_enabled else ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED
+    return (
+        ErrorCode.NONE if node.authenticator.tokens.are_enabled else ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED
+    )
 
 
 def _refusal_to_create(request: CreateDelegationTokenRequest) -> ErrorCode:
@@ -120,12 +122,12 @@ def _refusal_to_create(request: CreateDelegationTokenRequest) -> ErrorCode:
 
 
 async def _set_expiry(
-    node: Services, context: RequestContext, secret: bytes, until_ms: int | None
+    node: Node, context: RequestContext, secret: bytes, until_ms: int | None
 ) -> tuple[ErrorCode, int]:
     """The error, and when the token expires. None removes it."""
 
     def change(image: MetadataImage) -> Steps[Result[tuple[ErrorCode, int]]]:
-        token = yield from _find(image, secret, node.logins.tokens.hmac_of)
+        token = yield from _find(image, secret, node.authenticator.tokens.hmac_of)
         now_ms = node.wall_ms()
         if token is None:
             return Result([], (ErrorCode.DELEGATION_TOKEN_NOT_FOUND, 0))
@@ -151,7 +153,7 @@ def _find(image: MetadataImage, secret: bytes, hmac_of: Callable[[str], bytes]) 
     return None
 
 
-def _after(node: Services, asked_ms: int, limit: str, now_ms: int) -> int:
+def _after(node: Node, asked_ms: int, limit: str, now_ms: int) -> int:
     """The end of a period that a client asks for. The setting `limit` is its default, too."""
     limit_ms = int(str(node.config.value(limit)))
     return min(now_ms + (min(asked_ms, limit_ms) if asked_ms > 0 else limit_ms), _TIME_MS_MAX)

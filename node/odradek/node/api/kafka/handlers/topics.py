@@ -18,7 +18,7 @@ from odradek.node.config.describe import ConfigEntry
 from odradek.node.controller import topics as rules
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import MorePartitions, NewTopic, TopicOutcome
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.quotas.buckets import Quota
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
@@ -36,7 +36,7 @@ from odradek.proto.kafka.schema import ZERO_UUID
 class _Mutations:
     """What the quota of a client allows of one request."""
 
-    def __init__(self, node: Services, context: RequestContext, is_strict: bool) -> None:
+    def __init__(self, node: Node, context: RequestContext, is_strict: bool) -> None:
         self._node = node
         self._bucket = node.quotas.buckets_of(context).get(Quota.MUTATION)
         self._is_strict = is_strict
@@ -76,13 +76,13 @@ class _Mutations:
         return left_out
 
 
-def _partitions(node: Services, name: str | None) -> int:
+def _partitions(node: Node, name: str | None) -> int:
     topic = node.image.topic(name or "")
     return 0 if topic is None else len(topic.partitions)
 
 
 async def create_topics(
-    node: Services, context: RequestContext, request: CreateTopicsRequest, version: int
+    node: Node, context: RequestContext, request: CreateTopicsRequest, version: int
 ) -> CreateTopicsResponse:
     topics = await slices.run(
         collect(
@@ -112,7 +112,7 @@ async def create_topics(
     return response
 
 
-def _created(node: Services, outcomes: list[TopicOutcome], version: int) -> Steps[CreateTopicsResponse]:
+def _created(node: Node, outcomes: list[TopicOutcome], version: int) -> Steps[CreateTopicsResponse]:
     config, shared = node.node_config, lru_cache(SHARED_ENTRIES_MAX)(_config)
     defaults = list(map(shared, described_topic({}, config)))  # one list for all topics without configs
     response = CreateTopicsResponse()
@@ -145,7 +145,7 @@ def _config(entry: ConfigEntry) -> CreateTopicsResponse.CreatableTopicConfigs:
 
 
 async def delete_topics(
-    node: Services, context: RequestContext, request: DeleteTopicsRequest, version: int
+    node: Node, context: RequestContext, request: DeleteTopicsRequest, version: int
 ) -> DeleteTopicsResponse:
     if not node.config.delete_topic_enable:
         raise ControllerError(ErrorCode.TOPIC_DELETION_DISABLED, "delete.topic.enable is false")
@@ -186,7 +186,7 @@ def _to_delete(request: DeleteTopicsRequest) -> Steps[tuple[list[str], list[byte
 
 
 async def create_partitions(
-    node: Services, context: RequestContext, request: CreatePartitionsRequest, version: int
+    node: Node, context: RequestContext, request: CreatePartitionsRequest, version: int
 ) -> CreatePartitionsResponse:
     topics = await slices.run(collect(map(_more_partitions, request.topics)))
     mutations = _Mutations(node, context, is_strict=version >= 3)

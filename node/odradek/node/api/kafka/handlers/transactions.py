@@ -15,7 +15,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps, collect, run
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.regex import compile_pattern
 from odradek.node.transactions.shard import Answer, TransactionShard
@@ -45,7 +45,7 @@ _STATE_NAMES: Final = {*(state.title for state in State), "Dead", "PrepareEpochF
 _TopicResult = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
 
 
-async def _ask(node: Services, request: Request) -> tuple[ErrorCode, Answer]:
+async def _ask(node: Node, request: Request) -> tuple[ErrorCode, Answer]:
     """A node that was paused may have been replaced. So an answer without a record needs a quorum's confirmation.
 
     A partition in a transaction does not: its number makes a stale answer harmless.
@@ -87,7 +87,7 @@ def _of_client(context: RequestContext, event: Event, request: Any) -> Request:
 
 
 async def init_producer_id(
-    node: Services, context: RequestContext, request: InitProducerIdRequest, version: int
+    node: Node, context: RequestContext, request: InitProducerIdRequest, version: int
 ) -> Any:
     """Without a transactional id the producer id is always new: there is no state in which to bump an epoch."""
     if (request.producer_id < 0) != (request.producer_epoch < 0) or request.transactional_id == "":
@@ -115,7 +115,7 @@ async def init_producer_id(
 
 
 async def add_partitions_to_txn(
-    node: Services, context: RequestContext, request: AddPartitionsToTxnRequest, version: int
+    node: Node, context: RequestContext, request: AddPartitionsToTxnRequest, version: int
 ) -> AddPartitionsToTxnResponse:
     response = AddPartitionsToTxnResponse()
     if version < _FIRST_BATCHED:
@@ -137,7 +137,7 @@ async def add_partitions_to_txn(
 
 
 async def _add(
-    node: Services,
+    node: Node,
     asked: Request,
     topics: list[AddPartitionsToTxnRequest.AddPartitionsToTxnTopic],
     *,
@@ -194,7 +194,7 @@ def _results(
 
 
 async def add_offsets_to_txn(
-    node: Services, context: RequestContext, request: AddOffsetsToTxnRequest, version: int
+    node: Node, context: RequestContext, request: AddOffsetsToTxnRequest, version: int
 ) -> AddOffsetsToTxnResponse:
     shard = {CONSUMER_OFFSETS: frozenset((node.coordinators.shard(request.group_id).index,))}
     error, _ = await _ask(node, _of_client(context, Event.ADD, request)._replace(partitions=shard))
@@ -202,7 +202,7 @@ async def add_offsets_to_txn(
 
 
 async def end_txn(
-    node: Services, context: RequestContext, request: EndTxnRequest, version: int
+    node: Node, context: RequestContext, request: EndTxnRequest, version: int
 ) -> EndTxnResponse:
     """Answered when the outcome is in the shard's log. The markers follow."""
     events = (Event.ABORT, Event.COMMIT) if version >= _FIRST_OF_V2 else (Event.ABORT_V1, Event.COMMIT_V1)
@@ -214,7 +214,7 @@ async def end_txn(
 
 
 async def describe_transactions(
-    node: Services, context: RequestContext, request: DescribeTransactionsRequest, version: int
+    node: Node, context: RequestContext, request: DescribeTransactionsRequest, version: int
 ) -> DescribeTransactionsResponse:
     shards = await run(collect(map(node.coordinators.shard, request.transactional_ids)))
     distinct = dict.fromkeys(shards)
@@ -243,7 +243,7 @@ async def describe_transactions(
 
 
 def list_transactions(
-    node: Services, context: RequestContext, request: ListTransactionsRequest, version: int
+    node: Node, context: RequestContext, request: ListTransactionsRequest, version: int
 ) -> Steps[ListTransactionsResponse]:
     """The transactional ids of the shards that this node leads."""
     text = request.transactional_id_pattern

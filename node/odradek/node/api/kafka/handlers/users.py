@@ -14,7 +14,7 @@ from odradek.node.controller.controller import ControllerError
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import Result
 from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authentication import scram
 from odradek.node.security.authentication.scram_users import stored
@@ -33,15 +33,15 @@ _Upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
 _BY_NUMBER: Final = {mechanism.number: mechanism for mechanism in scram.MECHANISMS.values()}
 
 
-def no_login(node: Services, context: RequestContext, request: Message, version: int) -> Any:
+def no_login(node: Node, context: RequestContext, request: Message, version: int) -> Any:
     reason = "the connection has logged in already, or its listener does not use SASL"
     return error_response(request, ErrorCode.ILLEGAL_SASL_STATE, reason)
 
 
 def describe(
-    node: Services, context: RequestContext, request: DescribeUserScramCredentialsRequest, version: int
+    node: Node, context: RequestContext, request: DescribeUserScramCredentialsRequest, version: int
 ) -> Steps[DescribeUserScramCredentialsResponse]:
-    response, users = DescribeUserScramCredentialsResponse(error_message=None), node.logins.users.all
+    response, users = DescribeUserScramCredentialsResponse(error_message=None), node.authenticator.users.all
     asked: Counter[str] = Counter()
     for name in (user.name for user in request.users) if request.users else users:
         asked[name] += 1
@@ -65,10 +65,10 @@ def describe(
 
 
 async def alter(
-    node: Services, context: RequestContext, request: AlterUserScramCredentialsRequest, version: int
+    node: Node, context: RequestContext, request: AlterUserScramCredentialsRequest, version: int
 ) -> AlterUserScramCredentialsResponse:
     await node.data_format.require_tables()
-    await node.logins.users.write_first()
+    await node.authenticator.users.write_first()
     response = await node.controller.run(lambda image: _alter(image, request))
     if not all(one.error_code for one in response.results):
         # A voter stores that an entry is committed only with the next one. Without that it would accept the old

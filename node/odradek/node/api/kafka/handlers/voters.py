@@ -16,7 +16,7 @@ from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import FeatureLevelRecord, Record, Result
 from odradek.node.metadata.tables import ControllerRecord
-from odradek.node.node import Services
+from odradek.node.node import Node
 from odradek.node.quorum.voters import VoterChanges
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.config_types import ConfigError
@@ -40,7 +40,7 @@ METADATA_TOPIC: Final = "__cluster_metadata"
 
 
 async def describe_quorum(
-    node: Services, context: RequestContext, request: DescribeQuorumRequest, version: int
+    node: Node, context: RequestContext, request: DescribeQuorumRequest, version: int
 ) -> DescribeQuorumResponse:
     response = DescribeQuorumResponse(error_message=None)
     asked = [
@@ -84,7 +84,7 @@ async def describe_quorum(
     return response
 
 
-def _brokers_that_observe(node: Services, status: Status) -> list[DescribeQuorumResponse.ReplicaState]:
+def _brokers_that_observe(node: Node, status: Status) -> list[DescribeQuorumResponse.ReplicaState]:
     """Brokers without the role controller are no members of the Raft group: they poll its entries."""
     members = {member.node_id for member in status.members}
     return [
@@ -101,7 +101,7 @@ def _brokers_that_observe(node: Services, status: Status) -> list[DescribeQuorum
 
 
 async def add_raft_voter(
-    node: Services, context: RequestContext, request: AddRaftVoterRequest, version: int
+    node: Node, context: RequestContext, request: AddRaftVoterRequest, version: int
 ) -> AddRaftVoterResponse:
     changes, voters = _changeable(node, request)
     new = request.voter_id
@@ -122,7 +122,7 @@ async def add_raft_voter(
 
 
 async def remove_raft_voter(
-    node: Services, context: RequestContext, request: RemoveRaftVoterRequest, version: int
+    node: Node, context: RequestContext, request: RemoveRaftVoterRequest, version: int
 ) -> RemoveRaftVoterResponse:
     changes, voters = _changeable(node, request)
     old = request.voter_id
@@ -136,7 +136,7 @@ async def remove_raft_voter(
 
 
 def find_quorum(
-    node: Services, context: RequestContext, request: FindQuorumRequest, version: int
+    node: Node, context: RequestContext, request: FindQuorumRequest, version: int
 ) -> FindQuorumResponse:
     if not node.config.controller_listeners:
         return FindQuorumResponse(error_code=ErrorCode.INVALID_REQUEST)
@@ -159,7 +159,7 @@ def find_quorum(
                 context.listener, node.image.controllers
             ).items()
         ],
-        own_user=node.logins.users.own_record()
+        own_user=node.authenticator.users.own_record()
         if context.listener in node.config.controller_listener_names
         else b"",
         tells_shards=True,
@@ -177,7 +177,7 @@ def find_quorum(
 
 
 async def update_raft_voter(
-    node: Services, context: RequestContext, request: UpdateRaftVoterRequest, version: int
+    node: Node, context: RequestContext, request: UpdateRaftVoterRequest, version: int
 ) -> UpdateRaftVoterResponse:
     """Registers the address of a controller, whether it votes or not."""
     if not node.image.cluster_id:
@@ -208,7 +208,7 @@ async def update_raft_voter(
 
 
 async def unregister_controller(
-    node: Services, context: RequestContext, request: UnregisterControllerRequest, version: int
+    node: Node, context: RequestContext, request: UnregisterControllerRequest, version: int
 ) -> UnregisterControllerResponse:
     old, membership = request.controller_id, node.quorum.metadata.membership
     if old in membership.voters:
@@ -222,7 +222,7 @@ async def unregister_controller(
     return UnregisterControllerResponse(error_message=None)
 
 
-async def _is_taken(node: Services, row: ControllerRecord) -> bool:
+async def _is_taken(node: Node, row: ControllerRecord) -> bool:
     """Whether another running node has the id. One that is down may be replaced."""
     if row.node_id == node.node_id:
         return row.directory_id != node.quorum.directory_id
@@ -240,7 +240,7 @@ async def _is_taken(node: Services, row: ControllerRecord) -> bool:
 
 
 def _changeable(
-    node: Services, request: AddRaftVoterRequest | RemoveRaftVoterRequest
+    node: Node, request: AddRaftVoterRequest | RemoveRaftVoterRequest
 ) -> tuple[VoterChanges, frozenset[int]]:
     """What changes the voters, and the present voters. Raises ControllerError."""
     _check_voter_key(node, request)
@@ -251,7 +251,7 @@ def _changeable(
 
 
 def _check_voter_key(
-    node: Services, request: AddRaftVoterRequest | RemoveRaftVoterRequest | UpdateRaftVoterRequest
+    node: Node, request: AddRaftVoterRequest | RemoveRaftVoterRequest | UpdateRaftVoterRequest
 ) -> None:
     if request.cluster_id not in (None, node.image.cluster_id):
         message = f"{request.cluster_id} is not the id of this cluster"
@@ -261,7 +261,7 @@ def _check_voter_key(
         raise ControllerError(ErrorCode.INVALID_REQUEST, message)
 
 
-def _listeners(node: Services, voter_id: int) -> list[tuple[str, str, int]]:
+def _listeners(node: Node, voter_id: int) -> list[tuple[str, str, int]]:
     if (row := node.image.controllers.get(voter_id)) is not None:
         return [(one.name, one.host, one.port) for one in row.listeners]
     name = next(iter(node.config.controller_listener_names), "CONTROLLER")
@@ -269,7 +269,7 @@ def _listeners(node: Services, voter_id: int) -> list[tuple[str, str, int]]:
     return [] if address is None else [(name, *address)]
 
 
-def _directory_id(node: Services, node_id: int) -> bytes:
+def _directory_id(node: Node, node_id: int) -> bytes:
     """Of the metadata directory. For a controller that has not registered, its first log directory has to do."""
     if (row := node.image.controllers.get(node_id)) is not None:
         return row.directory_id

@@ -30,17 +30,19 @@ class Kafka:
 
     @property
     def node(self):
-        return self.broker._node._services
+        return self.broker._server._node
 
     async def ask(self, api, version=None, context=(), **fields):
         """Without `version` the newest. `context` replaces fields of the request context."""
-        version = self.node.calls.apis[ApiKey[api]].max_version if version is None else version
+        version = self.node.router.apis[ApiKey[api]].max_version if version is None else version
         return over_the_wire(await self.unencoded(api, version, context, **fields), version)
 
     async def unencoded(self, api, version, context=(), **fields):
         cls = request_class(ApiKey[api])
         request = decode(cls, version, bytearray(encode_to_bytes(build(cls, fields), version)))
-        return await settled(self.node.calls.here(replace(CONTEXT, **dict(context)), request, version))
+        return await settled(
+            self.node.router.handle_locally(replace(CONTEXT, **dict(context)), request, version)
+        )
 
     async def create(self, name, *replicas, configs=()):
         """A topic with a partition for each list of replicas. Returns its id."""

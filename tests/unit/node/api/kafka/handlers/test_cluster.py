@@ -91,7 +91,7 @@ async def test_an_upgrade_needs_every_node_even_one_that_is_down(kafka):
         ([2], ""),
     ):
         features = [SimpleNamespace(name=ELR, min_version=0, max_version=level) for level in highest]
-        kafka.node.calls.attempt = AsyncMock(return_value=SimpleNamespace(supported_features=features))
+        kafka.node.router.attempt = AsyncMock(return_value=SimpleNamespace(supported_features=features))
         response = await update(kafka, 1)
         assert error(response) == ("INVALID_UPDATE_VERSION" if reason else "NONE")
         assert reason in (response.error_message or "") and (ELR in kafka.node.image.features) == (not reason)

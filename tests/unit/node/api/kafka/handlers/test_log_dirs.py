@@ -9,12 +9,12 @@ async def replicas(kafka, topics=None):
     """Directory, partition, whether it has bytes, lag, and whether it is a copy."""
     found = (await kafka.ask("DESCRIBE_LOG_DIRS", topics=topics)).results
     assert error(found) == ["NONE", "NONE"] and all(
-        home.total_bytes >= home.usable_bytes > 0 for home in found
+        log_dir.total_bytes >= log_dir.usable_bytes > 0 for log_dir in found
     )
     return {
-        (home.log_dir, one.partition_index, one.partition_size > 0, one.offset_lag, one.is_future_key)
-        for home in found
-        for topic in home.topics
+        (log_dir.log_dir, one.partition_index, one.partition_size > 0, one.offset_lag, one.is_future_key)
+        for log_dir in found
+        for topic in log_dir.topics
         for one in topic.partitions
     }
 

@@ -167,7 +167,7 @@ async def test_no_reader_sees_the_commit_that_withdraws_pending_offsets(kafka):
 async def test_a_paused_commit_to_a_deleted_topic_does_not_replace_an_offset_of_its_successor(kafka):
     topics = [{"name": "t", "partitions": [{"partition_index": 0}]}]
     steps = offset_commit(
-        kafka.node, kafka.node.calls.own, build(OffsetCommitRequest, {"group_id": "g", "topics": topics}), 9
+        kafka.node, kafka.node.router.own, build(OffsetCommitRequest, {"group_id": "g", "topics": topics}), 9
     )
     next(steps)
     await kafka.node.controller.delete_topics(["t"], [])

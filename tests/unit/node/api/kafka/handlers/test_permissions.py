@@ -60,7 +60,7 @@ async def ask(kafka, user, api, fields=None, version=None):
     version = APIS[api].max_version if version is None else version
     request = in_version(request_class(ApiKey[api]), fields or {}, version, kafka.topic_id)
     request = decode(type(request), version, bytearray(encode_to_bytes(request, version)))
-    response = await settled(kafka.node.calls.here(replace(CONTEXT, **user), request, version))
+    response = await settled(kafka.node.router.handle_locally(replace(CONTEXT, **user), request, version))
     if response is None or isinstance(response, CloseConnection):
         return response
     return decode(type(response), version, bytearray(encode_to_bytes(response, version)))
@@ -328,7 +328,7 @@ async def test_one_denied_topic_keeps_all_out_of_a_transaction(kafka):
 
 @pytest.mark.parametrize(
     "row",
-    [next(row for row in ROWS if row.api == api.key.name) for api in TABLE if api.lane],
+    [next(row for row in ROWS if row.api == api.key.name) for api in TABLE if api.fast_path],
     ids=lambda row: row.api,
 )
 async def test_a_lane_follows_the_acls(start, row, monkeypatch):

@@ -163,7 +163,7 @@ async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
     requests = [[("t", index, batch(1)) for index in range(40)], [("t", 39, batch(2))]]
     requests += [[("t", 39, batch(3, bytes(500_000)))], [("t", 39, batch(4))]]
     log = kafka.node.replicas.find("t", 39).log
-    reader, writer = await asyncio.open_connection(*kafka.broker._node.addresses[0].split(":"))
+    reader, writer = await asyncio.open_connection(*kafka.broker._server.addresses[0].split(":"))
     for number, batches in enumerate(requests):
         writer.writelines(
             encode_request_frame(RequestHeader(0, 9, number, "a"), produce_request(batches, -1, 9000))
@@ -182,7 +182,7 @@ async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
 
 async def test_the_lane_does_not_overtake_a_request_that_has_paused():
     vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__
-    side, shared = Side(LogConfig(flush_messages=99), has_lanes=True), memoryview(bytearray(4096))
+    side, shared = Side(LogConfig(flush_messages=99), has_fast_paths=True), memoryview(bytearray(4096))
     log = side.partition("u").log
     for batches in [("missing", 0, batch())] * 9 + [("u", 0, batch(1))], [("u", 0, batch(2))]:
         frame = b"".join(encode_request_frame(RequestHeader(0, 9, 1, "a"), produce_request(batches)))[4:]

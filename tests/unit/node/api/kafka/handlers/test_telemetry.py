@@ -21,8 +21,8 @@ from odradek.testing import Broker
 @pytest.fixture
 async def node():
     async with Broker(settings={"odradek.http.listener": "127.0.0.1:0"}, grpc=False) as broker:
-        node = broker._node._services
-        node.http, node.address = broker._node._http.address, broker.bootstrap_servers
+        node = broker._server._node
+        node.http, node.address = broker._server._http.address, broker.bootstrap_servers
         yield node
 
 
@@ -56,8 +56,8 @@ def metric(name, value, kind="gauge", **more):
 
 class Client:
     def __init__(self, node, name="app"):
-        self.node, self.context = node, replace(node.calls.own, client_id=name)
-        self.told = node.calls.here(self.context, GetTelemetrySubscriptionsRequest())
+        self.node, self.context = node, replace(node.router.own, client_id=name)
+        self.told = node.router.handle_locally(self.context, GetTelemetrySubscriptionsRequest())
 
     def push(self, *metrics, **changes):
         payload = MetricsData(
@@ -132,5 +132,7 @@ async def test_clients_are_dropped_for_memory_and_for_silence(node, monkeypatch)
 
 async def test_a_node_without_http_does_not_advertise_telemetry():
     async with Broker(grpc=False) as broker:
-        calls = broker._node._services.calls
-        assert not {71, 72} & {api.api_key for api in calls.here(calls.own, ApiVersionsRequest(), 0).api_keys}
+        router = broker._server._node.router
+        assert not {71, 72} & {
+            api.api_key for api in router.handle_locally(router.own, ApiVersionsRequest(), 0).api_keys
+        }

@@ -143,7 +143,7 @@ async def test_offsets_of_v1_that_were_given_up_join_no_later_transaction(kafka,
     producer, goes_on = await started(kafka, V1), asyncio.Event()
     await producer.add_offsets("g")
     late, verify = copy(producer), offsets.verify
-    late.ask = partial(kafka.ask, context={"stamp": Stamp(2, 1, kafka.node.calls.order.now_us())})
+    late.ask = partial(kafka.ask, context={"stamp": Stamp(2, 1, kafka.node.router.order.now_us())})
 
     async def held(*arguments, **options):
         await goes_on.wait()
@@ -196,7 +196,7 @@ async def test_a_batch_behind_one_that_was_not_verified_is_asked_for_again(kafka
     producer = await started(kafka, V1)
     await producer.add()
     with monkeypatch.context() as patch:
-        patch.setattr(type(kafka.node.calls), "owner", lambda self, request: None)
+        patch.setattr(type(kafka.node.router), "owner", lambda self, request: None)
         assert await producer.produce() == "NOT_ENOUGH_REPLICAS"
     producer._sequences = dict.fromkeys(producer._sequences, 1)
     assert await producer.produce() == "NOT_LEADER_OR_FOLLOWER"
@@ -247,7 +247,7 @@ async def test_a_coordinator_that_has_no_image_yet_takes_no_partition_for_delete
     await producer.send(b"kept")
     with monkeypatch.context() as starting:
         starting.setattr(kafka.node.coordinators, "_image", EMPTY_IMAGE)
-        starting.setattr(kafka.node.calls, "marker_owner", lambda *key: attempts.append(key))
+        starting.setattr(kafka.node.router, "marker_owner", lambda *key: attempts.append(key))
         await producer.commit()
         await kafka.until(lambda: len(attempts) > 1 or (attempts and not kafka.node._markers._tasks))
     await producer.reach("CompleteCommit")

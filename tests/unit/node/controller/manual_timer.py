@@ -1,7 +1,7 @@
 """Time that a test moves: alarms of one clock, fired in the order of their deadlines."""
 
 
-class ManualAlarm:
+class ManualTimer:
     def __init__(self, clock, on_due):
         self._clock = clock
         self._on_due = on_due
@@ -23,23 +23,23 @@ class ManualAlarm:
 
 
 class ManualClock:
-    """`new_alarm` is what parts are given; `advance` lets time pass and fires what is due on the way."""
+    """`new_timer` is what parts are given; `advance` lets time pass and fires what is due on the way."""
 
     def __init__(self):
         self.now_ms = 1_000_000
-        self._alarms = []
+        self._timers = []
 
-    def new_alarm(self, on_due):
-        self._alarms.append(ManualAlarm(self, on_due))
-        return self._alarms[-1]
+    def new_timer(self, on_due):
+        self._timers.append(ManualTimer(self, on_due))
+        return self._timers[-1]
 
     def advance(self, ms):
         until_ms = self.now_ms + ms
         while True:
-            due = [alarm for alarm in self._alarms if alarm.at_ms is not None and alarm.at_ms <= until_ms]
+            due = [timer for timer in self._timers if timer.at_ms is not None and timer.at_ms <= until_ms]
             if not due:
                 break
-            first = min(due, key=lambda alarm: alarm.at_ms or 0)
+            first = min(due, key=lambda timer: timer.at_ms or 0)
             assert first.at_ms is not None
             self.now_ms = max(self.now_ms, first.at_ms)
             first.fire()
