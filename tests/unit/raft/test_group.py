@@ -376,6 +376,27 @@ async def test_a_leader_stays_leader_while_it_applies_a_long_entry_and_reads_wai
 
 
 @in_virtual_time
+async def test_a_group_commits_between_the_pieces_of_a_snapshot():
+    host = host_on(new_disk())
+    group, machine = await open_one(host)
+    seen = []
+
+    def snapshot():
+        for _ in range(100):
+            asyncio.get_running_loop().now += 0.001
+            seen.append(len(machine.items))
+            yield b"piece"
+
+    machine.snapshot = snapshot
+    group.take_snapshot()
+    await asyncio.sleep(0.01)
+    await group.propose(b"a")
+    await asyncio.sleep(1)
+    assert group.raft.snapshot and (seen[0], seen[-1]) == (0, 1)
+    await host.stop()
+
+
+@in_virtual_time
 async def test_a_snapshot_begins_between_two_entries_and_a_stop_ends_the_current_one():
     disk = new_disk()
     host = host_on(disk)

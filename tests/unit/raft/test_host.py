@@ -32,6 +32,7 @@ from odradek.raft.ports import (
     RaftStoppedError,
 )
 from odradek.storage.disk.flusher import SteppedFlusher
+from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.disk.port import DiskError, DiskLockedError
 from odradek.storage.disk.ring_flusher import ring_or_thread
@@ -64,6 +65,17 @@ class TestOneNode:
         assert machine.items == [b"a", b"b", b"c"] and group.term == 2
         # Not one election timeout passed.
         assert asyncio.get_running_loop().time() == 0
+
+    @in_virtual_time
+    async def test_directories_that_the_host_creates_survive_a_power_cut(self):
+        disk = MemoryDisk()
+        host = host_on(disk)
+        group, _ = await open_one(host)
+        await group.propose(b"a")
+        await host.stop()
+        disk.crash()
+        _, machine = await open_one(host_on(disk))
+        assert machine.items == [b"a"]
 
     @in_virtual_time
     async def test_a_log_that_one_node_founds_has_a_history_of_its_own(self):

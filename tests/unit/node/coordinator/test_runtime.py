@@ -273,6 +273,14 @@ async def test_one_entry_changes_two_machines_and_a_snapshot_has_both_changes_or
         assert (committed(other), locked(other)) == expected
 
 
+async def test_a_snapshot_takes_the_pieces_of_a_machine_one_at_a_time(start, monkeypatch):
+    pieces = iter([b"first", b"second"])
+    monkeypatch.setattr(Locks, "snapshot", lambda self: pieces)
+    runtime, _ = start(lead=False)
+    assert b"first" in runtime.state_machines()[0].snapshot()
+    assert list(pieces) == [b"second"]
+
+
 async def test_a_large_snapshot_is_restored_in_steps_and_counts_after_the_last(start):
     runtime, _ = start(lead=False)
     data = encode_entry(LockRecord(topic=str(n), ttl_ms=1) for n in range(500))

@@ -1,8 +1,10 @@
 from copy import deepcopy
+from unittest.mock import Mock
 
 from tests.support.group_world import apply_entry, restored
 
 from odradek.common.slices import finish
+from odradek.node.groups import stored as module
 from odradek.node.groups.classic.group import GroupState
 from odradek.node.groups.commands import CommittedOffset
 from odradek.node.groups.records import (
@@ -88,6 +90,16 @@ def test_a_snapshot_in_pieces_has_nothing_of_what_is_applied_meanwhile():
     assert len(written) > 10 and max(map(len, written)) < 64_000
     assert restored(written).groups == before
     assert stored.groups["topics"].offsets["t"][0].offset == 77
+
+
+def test_a_snapshot_reads_one_group_at_a_time(monkeypatch):
+    """To read all offsets in one step would block the event loop for longer than an election timeout."""
+    stored = StoredGroups()
+    for group_id in "abc":
+        stored.apply(commit("t", 0, 1, group_id=group_id))
+    read = Mock(wraps=module.offset_records)
+    monkeypatch.setattr(module, "offset_records", read)
+    assert [read.call_count for piece in stored.snapshot() if piece] == [1, 2, 3]
 
 
 def test_a_commit_during_a_snapshot_copies_only_the_topic_that_it_changes():

@@ -223,6 +223,21 @@ async def test_a_node_that_will_stop_hands_over_what_it_leads():
 
 
 @in_virtual_time
+async def test_removed_voters_may_be_switched_off_once_the_change_is_confirmed():
+    network, quorums = await three_voters(shards=3)
+    await asyncio.gather(*(quorum.current() for quorum in quorums))
+    left = next(quorum for quorum in quorums if quorum.metadata.is_leader)
+    node_id = left._config.node_id
+    assert left.voter_changes is not None
+    await left.voter_changes.change(frozenset({node_id}), until_committed=True)
+    network.receivers = {node_id: network.receivers[node_id]}
+    async with asyncio.timeout(5):
+        for shard in left.shards:
+            await shard.wait_until_leader()
+            await shard.propose(b"offsets")
+
+
+@in_virtual_time
 async def test_a_voter_is_taken_out_and_comes_back_in_all_groups():
     network = Network()
     quorums = [made(network, node_id, 3) for node_id in (1, 2, 3)]

@@ -70,6 +70,16 @@ def test_a_lost_replacement_shows_in_the_chain_of_terms():
     assert record.is_damaged(0) and record.prev_index == 3
 
 
+def test_a_lost_replacement_that_nothing_follows_is_a_loss():
+    """The replaced entry ends the log at the same index, so only the header of the bad frame shows the loss."""
+    bad = bytearray(batch(3, *entry_parts(3, 1, 2)))
+    bad[-5] ^= 1
+    state = hard_state_part(0, HardState(2), 3)
+    recovery = read(batch(1, OPENING), batch(2, *entry_parts(1, 0, 1, 1, 1)), bytes(bad), batch(4, state))
+    record = recovery.groups[0]
+    assert record.is_damaged(2) and not record.is_damaged(3)
+
+
 def test_a_log_that_starts_after_a_snapshot():
     recovery = read(batch(1, OPENING), batch(2, *entry_parts(101, 7, 7, 8)))
     record = recovery.groups[0]
