@@ -65,9 +65,9 @@ def pages() -> dict[Path, str]:
     """The pages with the tables between their marks."""
     made: dict[Path, str] = {}
     for file, name, table in (
-        ("protocol.md", "api-table", api_table()),
-        ("operations.md", "other-defaults", other_defaults()),
-        ("operations.md", "own-settings", own_settings()),
+        ("reference/protocol.md", "api-table", api_table()),
+        ("reference/settings.md", "other-defaults", other_defaults()),
+        ("reference/settings.md", "own-settings", own_settings()),
     ):
         page = DOCS / file
         text = made.get(page) or page.read_text(encoding="utf-8")

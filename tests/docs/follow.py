@@ -1,11 +1,11 @@
-"""Follows a page of the documentation as a reader would: `python -m tests.docs.follow docs/cli.md`.
+"""Follows a page of the documentation as a reader would: `python -m tests.docs.follow docs/reference/cli.md`.
 
 The commands run as they stand, in a copy of the checkout, and with the ports that they name: on Linux the program gives
-itself a network of its own, so that they are free. README.md and docs/security.md are followed to their end, other
-pages to their second heading.
+itself a network of its own, so that they are free. The pages in `WHOLE` are followed to their end, others to
+their second heading.
 
 * `sh`: bash runs the block, and every command has to succeed. A block that ends with the start of nodes leaves them
-  running until the next start.
+  running until the next start. `kill -9 PID` kills node 1 of `make cluster`, which clients ask by default.
 * `text` directly behind it: the output of that block. `...` stands for any text, on a line of its own for any lines.
 * Any other block that begins with a comment such as `# orders.py` is saved under that name.
 """
@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 ROOT = Path(__file__).resolve().parents[2]
+WHOLE = ("README.md", "docs/secure/security.md")
 #: What the tests themselves run in.
 SKIPPED = "make test"
 STARTS_NODES = re.compile(r"(make start|make cluster|odradek start)\b")
@@ -77,7 +78,7 @@ class Reader:
     """Someone with a shell in a fresh checkout."""
 
     def __init__(self, folder: Path) -> None:
-        leave_out = shutil.ignore_patterns(".*", "data", "node_modules", "target", "__pycache__")
+        leave_out = shutil.ignore_patterns(".*", "data", "tests", "node_modules", "target", "__pycache__")
         shutil.copytree(ROOT, folder, ignore=leave_out, dirs_exist_ok=True)
         (folder / ".venv").symlink_to(sys.prefix)
         self.folder = folder
@@ -88,6 +89,8 @@ class Reader:
 
     def run(self, script: str) -> str:
         """The output of a block of commands."""
+        if pid := self._nodes and re.search(r"\n  node1 .* pid (\d+)", self._log.read_text()):
+            script = script.replace("kill -9 PID", f"kill -9 {pid[1]}")
         lines = [line for line in script.splitlines() if not line.startswith(SKIPPED)]
         start = lines.pop() if lines and STARTS_NODES.match(lines[-1]) else None
         output = self._bash("\n".join(lines)) if lines else ""
@@ -134,12 +137,16 @@ class Reader:
             self._nodes.wait(COMMAND_TIMEOUT_S)
 
 
-def follow(page: Path, reader: Reader) -> None:
-    found = list(blocks(page.read_text(encoding="utf-8"), whole=page.name in ("README.md", "security.md")))
+def first_blocks(page: str) -> list[Block]:
+    return list(blocks((ROOT / page).read_text(encoding="utf-8"), whole=page in WHOLE))
+
+
+def follow(page: str, reader: Reader) -> None:
+    found = first_blocks(page)
     commands = [block.text for block in found if block.language == "sh"]
     if not commands:
-        raise AssertionError(f"{page.name} has no command where its reader begins")
-    if page.name != "README.md":
+        raise AssertionError(f"{page} has no command where its reader begins")
+    if page not in ("README.md", "docs/start/install.md"):  # the others rely on these two
         reader.run(". .venv/bin/activate")
         if not STARTS_NODES.match(commands[0].splitlines()[-1]):
             reader.start("make start")
@@ -166,7 +173,7 @@ def main(page: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
         reader = Reader(Path(folder) / "odradek")
         try:
-            follow(ROOT / page, reader)
+            follow(page, reader)
         finally:
             reader.stop()
 

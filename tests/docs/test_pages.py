@@ -1,7 +1,8 @@
-"""The first commands of each page run as they stand; the other calls of `odradek` parse, and links lead to files."""
+"""The first commands of each page run as they stand; the other calls of `odradek` parse, and links resolve."""
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import subprocess
@@ -11,20 +12,44 @@ from pathlib import Path
 
 import pytest
 from tests.conftest import TARGETS
-from tests.docs.follow import ROOT, SKIPPED, blocks, matches
+from tests.docs.follow import ROOT, SKIPPED, blocks, first_blocks, matches
 
 from odradek.node import cli
 
-PAGES = ["README.md", *sorted(f"docs/{path.name}" for path in (ROOT / "docs").glob("*.md"))]
-DOCUMENTS = [path for pattern in ("*.md", "docs/*.md", "*/README.md") for path in sorted(ROOT.glob(pattern))]
+#: Folders that tools fill. Those whose name begins with a dot are left out too.
+GENERATED = {"__pycache__", "build", "data", "dist", "node_modules", "target"}
+SOURCE_SUFFIXES = {".py", ".proto", ".sh", ".toml", ".yaml", ".properties", ".md", ""}
+
+
+def files() -> Iterator[Path]:
+    for folder, below, names in os.walk(ROOT):
+        below[:] = sorted(name for name in below if name[0] != "." and name not in GENERATED)
+        yield from (Path(folder, name) for name in sorted(names) if name[0] != ".")
+
+
+FILES = list(files())
+DOCUMENTS = [path for path in FILES if path.suffix == ".md"]
+INDEX = ROOT / "docs" / "README.md"
+PAGES = [path.relative_to(ROOT).as_posix() for path in DOCUMENTS if INDEX.parent in path.parents]
+#: Pages that begin with text alone.
+FOR_READING = [
+    "docs/README.md",
+    "docs/operate/upgrades.md",
+    "docs/reference/protocol.md",
+    "docs/start/concepts.md",
+]
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize("page", ["README.md", *(page for page in PAGES if page not in FOR_READING)])
 def test_the_reader_of_a_page_gets_going(page: str) -> None:
     command = [sys.executable, "-m", "tests.docs.follow", page]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=280, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_the_pages_that_are_not_followed_begin_without_commands() -> None:
+    assert [page for page in FOR_READING for block in first_blocks(page) if block.language == "sh"] == []
 
 
 def test_continuous_integration_runs_the_command_that_is_left_out() -> None:
@@ -78,16 +103,50 @@ def test_every_command_line_parses(document: Path) -> None:
             assert stopped.code == 0, f"odradek {shlex.join(arguments)}"
 
 
-def test_every_page_is_in_the_table_of_the_readme() -> None:
-    text = (ROOT / "README.md").read_text(encoding="utf-8")
-    assert [page for page in PAGES[1:] if f"({page})" not in text] == []
+def prose(document: Path) -> str:
+    return re.sub(
+        r"^ *```.*?^ *```$", "", document.read_text(encoding="utf-8"), flags=re.DOTALL | re.MULTILINE
+    )
 
 
-def test_links_lead_to_files() -> None:
-    broken = [
-        f"{document.relative_to(ROOT)}: {target}"
-        for document in DOCUMENTS
-        for target in re.findall(r"\]\(([^)#:]+)(?:#[^)]*)?\)", document.read_text(encoding="utf-8"))
-        if not (document.parent / target).exists()
-    ]
+def links(document: Path) -> list[str]:
+    """The targets of the relative links."""
+    return [target for target in re.findall(r"\]\(([^)\s]+)\)", prose(document)) if ":" not in target]
+
+
+def anchors(document: Path) -> set[str]:
+    """The anchors that GitHub gives the headings."""
+    headings = re.findall(r"^#+ (.+)$", prose(document), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def resolves(path: Path, anchor: str) -> bool:
+    return path.exists() and (not anchor or anchor in anchors(path))
+
+
+def test_every_page_is_in_the_index() -> None:
+    listed = {INDEX, *(INDEX.parent / target for target in links(INDEX))}
+    assert [page for page in PAGES if ROOT / page not in listed] == []
+
+
+def test_links_lead_to_files_and_headings() -> None:
+    broken = []
+    for document in DOCUMENTS:
+        for target in links(document):
+            file, _, anchor = target.partition("#")
+            if not resolves(document.parent / file if file else document, anchor):
+                broken.append(f"{document.relative_to(ROOT)}: {target}")
     assert broken == []
+
+
+def test_the_pages_that_the_source_names_exist() -> None:
+    named = [
+        (path.relative_to(ROOT).as_posix(), page, anchor)
+        for path in FILES
+        if path.suffix in SOURCE_SUFFIXES
+        for page, anchor in re.findall(
+            r"(docs/[\w/-]+\.md)(?:#([\w-]+))?", path.read_text("utf-8", "replace")
+        )
+    ]
+    assert any(file.endswith(".py") for file, _, _ in named)
+    assert [(file, page, anchor) for file, page, anchor in named if not resolves(ROOT / page, anchor)] == []
