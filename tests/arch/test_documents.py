@@ -26,7 +26,9 @@ def test_every_kind_of_fault_is_in_the_readme_of_jepsen_lite() -> None:
 
 
 def test_the_messages_that_recovery_explains_exist() -> None:
-    page = (ROOT / "docs/recovery.md").read_text(encoding="utf-8").partition("## What the log says")[2]
+    page = (
+        (ROOT / "docs/operate/recovery.md").read_text(encoding="utf-8").partition("## What the log says")[2]
+    )
     messages = re.findall("`([^`]+)`", "".join(re.findall(r"^\|([^|]+)\|", page, re.MULTILINE)))
     texts = [
         node.value

@@ -12,7 +12,7 @@ import pytest
 
 from odradek.testing import Broker
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[2] / "docs" / "use"
 
 #: A line that each example prints.
 EXPECTED = {

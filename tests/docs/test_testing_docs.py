@@ -10,7 +10,7 @@ from tests.support.pytest_runs import run_pytest
 
 import odradek.testing
 
-PAGE = Path(__file__).parents[2] / "docs" / "testing.md"
+PAGE = Path(__file__).parents[2] / "docs" / "use" / "testing.md"
 SERVICE = """
 import os
 from confluent_kafka import Producer

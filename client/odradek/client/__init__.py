@@ -2,7 +2,7 @@
 
 `odradek.client.sync` has the same three for code without asyncio.
 
-Names are imported at first use, so that importing an error does not load gRPC. Guide: docs/python.md.
+Names are imported at first use, so that importing an error does not load gRPC. Guide: docs/use/python.md.
 """
 
 from __future__ import annotations

@@ -283,7 +283,7 @@ def announcement(config: NodeConfig, addresses: Sequence[str], grpc: str | None 
     if not config.is_broker:
         return first
     if config.client_listeners[0].protocol != "PLAINTEXT":
-        return f"{first}Try it:\n  {_program()} doctor --help   (clients need TLS or a login: see docs/security.md)\n"
+        return f"{first}Try it:\n  {_program()} doctor --help  (clients need TLS or a login: docs/secure/security.md)\n"
     if grpc:
         host, _, port = grpc.rpartition(":")
         flag = (

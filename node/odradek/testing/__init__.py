@@ -23,7 +23,7 @@
 
 `Broker` runs on the event loop of the caller, `BrokerThread` in its own thread, and the fixtures are in
 `pytest_plugin`. Names are imported at first use, so that pytest can load the plugin without loading a broker. Guide:
-docs/testing.md.
+docs/use/testing.md.
 """
 
 from __future__ import annotations

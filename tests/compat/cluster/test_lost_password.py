@@ -1,4 +1,4 @@
-"""The commands of "Lost passwords" in docs/recovery.md, as they stand there, and a start that needs none of them."""
+"""The commands of "Lost passwords" in docs/operate/recovery.md, as written, and a start that needs none of them."""
 
 import asyncio
 import os
@@ -57,7 +57,12 @@ def nodes_of(roles, folder):
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_one_controller_brings_the_super_user_back(tmp_path, layout):
-    page = (ROOT / "docs/recovery.md").read_text().partition("## Lost passwords")[2].partition("\n## ")[0]
+    page = (
+        (ROOT / "docs/operate/recovery.md")
+        .read_text()
+        .partition("## Lost passwords")[2]
+        .partition("\n## ")[0]
+    )
     start, set_password = (block.text for block in blocks(page, whole=True))
     nodes, address = nodes_of(LAYOUTS[layout], tmp_path)
     environ = os.environ | {

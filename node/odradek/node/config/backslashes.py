@@ -2,7 +2,7 @@ r"""What the backslashes in a `KAFKA_*` variable mean. Pure.
 
 Kafka's images write a variable into a properties file, so compose files have `\\w` for `\w`. Others write the value as
 it is meant. The whole value gets one of the two readings: that which makes sense, and Kafka's if both do.
-docs/operations.md has the rule for operators.
+docs/reference/settings.md has the rule for operators.
 """
 
 from __future__ import annotations

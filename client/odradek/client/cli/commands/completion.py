@@ -73,9 +73,9 @@ SCRIPTS: Final = {"bash": _BASH, "zsh": _ZSH, "fish": _FISH}
 FILES: Final = "<files>"
 
 _EXAMPLES = """\
-  bash: odradek completion bash > ~/.local/share/bash-completion/completions/odradek
+  bash: dir=~/.local/share/bash-completion/completions; mkdir -p "$dir"; odradek completion bash > "$dir/odradek"
   zsh:  odradek completion zsh > "${fpath[1]}/_odradek"
-  fish: odradek completion fish > ~/.config/fish/completions/odradek.fish"""
+  fish: mkdir -p ~/.config/fish/completions; odradek completion fish > ~/.config/fish/completions/odradek.fish"""
 
 
 def fill(parser: CommandParser) -> None:

@@ -94,7 +94,7 @@ async def _lockout(admin: Admin, names: set[str], own: str | None) -> tuple[str,
     """The warning for deleting `names`, and whether that may lock everybody out. `own` is the command's user."""
     from odradek.client.errors import OdradekError
 
-    way_back = "until a controller restarts with odradek.scram.recovery.users (docs/recovery.md)."
+    way_back = "until a controller restarts with odradek.scram.recovery.users (docs/operate/recovery.md)."
     try:
         able = await _super_users(admin)
     except OdradekError as error:

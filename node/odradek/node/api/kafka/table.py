@@ -1,4 +1,4 @@
-"""The Kafka APIs that a node serves. `requests/router`, ApiVersions and the table in docs/protocol.md all read this
+"""The Kafka APIs that a node serves. `requests/router`, ApiVersions and docs/reference/protocol.md all read this
 table.
 
 Columns: key, first and last version, handler, owner, and resource and operation for the access check. `requests/api`
