@@ -14,9 +14,9 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Final
 
-from odradek.client.admin_security import SecurityAdmin
 from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, Connection, Method
 from odradek.client.descriptions import (
+    Acl,
     Cluster,
     Config,
     ConfigChange,
@@ -28,11 +28,15 @@ from odradek.client.descriptions import (
     PartitionOutcome,
     Quorum,
     QuorumProbe,
+    Quota,
+    QuotaEntity,
     Reassignment,
     Topic,
     Transaction,
+    User,
     cluster_of,
     config_of,
+    enum_text,
     group_of,
     log_dir_of,
     outcome_of,
@@ -50,13 +54,14 @@ from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import group_service_pb2 as group_pb
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_pb2
+from odradek.v1 import security_service_pb2 as security_pb
 from odradek.v1 import topic_service_pb2 as topic_pb
 from odradek.v1 import transaction_service_pb2 as transaction_pb
 
 PAGE_SIZE: Final = 500
 
 
-class Admin(SecurityAdmin):
+class Admin:
     """A connection for administration: `async with Admin("host:port,host:port") as admin`.
 
     `timeout_ms` limits each call with all its retries. Belongs to one event loop."""
@@ -407,6 +412,51 @@ class Admin(SecurityAdmin):
                     found[TopicPartition(one.topic, one.partition)] = one.offset
         return error
 
+    # -- users, ACLs and quotas
+
+    async def list_users(self) -> AsyncIterator[User]:
+        """The users that have SCRAM credentials."""
+        async for page in self._pages(_LIST_USERS, security_pb.ListUsersRequest()):
+            for message in page.users:
+                yield value_of(User, message)
+
+    async def set_user(self, name: str, password: str) -> None:
+        """Create a user, or change its password, for both SCRAM mechanisms."""
+        await self._call(_SET_USER, security_pb.SetUserRequest(name=name, password=password))
+
+    async def delete_user(self, name: str) -> None:
+        """Its ACLs and quotas stay."""
+        await self._call_once(_DELETE_USER, security_pb.DeleteUserRequest(name=name))
+
+    async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
+        """All ACLs, or those that name `principal`."""
+        async for page in self._pages(_LIST_ACLS, security_pb.ListAclsRequest(principal=principal)):
+            for message in page.acls:
+                yield _acl_of(message)
+
+    async def create_acls(self, acls: Iterable[Acl]) -> None:
+        await self._call(_CREATE_ACLS, security_pb.CreateAclsRequest(acls=map(_acl_message, acls)))
+
+    async def delete_acls(self, acls: Iterable[Acl]) -> list[Acl]:
+        """Delete exactly these ACLs. Returns those that existed."""
+        request = security_pb.DeleteAclsRequest(acls=map(_acl_message, acls))
+        return [_acl_of(one) for one in (await self._call_once(_DELETE_ACLS, request)).deleted]
+
+    async def list_quotas(self) -> AsyncIterator[Quota]:
+        async for page in self._pages(_LIST_QUOTAS, security_pb.ListQuotasRequest()):
+            for message in page.quotas:
+                names = {field.name: name for field, name in message.entity.ListFields()}
+                yield Quota(QuotaEntity(**names), dict(message.values))
+
+    async def update_quotas(self, entity: QuotaEntity, values: Mapping[str, float | None]) -> None:
+        """Set quotas by Kafka's names, such as `producer_byte_rate`. None deletes one."""
+        request = security_pb.UpdateQuotasRequest(
+            entity=security_pb.QuotaEntity(**entity._asdict()),
+            values={name: value for name, value in values.items() if value is not None},
+            delete_names=[name for name, value in values.items() if value is None],
+        )
+        await self._call(_UPDATE_QUOTAS, request)
+
     # -- calls
 
     async def _call(self, method: Method[Any, Any], request: Any) -> Any:
@@ -445,6 +495,20 @@ def _resource(resource: ConfigResource) -> config_pb.ConfigResource:
     return config_pb.ConfigResource(type=f"CONFIG_RESOURCE_TYPE_{resource.type.upper()}", name=resource.name)
 
 
+def _acl_of(message: security_pb.Acl) -> Acl:
+    return value_of(
+        Acl, message, **{name: enum_text(message, name) for name in ("operation", "resource_type")}
+    )
+
+
+def _acl_message(acl: Acl) -> security_pb.Acl:
+    named = acl._replace(
+        operation=f"ACL_OPERATION_{acl.operation.upper()}",
+        resource_type=f"ACL_RESOURCE_TYPE_{acl.resource_type.upper()}",
+    )
+    return security_pb.Acl(**named._asdict())
+
+
 def _method(module: Any, service: str, name: str) -> Method[Any, Any]:
     return Method(f"{service}/{name}", getattr(module, f"{name}Request"), getattr(module, f"{name}Response"))
 
@@ -477,3 +541,11 @@ _LIST_LOG_DIRS: Final = _method(cluster_pb, "ClusterService", "ListLogDirs")
 _UNREGISTER_NODE: Final = _method(cluster_pb, "ClusterService", "UnregisterNode")
 _METADATA: Final = _method(log_pb, "LogService", "Metadata")
 _LIST_OFFSETS: Final = _method(log_pb, "LogService", "ListOffsets")
+_LIST_USERS: Final = _method(security_pb, "SecurityService", "ListUsers")
+_SET_USER: Final = _method(security_pb, "SecurityService", "SetUser")
+_DELETE_USER: Final = _method(security_pb, "SecurityService", "DeleteUser")
+_LIST_ACLS: Final = _method(security_pb, "SecurityService", "ListAcls")
+_CREATE_ACLS: Final = _method(security_pb, "SecurityService", "CreateAcls")
+_DELETE_ACLS: Final = _method(security_pb, "SecurityService", "DeleteAcls")
+_LIST_QUOTAS: Final = _method(security_pb, "SecurityService", "ListQuotas")
+_UPDATE_QUOTAS: Final = _method(security_pb, "SecurityService", "UpdateQuotas")

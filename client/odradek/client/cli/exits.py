@@ -54,10 +54,6 @@ def describe(error: Exception) -> tuple[int, str] | None:
     raises."""
     if isinstance(error, CommandError):
         return error.exit_code, str(error)
-    from odradek.client.cli.profiles import ProfileError, UnknownProfileError
-
-    if isinstance(error, ProfileError):
-        return NOT_FOUND if isinstance(error, UnknownProfileError) else USAGE, str(error)
     from odradek.client.errors import AccessDeniedError, NodeUnavailableError, OdradekError
 
     if isinstance(error, NodeUnavailableError):

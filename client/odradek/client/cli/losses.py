@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli.main import target_of
 from odradek.client.cli.rendering import Table
+from odradek.client.cli.resolving import edges
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -22,7 +23,6 @@ _READ_S: Final = 5.0
 
 async def topics_lost(admin: Admin, names: Iterable[str]) -> Table:
     """Topics with the number of their records, which is None while a leader does not answer."""
-    from odradek.client.cli.commands.topic import edges
     from odradek.client.errors import OdradekError, UnknownTopicError
     from odradek.client.records import TopicPartition
 
@@ -45,7 +45,6 @@ async def records_lost(
     options: argparse.Namespace, admin: Admin, before: Mapping[TopicPartition, int]
 ) -> Table:
     """The records before an offset of each partition. One behind the end is refused by the node: it is left out."""
-    from odradek.client.cli.commands.topic import edges
     from odradek.client.cli.times import format_time_ms
 
     start, end = await edges(admin, list(before))

@@ -21,6 +21,7 @@ from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from odradek.client.cli.credentials import SECRETS, SETTINGS, Settings, masked
+from odradek.client.cli.exits import NOT_FOUND, USAGE, CommandError
 from odradek.common import text_files
 
 DEFAULT_SERVER: Final = "localhost:50051"
@@ -32,12 +33,11 @@ _STRING_OR_COMMENT: Final = r"""("(?:[^"\\\n]|\\.)*"|'[^'\n]*')|#.*"""
 _FIELDS: Final = ("servers", "client_id", *SETTINGS)
 
 
-class ProfileError(ValueError):
-    """The file, or what is to be written to it, is not as it has to be; the sentence says how it has to be."""
+class ProfileError(CommandError, ValueError):
+    """A profile, the profiles file or a server address is invalid, or there is no profile of that name."""
 
-
-class UnknownProfileError(ProfileError):
-    """There is no profile of that name."""
+    def __init__(self, message: str, exit_code: int = USAGE) -> None:
+        super().__init__(message, exit_code)
 
 
 class Profile(NamedTuple):
@@ -63,10 +63,10 @@ class Profiles(NamedTuple):
         return any(SECRETS & profile.security.keys() for profile in self.by_name.values())
 
     def get(self, name: str) -> Profile:
-        """Raises UnknownProfileError."""
+        """Raises ProfileError."""
         if name not in self.by_name:
             known = ", ".join(sorted(self.by_name)) or "none yet"
-            raise UnknownProfileError(f"there is no profile {name!r}; there are: {known}")
+            raise ProfileError(f"there is no profile {name!r}; there are: {known}", NOT_FOUND)
         return self.by_name[name]
 
     def put(self, name: str, profile: Profile) -> Profiles:

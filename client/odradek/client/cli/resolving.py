@@ -27,6 +27,16 @@ async def partitions_of(
     return [TopicPartition(topic, number) for number in wanted]
 
 
+async def edges(
+    admin: Admin, partitions: list[TopicPartition]
+) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
+    """The oldest offset, and the one behind the newest record, of each partition."""
+    from odradek.client.records import Position
+
+    start = await admin.list_offsets(dict.fromkeys(partitions, Position.earliest()))
+    return start, await admin.list_offsets(dict.fromkeys(partitions, Position.latest()))
+
+
 def position_of(place: Place) -> Position:
     """A place that is no distance, as the client's own kind."""
     from odradek.client.records import Position
@@ -46,8 +56,7 @@ async def positions_of(
     from odradek.client.records import Position
 
     far = {tp: place for tp, place in places.items() if place.needs_edges}
-    start = await admin.list_offsets(dict.fromkeys(far, Position.earliest())) if far else {}
-    end = await admin.list_offsets(dict.fromkeys(far, Position.latest())) if far else {}
+    start, end = await edges(admin, list(far)) if far else ({}, {})
     return {
         tp: Position.at(offset_between(place, start[tp], end[tp])) if tp in far else position_of(place)
         for tp, place in places.items()

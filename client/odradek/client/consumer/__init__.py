@@ -1,5 +1,12 @@
-"""The consumer: its stream to a node, buffered records, positions and commits. Start with `consumer`, then `state`."""
+"""The asyncio consumer: its stream, buffered records, positions and commits. Start with `consumer`, then `state`."""
 
-from odradek.client.consumer.consumer import Callback, Consumer, ConsumerSettings
+from odradek.client.consumer.consumer import (
+    IDLE_RELEASE_S,
+    SLOW_REBALANCE_S,
+    Callback,
+    Consumer,
+    ConsumerSettings,
+    log,
+)
 
-__all__ = ["Callback", "Consumer", "ConsumerSettings"]
+__all__ = ["IDLE_RELEASE_S", "SLOW_REBALANCE_S", "Callback", "Consumer", "ConsumerSettings", "log"]

@@ -44,7 +44,7 @@ released after so long, unless it is known to work in the background."""
 SLOW_REBALANCE_S: Final = 10.0
 """A consumer that holds up a rebalance for so long logs a warning."""
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("odradek.client.consumer")  # the name under which programs import this module
 
 
 class ConsumerSettings(TypedDict, Generic[V, K], total=False):

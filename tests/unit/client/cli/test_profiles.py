@@ -1,10 +1,10 @@
 import pytest
 
+from odradek.client.cli import exits
 from odradek.client.cli.profiles import (
     Profile,
     ProfileError,
     Profiles,
-    UnknownProfileError,
     choose,
     format_profiles,
     parse_profiles,
@@ -50,8 +50,9 @@ def test_servers():
 def test_changes():
     assert TWO.without("b").current is None and TWO.without("a").current == "b"
     assert TWO.using("a").current == "a"
-    with pytest.raises(UnknownProfileError, match="there are: a, b"):
+    with pytest.raises(ProfileError, match="there are: a, b") as unknown:
         TWO.using("c")
+    assert exits.describe(unknown.value) == (exits.NOT_FOUND, str(unknown.value))
 
 
 def test_where_the_file_is():
@@ -69,10 +70,10 @@ def test_who_wins(tmp_path):
     assert choose(None, None, named).servers == ("env:1",)
     assert choose(None, "a", named).servers == ("h:1",)
     assert choose(["flag:1"], None, named).servers == ("flag:1",)
-    with pytest.raises(UnknownProfileError):
+    with pytest.raises(ProfileError):
         choose(None, "", named)
     assert choose(["flag:1"], "b", named) == Profile(("flag:1",), 'x"y')
-    with pytest.raises(UnknownProfileError):
+    with pytest.raises(ProfileError):
         choose(None, "c", file)
 
 

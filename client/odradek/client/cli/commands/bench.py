@@ -176,8 +176,7 @@ def _values(size: int) -> list[bytes]:
 
 async def _consume(options: argparse.Namespace) -> int:
     servers, client_id, security = target_of(options)
-    from odradek.client.cli.commands.topic import edges
-    from odradek.client.cli.resolving import partitions_of
+    from odradek.client.cli.resolving import edges, partitions_of
     from odradek.client.consumer import Consumer
     from odradek.client.records import Position
 

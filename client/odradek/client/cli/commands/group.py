@@ -241,7 +241,7 @@ async def _seek(options: argparse.Namespace) -> int:
 
 async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
     """Raises CommandError for an offset that the node would refuse."""
-    from odradek.client.cli.commands.topic import edges
+    from odradek.client.cli.resolving import edges
 
     start, end = await edges(admin, list(offsets))
     for tp, offset in offsets.items():

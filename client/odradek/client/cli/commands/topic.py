@@ -252,6 +252,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
     """A topic with its partitions; where a leader cannot be asked the offsets are None."""
     from base64 import urlsafe_b64encode
 
+    from odradek.client.cli.resolving import edges
     from odradek.client.errors import OdradekError
     from odradek.client.records import TopicPartition
 
@@ -286,16 +287,6 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
             for one in partitions
         ],
     }
-
-
-async def edges(
-    admin: Admin, partitions: list[TopicPartition]
-) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
-    """The oldest offset, and the one behind the newest record, of each partition."""
-    from odradek.client.records import Position
-
-    start = await admin.list_offsets(dict.fromkeys(partitions, Position.earliest()))
-    return start, await admin.list_offsets(dict.fromkeys(partitions, Position.latest()))
 
 
 async def _alter_config(options: argparse.Namespace) -> int:
