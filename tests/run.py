@@ -37,7 +37,7 @@ BY_TEST = ["-n", "auto", "--maxprocesses", "7", "--dist", "worksteal"]
 
 
 class Part(NamedTuple):
-    """One call of pytest. Each worker has a slice of the ports, from `first_slice` on (tests/support/servers)."""
+    """One call of pytest. Each worker has a slice of the ports, from `first_slice` on (support/processes/servers)."""
 
     name: str
     arguments: list[str]

@@ -11,11 +11,8 @@ from dataclasses import replace
 from itertools import count
 
 import pytest
-from tests.support.servers import HOST, quiet_ports
-from tests.unit.node.api.grpc import test_permissions as grpc
-from tests.unit.node.api.grpc.cluster import until
-from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
-from tests.unit.node.api.kafka.handlers.permissions import (
+from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.security.kafka_permissions import (
     AUTHORIZER,
     NODE,
     OFFSETS_BY_ID,
@@ -24,6 +21,9 @@ from tests.unit.node.api.kafka.handlers.permissions import (
     denials_in,
     in_version,
 )
+from tests.unit.node.api.grpc import test_permissions as grpc
+from tests.unit.node.api.grpc.cluster import until
+from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE

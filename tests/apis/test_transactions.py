@@ -8,8 +8,8 @@ from tests.apis.api import batch_of, values
 from tests.apis.grpc_api import GrpcCarrier, Refused
 from tests.apis.streams import StreamReader, at_offset, eventually, send, subscribe
 from tests.apis.test_publish import publish_stream
-from tests.support.kafka_messages import build
-from tests.support.raw_producer import V1, RawProducer, read_committed
+from tests.support.clients.kafka_messages import build
+from tests.support.clients.raw_producer import V1, RawProducer, read_committed
 
 from odradek.node.requests.router import after
 from odradek.proto.kafka.api import ApiKey, request_class

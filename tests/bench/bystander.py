@@ -5,8 +5,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.support import wire
-from tests.support.servers import HOST
+from tests.support.clients import wire
+from tests.support.processes.servers import HOST
 
 TOPIC = "bystander"
 _PAUSE_S = 0.002

@@ -27,10 +27,10 @@ from tests.bench.cluster_scenarios import SCENARIOS, Plan, Scenario, Values  # n
 from tests.bench.cluster_writer import WriterStuck  # noqa: E402
 from tests.bench.run import say  # noqa: E402
 from tests.bench.tools import ToolFailed, Tools  # noqa: E402
-from tests.support import wire  # noqa: E402
-from tests.support.clusters import Cluster, OdradekFromFile  # noqa: E402
+from tests.support.clients import wire  # noqa: E402
 from tests.support.places import CACHE  # noqa: E402
-from tests.support.servers import ApacheKafka, Flavour, ServerFailed  # noqa: E402
+from tests.support.processes.clusters import Cluster, OdradekFromFile  # noqa: E402
+from tests.support.processes.servers import ApacheKafka, Flavour, ServerFailed  # noqa: E402
 
 from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath  # noqa: E402
 

@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from tests.bench.cluster_writer import SteadyWriter
 from tests.bench.scenarios import PARTITIONS, PRODUCER, TOPIC
 from tests.bench.tools import ToolFailed, Tools
-from tests.support import wire
-from tests.support.clusters import Cluster, until
+from tests.support.clients import wire
+from tests.support.processes.clusters import Cluster, until
 
 Values = dict[str, list[float]]
 SETTLE_S = 5.0

@@ -16,10 +16,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from random import Random
 
-from tests.support import wire
-from tests.support.clusters import make_topic, until
-from tests.support.compacted import configure
-from tests.support.servers import Odradek, Server
+from tests.support.clients import wire
+from tests.support.clients.compacted import configure
+from tests.support.processes.clusters import make_topic, until
+from tests.support.processes.servers import Odradek, Server
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.compression import CODEC_NAMES

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from tests.bench.run import say
 from tests.bench.tools import Tools
-from tests.support.clusters import Cluster, OdradekFromFile
 from tests.support.places import CACHE
+from tests.support.processes.clusters import Cluster, OdradekFromFile
 
 PARTITIONS = 6
 CONNECTIONS = 50

@@ -20,10 +20,10 @@ from tests.bench import machine, report
 from tests.bench.run import Samples, say
 from tests.bench.scenarios import PARTITIONS, TOPIC
 from tests.bench.tools import ToolFailed, transactions
-from tests.support import wire
-from tests.support.clusters import Cluster, OdradekFromFile, until
+from tests.support.clients import wire
 from tests.support.places import CACHE
-from tests.support.servers import ApacheKafka, ServerFailed
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.servers import ApacheKafka, ServerFailed
 
 from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath
 

@@ -10,9 +10,9 @@ from collections import defaultdict
 from tests.bench import machine, report
 from tests.bench.growth_scenarios import SCENARIOS, Run
 from tests.bench.run import say
-from tests.support.clusters import Cluster, OdradekFromFile
 from tests.support.places import CACHE
-from tests.support.servers import ApacheKafka
+from tests.support.processes.clusters import Cluster, OdradekFromFile
+from tests.support.processes.servers import ApacheKafka
 
 from odradek.storage.disk.descriptors import raise_limit
 

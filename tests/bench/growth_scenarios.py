@@ -9,10 +9,10 @@ import statistics
 import time
 
 from tests.bench.bystander import TOPIC, Bystander
-from tests.support import wire
-from tests.support.clusters import until
-from tests.support.kafka_messages import build
-from tests.support.servers import HOST
+from tests.support.clients import wire
+from tests.support.clients.kafka_messages import build
+from tests.support.processes.clusters import until
+from tests.support.processes.servers import HOST
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.api import ApiKey, request_class, response_class

@@ -25,9 +25,9 @@ from tests.bench import machine, report  # noqa: E402  (the path above has to be
 from tests.bench.report import Metric  # noqa: E402
 from tests.bench.scenarios import PRODUCER  # noqa: E402
 from tests.bench.tools import Tools  # noqa: E402
-from tests.support import wire  # noqa: E402
+from tests.support.clients import wire  # noqa: E402
 from tests.support.places import CACHE  # noqa: E402
-from tests.support.servers import HOST, ApacheKafka, Odradek, Server, free_port  # noqa: E402
+from tests.support.processes.servers import HOST, ApacheKafka, Odradek, Server, free_port  # noqa: E402
 
 from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath  # noqa: E402
 

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from tests.bench import bystander, machine, report
 from tests.bench.run import say
-from tests.compat.conftest import create_topic
-from tests.support import wire
+from tests.support.clients import wire
+from tests.support.clients.quotas import set_quota
 from tests.support.places import CACHE
-from tests.support.quotas import set_quota
-from tests.support.servers import HOST, ApacheKafka, Odradek, Server
+from tests.support.processes.presets import create_topic
+from tests.support.processes.servers import HOST, ApacheKafka, Odradek, Server
 
 FOLDER = CACHE / "bench-quotas"
 OFFENDER = "offender"

@@ -24,7 +24,7 @@ from tests.bench import machine, report  # noqa: E402  (the path above has to be
 from tests.bench.scenarios import SCENARIOS, Scenario  # noqa: E402
 from tests.bench.tools import ToolFailed, Tools  # noqa: E402
 from tests.support.places import CACHE  # noqa: E402
-from tests.support.servers import ApacheKafka, Flavour, Odradek, Server, ServerFailed  # noqa: E402
+from tests.support.processes.servers import ApacheKafka, Flavour, Odradek, Server, ServerFailed  # noqa: E402
 
 from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath  # noqa: E402
 

@@ -13,8 +13,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from tests.bench.tools import ToolFailed, Tools
-from tests.support import wire
-from tests.support.servers import HOST, Server
+from tests.support.clients import wire
+from tests.support.processes.servers import HOST, Server
 
 Values = dict[str, float]
 TOPIC, PARTITIONS = "bench", 6

@@ -16,10 +16,10 @@ from statistics import median
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from tests.bench.machine import facts, touch_memory
-from tests.support import confluent, wire
-from tests.support.clusters import OdradekFromFile, make_topic, until
-from tests.support.servers import ApacheKafka, Flavour, Server
-from tests.support.tls_cluster import TlsCluster
+from tests.support.clients import confluent, wire
+from tests.support.processes.clusters import OdradekFromFile, make_topic, until
+from tests.support.processes.servers import ApacheKafka, Flavour, Server
+from tests.support.processes.tls_cluster import TlsCluster
 
 RECORD = os.urandom(50_000)
 BROKERS = {"odradek": OdradekFromFile(), "kafka": ApacheKafka("1g")}

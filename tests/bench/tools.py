@@ -15,8 +15,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.support.clusters import Cluster
-from tests.support.servers import Server, java
+from tests.support.processes.clusters import Cluster
+from tests.support.processes.servers import Server, java
 
 _SOURCES = Path(__file__).parent
 _TOOL_HEAP = "512m"

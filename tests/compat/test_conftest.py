@@ -3,7 +3,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tests.support.pytest_runs import run_pytest
+from tests.support.processes.pytest_runs import run_pytest
 
 ROOT = Path(__file__).parents[2]
 CONFTEST = f"""

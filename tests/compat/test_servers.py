@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import combinations
 
-from tests.support.servers import ports_of, quiet_ports
+from tests.support.processes.servers import ports_of, quiet_ports
 
 
 def test_workers_have_ports_of_their_own() -> None:

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import PROPERTIES, on_kafka
-from tests.support.servers import HOST, Odradek, Server, free_port
+from tests.support.processes.presets import PROPERTIES, on_kafka
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 FOLDER = Path(__file__).parents[2] / "client" / "examples" / "patterns"
 PROGRAMS = sorted(path.stem for path in FOLDER.glob("*.py"))

@@ -6,7 +6,7 @@ import re
 import textwrap
 from pathlib import Path
 
-from tests.support.pytest_runs import run_pytest
+from tests.support.processes.pytest_runs import run_pytest
 
 import odradek.testing
 

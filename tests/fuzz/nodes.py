@@ -18,7 +18,7 @@ from tests.sim.cluster import CLIENT_PORT, RAFT_PORT, Cluster
 from tests.sim.journal import Journal
 from tests.sim.loop import SECOND_US, HostLoop, Scheduler
 from tests.sim.network import Network
-from tests.support.kafka_messages import build
+from tests.support.clients.kafka_messages import build
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE

@@ -16,7 +16,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from tests.unit.jepsen.nemesis.fakes import FakeCluster, FakeHost
+from tests.support.jepsen_fakes import FakeCluster, FakeHost
 
 from odradek.jepsen.db import leftovers, network
 from odradek.jepsen.db.capabilities import libfaketime

@@ -12,7 +12,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import NamedTuple, Self
 
-from tests.support.clusters import until
+from tests.support.processes.clusters import until
 
 
 class Seen(NamedTuple):

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from tests.compat.conftest import OF_THREE
 from tests.languages.programs import LANGUAGES, Language, Programs, built
 from tests.languages.running import Running, Seen, acknowledged, seen
-from tests.support import confluent
-from tests.support.audit import end_offset
-from tests.support.clusters import Cluster, OdradekFromFile
-from tests.support.servers import HOST, quiet_ports
+from tests.support.clients import confluent
+from tests.support.clients.audit import end_offset
+from tests.support.processes.clusters import Cluster, OdradekFromFile
+from tests.support.processes.presets import OF_THREE
+from tests.support.processes.servers import HOST, quiet_ports
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
 PARTITIONS = 3

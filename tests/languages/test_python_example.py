@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import PROPERTIES
 from tests.languages.programs import PYTHON, Programs, build_in
 from tests.languages.running import Running, Seen, acknowledged, seen
-from tests.support import confluent, wire
-from tests.support.servers import HOST, Odradek, Server, quiet_ports
+from tests.support.clients import confluent, wire
+from tests.support.processes.presets import PROPERTIES
+from tests.support.processes.servers import HOST, Odradek, Server, quiet_ports
 
 COUNT = 250
 NOBODY = f"{HOST}:1"

@@ -13,7 +13,7 @@ from uuid import UUID
 
 import pytest
 from kafka.protocol.api_message import ApiMessage
-from tests.support.kafka_messages import FIRST_OWN_TAG, Values, all_versions, every_message, messages
+from tests.support.clients.kafka_messages import FIRST_OWN_TAG, Values, all_versions, every_message, messages
 
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.layout import layout_of

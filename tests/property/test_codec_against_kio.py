@@ -17,7 +17,7 @@ from uuid import UUID
 import pytest
 from kio.index import UnknownAPIKey, UnknownEntity, load_request_schema, load_response_schema
 from kio.serial import entity_reader, entity_writer
-from tests.support.kafka_messages import FIRST_OWN_TAG, Values, all_versions, every_message, messages
+from tests.support.clients.kafka_messages import FIRST_OWN_TAG, Values, all_versions, every_message, messages
 
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.layout import layout_of

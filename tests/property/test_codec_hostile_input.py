@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.kafka_messages import all_versions, every_message, messages
+from tests.support.clients.kafka_messages import all_versions, every_message, messages
 
 from odradek.proto.kafka.codec import DecodeError, decode, encode_to_bytes
 from odradek.proto.kafka.headers import decode_request_header, decode_response_header

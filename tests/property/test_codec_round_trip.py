@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.kafka_messages import all_versions, every_message, messages
+from tests.support.clients.kafka_messages import all_versions, every_message, messages
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.codec import decode_exactly, decode_steps, encode, encode_steps, encode_to_bytes

@@ -19,7 +19,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 from tests.scenarios.group.interpreter import subscription
-from tests.support.group_world import World
+from tests.support.in_process.group_world import World
 
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from tests.support.image_world import encode_records
+from tests.support.in_process.image_world import encode_records
 
 from odradek.common.slices import finish
 from odradek.node.config import NodeConfig

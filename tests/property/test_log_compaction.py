@@ -9,7 +9,7 @@ from itertools import count, islice
 from random import Random
 
 import pytest
-from tests.support.compacting import (
+from tests.support.in_process.compacting import (
     COMPACT,
     RETENTION_MS,
     begin,
@@ -21,7 +21,7 @@ from tests.support.compacting import (
     seal,
     table,
 )
-from tests.support.storage_kit import NOW_MS, Storage, end_txn, produce
+from tests.support.in_process.storage_kit import NOW_MS, Storage, end_txn, produce
 
 from odradek.proto.kafka.record_batch import Record
 from odradek.storage.disk.maintenance_steps import do_now

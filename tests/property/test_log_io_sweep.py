@@ -9,7 +9,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from tests.support.storage_kit import NOW_MS, Storage, batch
+from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import iter_headers

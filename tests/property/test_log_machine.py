@@ -13,7 +13,7 @@ from random import Random
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from tests.support.storage_kit import NOW_MS, Storage, batch
+from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode

@@ -9,7 +9,7 @@ from __future__ import annotations
 from random import Random
 
 import pytest
-from tests.support.storage_kit import NOW_MS, Storage, batch, read_all
+from tests.support.in_process.storage_kit import NOW_MS, Storage, batch, read_all
 
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig

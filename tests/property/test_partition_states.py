@@ -14,7 +14,7 @@ import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
-from tests.support.image_world import ImageWorld, broker, directory, encode_records, shown
+from tests.support.in_process.image_world import ImageWorld, broker, directory, encode_records, shown
 
 from odradek.common.slices import finish
 from odradek.node.controller.balance import balance_leaders

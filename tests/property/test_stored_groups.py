@@ -3,7 +3,7 @@
 from random import Random
 
 import pytest
-from tests.support.group_world import restored
+from tests.support.in_process.group_world import restored
 
 from odradek.node.groups import stored
 from odradek.node.groups.records import (

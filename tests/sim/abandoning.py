@@ -9,7 +9,7 @@ from itertools import count
 
 from tests.sim.client import Unanswered
 from tests.sim.transacting import TIMEOUT_MS, Broken, Requests
-from tests.support.kafka_messages import build
+from tests.support.clients.kafka_messages import build
 
 from odradek.proto.kafka.api import ApiKey, request_class
 

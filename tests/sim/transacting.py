@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from tests.sim.client import Unanswered
 from tests.sim.ledger import PARTITIONS, STATE, Entry
-from tests.support.kafka_messages import build
+from tests.support.clients.kafka_messages import build
 
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.errors import ErrorCode as E

@@ -13,8 +13,8 @@ from aiokafka import OffsetAndMetadata, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError, OffsetOutOfRangeError
-from tests.compat.conftest import CreateTopic
-from tests.support.servers import Server
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 
 async def send(node: Server, topic: str, values: list[bytes], **settings: object) -> list[Any]:

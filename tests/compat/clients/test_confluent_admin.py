@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 from confluent_kafka import IsolationLevel, KafkaError, KafkaException, TopicCollection, TopicPartition, Uuid
-from tests.compat.conftest import CreateTopic
-from tests.support import confluent
-from tests.support.confluent import api
-from tests.support.servers import Server
+from tests.support.clients import confluent
+from tests.support.clients.confluent import api
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 
 def code(call: Callable[[], object]) -> int:

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, TopicPartition
-from tests.compat.conftest import CreateTopic
-from tests.support import confluent
-from tests.support.servers import Server
+from tests.support.clients import confluent
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 
 def reader(node: Server, topic: str, offset: int = OFFSET_BEGINNING, **settings: object) -> Consumer:

@@ -14,9 +14,9 @@ from confluent_kafka import (
     KafkaException,
     TopicPartition,
 )
-from tests.compat.conftest import CreateTopic
-from tests.support import confluent
-from tests.support.servers import Server
+from tests.support.clients import confluent
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 
 def partitions(client: Consumer) -> set[int]:

@@ -11,9 +11,9 @@ import pytest
 from confluent_kafka import OFFSET_BEGINNING
 from confluent_kafka import TopicPartition as LibrdkafkaPartition
 from kafka import TopicPartition
-from tests.compat.conftest import CreateTopic
-from tests.support import confluent
-from tests.support.servers import Server
+from tests.support.clients import confluent
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 Row = tuple[bytes, bytes]
 ROWS: list[Row] = [

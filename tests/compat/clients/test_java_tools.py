@@ -7,10 +7,10 @@ import time
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import CreateTopic
-from tests.support import confluent
-from tests.support.servers import Server
-from tests.support.toolchains import kafka_tool
+from tests.support.clients import confluent
+from tests.support.clients.toolchains import kafka_tool
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 # The jars may have to be fetched first.
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]

@@ -17,8 +17,8 @@ from kafka.errors import (
     TopicAlreadyExistsError,
 )
 from kafka.structs import OffsetAndMetadata
-from tests.compat.conftest import CreateTopic
-from tests.support.servers import Server
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 CODECS = [None, "gzip", "snappy", "lz4", "zstd"]
 

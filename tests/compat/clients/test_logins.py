@@ -17,7 +17,7 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 from kafka.net.sasl.oauth import AbstractTokenProvider as KafkaPythonTokens
-from tests.support.logins import MECHANISMS, PASSWORDS, Provider, every_mechanism
+from tests.support.security.logins import MECHANISMS, PASSWORDS, Provider, every_mechanism
 
 from odradek.testing import BrokerThread
 

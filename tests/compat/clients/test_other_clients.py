@@ -6,9 +6,9 @@ import json
 import time
 
 import pytest
-from tests.compat.conftest import CreateTopic
-from tests.support import confluent, toolchains
-from tests.support.servers import Server
+from tests.support.clients import confluent, toolchains
+from tests.support.processes.presets import CreateTopic
+from tests.support.processes.servers import Server
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

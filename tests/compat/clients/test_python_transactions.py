@@ -4,9 +4,9 @@ import aiokafka
 import confluent_kafka
 import kafka
 import pytest
-from tests.compat.conftest import create_topic
-from tests.support import confluent
-from tests.support.raw_producer import over, read_committed
+from tests.support.clients import confluent
+from tests.support.clients.raw_producer import over, read_committed
+from tests.support.processes.presets import create_topic
 
 INPUT = [b"word %d" % number for number in range(40)]
 STEP = 5

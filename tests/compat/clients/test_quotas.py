@@ -2,9 +2,9 @@
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-from tests.compat.conftest import create_topic
-from tests.support import confluent
-from tests.support.quotas import administer_quotas, set_quota, throttles_of_a_producer
+from tests.support.clients import confluent
+from tests.support.clients.quotas import administer_quotas, set_quota, throttles_of_a_producer
+from tests.support.processes.presets import create_topic
 
 
 def test_a_producer_is_told_its_throttle_time(node, topic):

@@ -4,11 +4,11 @@ import shlex
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import cluster_flavour
-from tests.support.clusters import until
-from tests.support.pki import PASSWORD, Authority
-from tests.support.tls_cluster import TlsCluster
-from tests.support.toolchains import kafka_tool, needed, run
+from tests.support.clients.toolchains import kafka_tool, needed, run
+from tests.support.processes.clusters import until
+from tests.support.processes.presets import cluster_flavour
+from tests.support.processes.tls_cluster import TlsCluster
+from tests.support.security.pki import PASSWORD, Authority
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls.contexts import load

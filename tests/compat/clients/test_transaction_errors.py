@@ -7,11 +7,11 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from tests.compat.conftest import PROPERTIES, create_topic, flavour, on_kafka
-from tests.support.raw_producer import V1, V2, RawProducer, over, read_committed
-from tests.support.roles import Isolated
-from tests.support.servers import Server
-from tests.unit.node.api.kafka.kafka_errors import errors_in
+from tests.support.clients.kafka_errors import errors_in
+from tests.support.clients.raw_producer import V1, V2, RawProducer, over, read_committed
+from tests.support.processes.presets import PROPERTIES, create_topic, flavour, on_kafka
+from tests.support.processes.roles import Isolated
+from tests.support.processes.servers import Server
 
 from odradek.proto.kafka.errors import ErrorCode
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from tests.compat.conftest import replicated_topic
-from tests.support import wire
-from tests.support.clusters import Cluster, make_topic, until
+from tests.support.clients import wire
+from tests.support.processes.clusters import Cluster, make_topic, until
+from tests.support.processes.presets import replicated_topic
 
 pytestmark = pytest.mark.timeout(180)
 NOT_LEADER, TIMED_OUT, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_AFTER_APPEND = 6, 7, 19, 20

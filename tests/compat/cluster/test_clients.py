@@ -7,9 +7,9 @@ import asyncio
 import aiokafka
 import pytest
 from kafka import KafkaConsumer, KafkaProducer
-from tests.compat.conftest import replicated_topic
-from tests.support import confluent
-from tests.support.clusters import Cluster
+from tests.support.clients import confluent
+from tests.support.processes.clusters import Cluster
+from tests.support.processes.presets import replicated_topic
 
 pytestmark = pytest.mark.timeout(180)
 BEFORE = [str(number).encode() for number in range(50)]

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from tests.compat.conftest import OF_THREE, cluster_flavour, on_kafka
-from tests.support.clusters import Cluster, until
-from tests.support.servers import HOST, quiet_ports
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
+from tests.support.processes.servers import HOST, quiet_ports
 from tests.unit.client.cli.test_confirming import at_terminal
 
 from odradek.client.cli import exits

@@ -7,12 +7,19 @@ import urllib.request
 from collections import Counter
 
 import pytest
-from tests.support import toolchains, wire
-from tests.support.clusters import until
-from tests.support.exactly_once import COMPACTED_SOON, Reader, await_compaction, is_settled, own_cluster, read
-from tests.support.postgres import running_postgres
-from tests.support.programs import Program, repeating, wait_for
-from tests.support.servers import HOST, free_port
+from tests.compat.cluster.exactly_once import (
+    COMPACTED_SOON,
+    Reader,
+    await_compaction,
+    is_settled,
+    own_cluster,
+    read,
+)
+from tests.compat.cluster.postgres import running_postgres
+from tests.compat.cluster.programs import Program, repeating, wait_for
+from tests.support.clients import toolchains, wire
+from tests.support.processes.clusters import until
+from tests.support.processes.servers import HOST, free_port
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 

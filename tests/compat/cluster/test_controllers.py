@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 from tests.compat.cluster.test_voters import TOOLS, directory_id, members
-from tests.support import confluent
-from tests.support.clusters import Cluster, OdradekFromFile, until
-from tests.support.pki import Authority
-from tests.support.servers import HOST, quiet_ports
-from tests.support.toolchains import kafka_tool
+from tests.support.clients import confluent
+from tests.support.clients.toolchains import kafka_tool
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.security.pki import Authority
 
 pytestmark = pytest.mark.timeout(1200)  # the jars may have to be fetched first
 AUTHORIZER = {

@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 
 import pytest
-from tests.compat.conftest import OF_THREE
-from tests.support.clusters import Cluster, OdradekFromFile, until
-from tests.support.compacted import put, read_table
+from tests.support.clients.compacted import put, read_table
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.presets import OF_THREE
 
 from odradek.proto.kafka.record_batch import iter_headers
 

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import OF_THREE, cluster_flavour, on_kafka, replicated_topic
-from tests.support import confluent
-from tests.support.audit import assert_exactly_once_in_order
-from tests.support.clusters import Cluster
-from tests.support.load import PARTITIONS, Load
-from tests.support.servers import ServerFailed
+from tests.support.clients import confluent
+from tests.support.clients.audit import assert_exactly_once_in_order
+from tests.support.clients.load import PARTITIONS, Load
+from tests.support.processes.clusters import Cluster
+from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka, replicated_topic
+from tests.support.processes.servers import ServerFailed
 
 pytestmark = [
     pytest.mark.timeout(180),

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from tests.compat.conftest import on_kafka, replicated_topic
-from tests.support import confluent, wire
-from tests.support.audit import assert_exactly_once_in_order, end_offset, read_all
-from tests.support.clusters import Cluster, until
-from tests.support.load import PARTITIONS, Load
+from tests.support.clients import confluent, wire
+from tests.support.clients.audit import assert_exactly_once_in_order, end_offset, read_all
+from tests.support.clients.load import PARTITIONS, Load
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import on_kafka, replicated_topic
 
 pytestmark = pytest.mark.timeout(240)
 NOT_LEADER, TIMED_OUT, FENCED = 6, 7, 74

@@ -1,12 +1,12 @@
 """franz-go and sarama consume, transform and produce exactly once (make test-clients)."""
 
 import pytest
-from tests.compat.conftest import replicated_topic
-from tests.support import confluent, toolchains
-from tests.support.clusters import until
-from tests.support.compacted import configure, put
-from tests.support.exactly_once import is_settled, own_cluster, read
-from tests.support.programs import Program
+from tests.compat.cluster.exactly_once import is_settled, own_cluster, read
+from tests.compat.cluster.programs import Program
+from tests.support.clients import confluent, toolchains
+from tests.support.clients.compacted import configure, put
+from tests.support.processes.clusters import until
+from tests.support.processes.presets import replicated_topic
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(900)]
 VALUES = [b"value %02d" % number for number in range(50)]

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
-from tests.compat.conftest import on_kafka, replicated_topic
-from tests.support import confluent, wire
-from tests.support.clusters import Cluster, until
+from tests.support.clients import confluent, wire
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import on_kafka, replicated_topic
 
 pytestmark = pytest.mark.timeout(180)
 PARTITIONS = 6

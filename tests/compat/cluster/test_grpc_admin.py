@@ -11,10 +11,10 @@ import grpc
 import pytest
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
-from tests.compat.conftest import OF_THREE, cluster_flavour, on_kafka
-from tests.support import confluent
-from tests.support.clusters import Cluster, until
-from tests.support.servers import HOST, quiet_ports
+from tests.support.clients import confluent
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
+from tests.support.processes.servers import HOST, quiet_ports
 
 from odradek.v1 import cluster_service_pb2, config_service_pb2, group_service_pb2, topic_service_pb2
 

@@ -8,10 +8,10 @@ its end at the start. It stands in for them, because neither installs from PyPI 
 import json
 
 import pytest
-from tests.support import toolchains
-from tests.support.compacted import configure
-from tests.support.exactly_once import COMPACTED_SOON, own_cluster, read
-from tests.support.programs import Program, wait_for
+from tests.compat.cluster.exactly_once import COMPACTED_SOON, own_cluster, read
+from tests.compat.cluster.programs import Program, wait_for
+from tests.support.clients import toolchains
+from tests.support.clients.compacted import configure
 
 from odradek.jepsen.db.kafka_jars import KAFKA_VERSION
 

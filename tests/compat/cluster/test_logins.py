@@ -14,12 +14,20 @@ from typing import NamedTuple
 
 import confluent_kafka
 import pytest
-from tests.compat.conftest import PROPERTIES
-from tests.support import toolchains
-from tests.support.clusters import Cluster, OdradekFromFile, until
-from tests.support.logins import MECHANISMS, OAUTH, PASSWORDS, PLAIN, SCRAM, Provider, every_mechanism
-from tests.support.pki import Authority
-from tests.support.servers import HOST, quiet_ports
+from tests.support.clients import toolchains
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.presets import PROPERTIES
+from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.security.logins import (
+    MECHANISMS,
+    OAUTH,
+    PASSWORDS,
+    PLAIN,
+    SCRAM,
+    Provider,
+    every_mechanism,
+)
+from tests.support.security.pki import Authority
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 from tests.docs.follow import ROOT, blocks
-from tests.support.clusters import OdradekFromFile, until
-from tests.support.logins import SCRAM
-from tests.support.servers import HOST, Server, quiet_ports
+from tests.support.processes.clusters import OdradekFromFile, until
+from tests.support.processes.servers import HOST, Server, quiet_ports
+from tests.support.security.logins import SCRAM
 from tests.unit.node.security.authentication import test_scram_users as in_process
 
 controllers, cluster = in_process.controllers, in_process.cluster

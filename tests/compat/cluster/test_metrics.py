@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from tests.support.clusters import Cluster, OdradekFromFile, until
-from tests.support.servers import HOST, quiet_ports
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.servers import HOST, quiet_ports
 
 pytestmark = pytest.mark.timeout(180)
 

@@ -7,11 +7,11 @@ import json
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, NewTopic
-from tests.support import confluent
-from tests.support.clusters import Cluster, OdradekFromFile, until
-from tests.support.roles import Isolated
-from tests.support.servers import HOST, quiet_ports
-from tests.support.toolchains import kafka_tool
+from tests.support.clients import confluent
+from tests.support.clients.toolchains import kafka_tool
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.roles import Isolated
+from tests.support.processes.servers import HOST, quiet_ports
 
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 

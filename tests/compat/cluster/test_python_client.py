@@ -10,9 +10,9 @@ from functools import partial
 from typing import NamedTuple
 
 import pytest
-from tests.compat.conftest import OF_THREE, cluster_flavour, on_kafka
-from tests.support.clusters import Cluster
-from tests.support.servers import HOST, quiet_ports
+from tests.support.processes.clusters import Cluster
+from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
+from tests.support.processes.servers import HOST, quiet_ports
 
 from odradek.client import Consumer, ConsumerRecord, Producer, RecordMetadata
 

@@ -3,10 +3,10 @@
 import struct
 
 import pytest
-from tests.compat.conftest import replicated_topic
-from tests.support import wire
-from tests.support.clusters import until
-from tests.support.quotas import administer_quotas, set_quota, throttles_of_a_producer
+from tests.support.clients import wire
+from tests.support.clients.quotas import administer_quotas, set_quota, throttles_of_a_producer
+from tests.support.processes.clusters import until
+from tests.support.processes.presets import replicated_topic
 
 
 def test_the_controller_throttles_mutations_that_another_node_forwards(cluster):

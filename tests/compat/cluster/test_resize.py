@@ -6,10 +6,10 @@ import shutil
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import OF_THREE, cluster_flavour, on_kafka
-from tests.support import confluent
-from tests.support.clusters import Cluster, until
-from tests.support.servers import quiet_ports
+from tests.support.clients import confluent
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
+from tests.support.processes.servers import quiet_ports
 
 pytestmark = [
     pytest.mark.timeout(180),

@@ -8,16 +8,16 @@ from contextlib import ExitStack
 
 import pytest
 from confluent_kafka import TopicPartition
-from tests.support import confluent, wire
-from tests.support.audit import assert_exactly_once_in_order
-from tests.support.clusters import Cluster, OdradekFromFile, until
-from tests.support.exactly_once import read
-from tests.support.kafka_messages import build
-from tests.support.load import PARTITIONS, Load
-from tests.support.raw_producer import over
-from tests.support.roles import Isolated
-from tests.support.servers import HOST, Server, quiet_ports
-from tests.unit.node.api.kafka.kafka_errors import errors_in
+from tests.compat.cluster.exactly_once import read
+from tests.support.clients import confluent, wire
+from tests.support.clients.audit import assert_exactly_once_in_order
+from tests.support.clients.kafka_errors import errors_in
+from tests.support.clients.kafka_messages import build
+from tests.support.clients.load import PARTITIONS, Load
+from tests.support.clients.raw_producer import over
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.roles import Isolated
+from tests.support.processes.servers import HOST, Server, quiet_ports
 
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame

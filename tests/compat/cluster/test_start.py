@@ -9,9 +9,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import OF_THREE, cluster_flavour, on_kafka, replicated_topic
-from tests.support.clusters import Cluster, until
-from tests.support.servers import HOST, Server, quiet_ports
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka, replicated_topic
+from tests.support.processes.servers import HOST, Server, quiet_ports
 
 pytestmark = pytest.mark.timeout(180)
 APART_S = 0.7

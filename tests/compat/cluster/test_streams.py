@@ -10,9 +10,16 @@ import time
 from collections import Counter, defaultdict
 
 import pytest
-from tests.support import confluent, toolchains
-from tests.support.exactly_once import COMPACTED_SOON, Reader, await_compaction, is_settled, own_cluster, read
-from tests.support.programs import PATIENCE_S, Program, repeating, wait_for
+from tests.compat.cluster.exactly_once import (
+    COMPACTED_SOON,
+    Reader,
+    await_compaction,
+    is_settled,
+    own_cluster,
+    read,
+)
+from tests.compat.cluster.programs import PATIENCE_S, Program, repeating, wait_for
+from tests.support.clients import confluent, toolchains
 
 from odradek.jepsen.db.kafka_jars import KAFKA_VERSION
 

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer
-from tests.compat.conftest import OF_THREE, PROPERTIES, cluster_flavour, on_kafka, replicated_topic
-from tests.support import confluent
-from tests.support.clusters import until
-from tests.support.confluent import api
-from tests.support.pki import PASSWORD
-from tests.support.tls_cluster import TlsCluster
+from tests.support.clients import confluent
+from tests.support.clients.confluent import api
+from tests.support.processes.clusters import until
+from tests.support.processes.presets import OF_THREE, PROPERTIES, cluster_flavour, on_kafka, replicated_topic
+from tests.support.processes.tls_cluster import TlsCluster
+from tests.support.security.pki import PASSWORD
 
 VALUES = [b"%02d" % number * 100_000 for number in range(30)]
 MUTUAL = {"inter.broker.listener.name": "SSL", "ssl.client.auth": "required"}

@@ -2,11 +2,11 @@
 
 import pytest
 from confluent_kafka import KafkaException
-from tests.compat.conftest import replicated_topic
-from tests.support import confluent
-from tests.support.clusters import until
-from tests.support.exactly_once import is_settled, read
-from tests.support.toolchains import kafka_tool
+from tests.compat.cluster.exactly_once import is_settled, read
+from tests.support.clients import confluent
+from tests.support.clients.toolchains import kafka_tool
+from tests.support.processes.clusters import until
+from tests.support.processes.presets import replicated_topic
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
 

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import cluster_flavour, on_kafka, replicated_topic
-from tests.support import confluent
-from tests.support.clusters import Cluster, until
-from tests.support.toolchains import kafka_tool
+from tests.support.clients import confluent
+from tests.support.clients.toolchains import kafka_tool
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import cluster_flavour, on_kafka, replicated_topic
 
 # The jars may have to be fetched first.
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 import yaml
-from tests.support.clusters import until
-from tests.support.compose import Compose, why_not
-from tests.support.pki import PASSWORD, Authority
+from tests.compat.deploy.compose import Compose, why_not
 from tests.support.places import ROOT
+from tests.support.processes.clusters import until
+from tests.support.security.pki import PASSWORD, Authority
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 

@@ -18,11 +18,11 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
-from tests.support import wire
-from tests.support.confluent import api
-from tests.support.docker_engine import DockerMissing, Engine, base_image, build_image, engine
+from tests.compat.deploy.docker_engine import DockerMissing, Engine, base_image, build_image, engine
+from tests.support.clients import wire
+from tests.support.clients.confluent import api
 from tests.support.places import ROOT
-from tests.support.servers import HOST, free_port
+from tests.support.processes.servers import HOST, free_port
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1500)]
 
@@ -239,7 +239,7 @@ class Three:
     def seen_inside(self, node: int) -> set[str]:
         """The addresses that a node tells a container of its network."""
         look = (
-            "from tests.compat import wire\n"
+            "from tests.support.clients import wire\n"
             f"with wire.Connection('odradek-{node}', 19092) as connection:\n"
             "    for broker in wire.cluster_view(connection, []).brokers:\n"
             "        print(broker.host, broker.port, sep=':')\n"

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import AdminClient
 from tests.support.places import ROOT
-from tests.support.servers import free_port
+from tests.support.processes.servers import free_port
 
 pytestmark = pytest.mark.skipif(shutil.which("sh") is None, reason="no shell to run the script")
 

@@ -10,8 +10,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.compat.conftest import cluster_flavour, on_kafka
-from tests.support.clusters import Cluster, make_topic, until
+from tests.support.processes.clusters import Cluster, make_topic, until
+from tests.support.processes.presets import cluster_flavour, on_kafka
 
 from odradek.node.config import NodeConfig, load_config
 

@@ -14,11 +14,11 @@ import pytest
 from aiokafka import AIOKafkaConsumer
 from aiokafka import TopicPartition as AioPartition
 from kafka import KafkaConsumer, TopicPartition
-from tests.compat.conftest import PROPERTIES, flavour
-from tests.support import confluent, toolchains
-from tests.support.clusters import make_topic, until
-from tests.support.compacted import configure, put, read_table
-from tests.support.servers import Odradek, Server, free_port
+from tests.support.clients import confluent, toolchains
+from tests.support.clients.compacted import configure, put, read_table
+from tests.support.processes.clusters import make_topic, until
+from tests.support.processes.presets import PROPERTIES, flavour
+from tests.support.processes.servers import Odradek, Server, free_port
 
 from odradek.client import Consumer
 from odradek.testing import BrokerThread

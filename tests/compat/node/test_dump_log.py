@@ -10,8 +10,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from tests.support.compacting import COMPACT, compact, seal
-from tests.support.storage_kit import Storage, end_txn, produce
+from tests.support.in_process.compacting import COMPACT, compact, seal
+from tests.support.in_process.storage_kit import Storage, end_txn, produce
 
 from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath, missing_toolchain
 from odradek.proto.kafka.errors import ErrorCode

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, TopicCollection, TopicPartition
-from tests.compat.conftest import create_topic, on_kafka
-from tests.support import confluent, wire
-from tests.support.load import PARTITIONS, Load
-from tests.support.servers import Server
+from tests.support.clients import confluent, wire
+from tests.support.clients.load import PARTITIONS, Load
+from tests.support.processes.presets import create_topic, on_kafka
+from tests.support.processes.servers import Server
 
 
 def read_all(server: Server, topic: str, partition: int) -> dict[int, bytes]:

@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from tests.compat.conftest import PROPERTIES, create_topic, flavour, on_kafka
-from tests.support import wire
-from tests.support.servers import Server
+from tests.support.clients import wire
+from tests.support.processes.presets import PROPERTIES, create_topic, flavour, on_kafka
+from tests.support.processes.servers import Server
 
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame

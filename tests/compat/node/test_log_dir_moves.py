@@ -10,12 +10,12 @@ from random import Random
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from tests.compat.conftest import PROPERTIES, create_topic, flavour, on_kafka
-from tests.support import confluent, wire
-from tests.support.clusters import until
-from tests.support.load import PARTITIONS, Load
-from tests.support.servers import Odradek, Server
-from tests.support.toolchains import kafka_tool
+from tests.support.clients import confluent, wire
+from tests.support.clients.load import PARTITIONS, Load
+from tests.support.clients.toolchains import kafka_tool
+from tests.support.processes.clusters import until
+from tests.support.processes.presets import PROPERTIES, create_topic, flavour, on_kafka
+from tests.support.processes.servers import Odradek, Server
 
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.messages.log_dirs import (

@@ -11,10 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.support import confluent
+from tests.support.clients import confluent
+from tests.support.clients.toolchains import run
 from tests.support.places import CACHE
-from tests.support.servers import HOST, Odradek, Server, free_port
-from tests.support.toolchains import run
+from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
 
 @pytest.fixture(scope="module")

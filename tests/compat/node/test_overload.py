@@ -5,10 +5,10 @@ import struct
 from contextlib import ExitStack, suppress
 
 import pytest
-from tests.compat.conftest import create_topic
-from tests.support import confluent, wire
-from tests.support.clusters import until
-from tests.support.servers import Odradek, Server
+from tests.support.clients import confluent, wire
+from tests.support.processes.clusters import until
+from tests.support.processes.presets import create_topic
+from tests.support.processes.servers import Odradek, Server
 
 from odradek.storage.disk.descriptors import raise_limit
 

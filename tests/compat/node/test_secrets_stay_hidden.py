@@ -22,8 +22,8 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
-from tests.support.pki import Authority
-from tests.support.servers import HOST, Odradek, Server, quiet_ports
+from tests.support.processes.servers import HOST, Odradek, Server, quiet_ports
+from tests.support.security.pki import Authority
 
 from odradek.client import Admin, OdradekError, Security
 from odradek.client.descriptions import ConfigResource as GrpcResource

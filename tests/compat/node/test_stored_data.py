@@ -18,13 +18,13 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
 from tests.compat.node.test_durability import read_all
-from tests.support import confluent
-from tests.support.clusters import until
-from tests.support.compacted import configure, put, read_table
-from tests.support.logins import SCRAM
-from tests.support.servers import Odradek, Server
-from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER, acl, grant, revoke
-from tests.unit.node.api.kafka.sasl_client import Client
+from tests.support.clients import confluent
+from tests.support.clients.compacted import configure, put, read_table
+from tests.support.processes.clusters import until
+from tests.support.processes.servers import Odradek, Server
+from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant, revoke
+from tests.support.security.logins import SCRAM
+from tests.support.security.sasl_client import Client
 
 from odradek.common.slices import finish
 from odradek.node.controller.features import DATA_VERSION

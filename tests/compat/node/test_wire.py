@@ -8,9 +8,9 @@ import time
 
 import pytest
 from kafka.protocol.broker_version_data import BROKER_API_VERSIONS
-from tests.compat.conftest import CreateTopic, on_kafka
-from tests.support import wire
-from tests.support.servers import HOST, Server
+from tests.support.clients import wire
+from tests.support.processes.presets import CreateTopic, on_kafka
+from tests.support.processes.servers import HOST, Server
 
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from tests.support.image_world import ImageWorld, broker, directory
+from tests.support.in_process.image_world import ImageWorld, broker, directory
 
 from odradek.node.controller.balance import balance_leaders
 from odradek.node.controller.brokers import settle_heard

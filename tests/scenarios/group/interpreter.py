@@ -11,7 +11,7 @@ with # are comments; `config name=value ...` may come first.
 
 from __future__ import annotations
 
-from tests.support.group_world import World
+from tests.support.in_process.group_world import World
 
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import Token

@@ -22,7 +22,7 @@ import os
 from pathlib import Path
 
 import pytest
-from tests.support.replication_world import ClusterWorld, batch
+from tests.support.in_process.replication_world import ClusterWorld, batch
 
 from odradek.node.partition.partition import Partition
 from odradek.node.replication import isr_publisher

@@ -11,7 +11,7 @@ import grpc.aio
 from google.protobuf.any_pb2 import Any as AnyMessage
 from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
-from tests.support.servers import quiet_ports
+from tests.support.processes.servers import quiet_ports
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, iter_records, parse_header

@@ -5,8 +5,8 @@ import os
 import sys
 
 import pytest
-from tests.support.pki import Authority, renewed, weak
-from tests.support.secured import login, secured, token
+from tests.support.security.pki import Authority, renewed, weak
+from tests.support.security.secured import login, secured, token
 
 from odradek.client import (
     AccessDeniedError,

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.support.servers import quiet_ports
+from tests.support.processes.servers import quiet_ports
 
 from odradek.raft.core.messages import Heartbeat
 from odradek.raft.transport.grpc_transport import GrpcTransport

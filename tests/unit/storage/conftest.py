@@ -1,5 +1,5 @@
 import pytest
-from tests.support.storage_kit import Storage
+from tests.support.in_process.storage_kit import Storage
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ import time
 import weakref
 
 import pytest
-from tests.support.servers import HOST, quiet_ports
+from tests.support.processes.servers import HOST, quiet_ports
 
 from odradek.client import (
     InvalidRequestError,

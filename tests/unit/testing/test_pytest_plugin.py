@@ -2,7 +2,7 @@
 the plugin loads."""
 
 import pytest
-from tests.support.pytest_runs import run_pytest
+from tests.support.processes.pytest_runs import run_pytest
 
 TESTS = """
     import asyncio

@@ -6,8 +6,8 @@ import json
 import os
 
 import pytest
-from tests.support.pki import Authority
-from tests.support.secured import secured, token
+from tests.support.security.pki import Authority
+from tests.support.security.secured import secured, token
 from tests.unit.client.cli.conftest import running_node
 
 from odradek.client.cli import confirming, exits

@@ -6,8 +6,8 @@ import os
 import shlex
 
 import pytest
+from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.unit.client.cli.conftest import running_node
-from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER
 
 from odradek.client import Admin
 from odradek.client.cli import exits, objections

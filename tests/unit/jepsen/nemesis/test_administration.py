@@ -1,7 +1,7 @@
 """What is asked, of whom, and how answers are read."""
 
 import pytest
-from tests.unit.jepsen.nemesis.fakes import FakeCluster
+from tests.support.jepsen_fakes import FakeCluster
 
 from odradek.jepsen.nemesis.administration import Administration, Voter
 from odradek.proto.kafka.errors import ErrorCode

@@ -7,7 +7,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from tests.unit.jepsen.nemesis.fakes import FakeCluster
+from tests.support.jepsen_fakes import FakeCluster
 
 from odradek.jepsen.nemesis import clocks
 from odradek.jepsen.nemesis.clocks import (

@@ -1,7 +1,7 @@
 """Parts start in order, heal in the order that was drawn, and none is forgotten when another one fails."""
 
 import pytest
-from tests.unit.jepsen.nemesis.fakes import FakeCluster
+from tests.support.jepsen_fakes import FakeCluster
 
 from odradek.jepsen.nemesis.composites import Composite
 

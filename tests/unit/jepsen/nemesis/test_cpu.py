@@ -5,7 +5,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from tests.unit.jepsen.nemesis.fakes import FakeCluster
+from tests.support.jepsen_fakes import FakeCluster
 
 from odradek.jepsen.nemesis import cpu
 from odradek.jepsen.nemesis.cpu import Cpu, Hierarchy, hierarchy

@@ -3,7 +3,7 @@
 from random import Random
 
 import pytest
-from tests.unit.jepsen.nemesis.fakes import FakeCluster
+from tests.support.jepsen_fakes import FakeCluster
 
 from odradek.jepsen.db.requests import Seen
 from odradek.jepsen.nemesis.administration import Administration, Quorum, Voter

@@ -4,7 +4,7 @@ import subprocess
 from random import Random
 
 import pytest
-from tests.unit.jepsen.nemesis.fakes import FakeCluster
+from tests.support.jepsen_fakes import FakeCluster
 
 from odradek.jepsen.nemesis.diversions import removal
 from odradek.jepsen.nemesis.partitions import (

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from tests.unit.jepsen.nemesis.fakes import FakeCluster
+from tests.support.jepsen_fakes import FakeCluster
 
 from odradek.jepsen.nemesis.targets import Target, minority, told
 

@@ -1,7 +1,7 @@
 """Which reading the backslashes of a variable get, and what the log says of it."""
 
 import pytest
-from tests.support.logins import PLAIN
+from tests.support.security.logins import PLAIN
 
 from odradek.node.config import ConfigError, jaas_syntax, load_config
 from odradek.node.security.tls.subjects import MappingRules

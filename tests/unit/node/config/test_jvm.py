@@ -4,8 +4,8 @@ import json
 import ssl
 
 import pytest
-from tests.support.logins import PLAIN, Provider
-from tests.support.pki import PASSWORD, Authority
+from tests.support.security.logins import PLAIN, Provider
+from tests.support.security.pki import PASSWORD, Authority
 
 from odradek.node.config import ConfigError, load_config
 from odradek.node.security.authentication.mechanisms import Mechanisms

@@ -3,7 +3,7 @@
 import asyncio
 from random import Random
 
-from tests.support.image_world import broker, shown
+from tests.support.in_process.image_world import broker, shown
 from tests.unit.node.controller.manual_timer import ManualClock
 
 from odradek.common.slices import finish

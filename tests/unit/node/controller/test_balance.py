@@ -1,4 +1,4 @@
-from tests.support.image_world import ImageWorld, broker
+from tests.support.in_process.image_world import ImageWorld, broker
 
 from odradek.node.controller.balance import balance_leaders, needs_balance
 

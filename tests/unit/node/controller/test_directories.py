@@ -1,7 +1,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.support.image_world import ImageWorld, broker, directory
+from tests.support.in_process.image_world import ImageWorld, broker, directory
 
 from odradek.node.controller.directories import (
     AssignReplicas,

@@ -1,5 +1,5 @@
 import pytest
-from tests.support.image_world import ImageWorld, broker, directory
+from tests.support.in_process.image_world import ImageWorld, broker, directory
 
 from odradek.common.slices import finish
 from odradek.node.controller.elections import (

@@ -3,7 +3,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 import pytest
-from tests.support.image_world import ImageWorld
+from tests.support.in_process.image_world import ImageWorld
 
 from odradek.node.controller.elections import ELR_FEATURE
 from odradek.node.controller.features import (

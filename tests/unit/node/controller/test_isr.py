@@ -1,7 +1,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.support.image_world import ImageWorld, broker
+from tests.support.in_process.image_world import ImageWorld, broker
 
 from odradek.common.slices import finish
 from odradek.node.controller.isr import (

@@ -2,7 +2,7 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from tests.support.image_world import broker, directory
+from tests.support.in_process.image_world import broker, directory
 from tests.unit.node.controller.active_world import ActiveWorld
 
 from odradek.node.controller.brokers import Registration

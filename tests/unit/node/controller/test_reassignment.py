@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 import pytest
-from tests.support.image_world import ImageWorld
+from tests.support.in_process.image_world import ImageWorld
 
 from odradek.common.slices import finish
 from odradek.node.controller.reassignment import Reassignment, alter_reassignments, list_reassignments

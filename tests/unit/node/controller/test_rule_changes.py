@@ -1,4 +1,4 @@
-from tests.support.image_world import ImageWorld
+from tests.support.in_process.image_world import ImageWorld
 
 from odradek.common.slices import finish
 from odradek.node.controller.rule_changes import follow_rules, touched_topics

@@ -4,7 +4,7 @@ import sys
 from random import Random
 
 import pytest
-from tests.support.image_world import ImageWorld
+from tests.support.in_process.image_world import ImageWorld
 
 from odradek.common.slices import collect
 from odradek.node.controller import brokers, elections, topics

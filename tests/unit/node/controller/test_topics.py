@@ -2,7 +2,7 @@ from collections import Counter
 from random import Random
 
 import pytest
-from tests.support.image_world import ImageWorld
+from tests.support.in_process.image_world import ImageWorld
 
 from odradek.common.slices import finish
 from odradek.node.controller import topics

@@ -1,8 +1,8 @@
 """What consumers get of a log with empty batches."""
 
 import pytest
-from tests.support.data_path import NOW_MS, World, at
-from tests.support.storage_kit import batch
+from tests.support.in_process.data_path import NOW_MS, World, at
+from tests.support.in_process.storage_kit import batch
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log_config import LogConfig

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.support.stream_node import on_node
+from tests.support.in_process.stream_node import on_node
 
 from odradek.node.api.grpc import log_service
 from odradek.node.cluster.addresses import GRPC_LISTENER

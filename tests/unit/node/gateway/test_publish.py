@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.stream_node import on_node, settle
+from tests.support.in_process.stream_node import on_node, settle
 
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.node.gateway.named_producers import LENT_MAX, NUMBER_MAX, Identity, ProducerPool

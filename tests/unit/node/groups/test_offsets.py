@@ -2,7 +2,7 @@ from types import SimpleNamespace
 
 import pytest
 from tests.scenarios.group.interpreter import subscription
-from tests.support.group_world import WALL_MS, World
+from tests.support.in_process.group_world import WALL_MS, World
 
 from odradek.common.slices import finish
 from odradek.node.coordinator.config import CoordinatorConfig

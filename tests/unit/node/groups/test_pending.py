@@ -1,7 +1,7 @@
 """Offsets in transactions, as the stored half of a group shard applies them."""
 
 import pytest
-from tests.support.group_world import World, apply_entry, restored
+from tests.support.in_process.group_world import World, apply_entry, restored
 
 from odradek.node.coordinator.records import encode_entry
 from odradek.node.groups import pending

@@ -1,7 +1,7 @@
 from copy import deepcopy
 from unittest.mock import Mock
 
-from tests.support.group_world import apply_entry, restored
+from tests.support.in_process.group_world import apply_entry, restored
 
 from odradek.common.slices import finish
 from odradek.node.groups import stored as module

@@ -1,7 +1,7 @@
 """What is said of a replica that is in another directory than the metadata has it in, and when it is followed."""
 
 import pytest
-from tests.support.replication_world import ClusterWorld, Place, batch
+from tests.support.in_process.replication_world import ClusterWorld, Place, batch
 
 from odradek.node.log_dirs.directories import directory_to_report
 from odradek.node.metadata.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, assigned_directory

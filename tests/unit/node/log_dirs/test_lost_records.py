@@ -1,4 +1,4 @@
-from tests.support.replication_world import NOW_MS, Place, Topic, batch
+from tests.support.in_process.replication_world import NOW_MS, Place, Topic, batch
 
 from odradek.node.log_dirs.lost_records import topics_that_may_lack_records
 from odradek.proto.kafka.errors import ErrorCode

@@ -1,7 +1,7 @@
 """Which logs of a node are missing, and what the operator is told."""
 
 import pytest
-from tests.support.replication_world import Place, Topic
+from tests.support.in_process.replication_world import Place, Topic
 
 from odradek.node.log_dirs.identity import format_uuid
 from odradek.node.log_dirs.missing_logs import FILE_NAME, KnownLog, LogNotes, compare, refuse_to_hide

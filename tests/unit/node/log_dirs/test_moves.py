@@ -4,7 +4,7 @@ import asyncio
 import os
 
 import pytest
-from tests.support.data_path import Place, Topic, World, batch
+from tests.support.in_process.data_path import Place, Topic, World, batch
 
 from odradek.common.slices import finish
 from odradek.node.log_dirs.moves import STEP_BYTES, LogDirsService

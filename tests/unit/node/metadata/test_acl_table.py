@@ -1,8 +1,8 @@
 from random import Random
 
 import pytest
-from tests.support.image_world import ImageWorld, decode_records, encode_records
-from tests.unit.node.api.kafka.handlers.permissions import acl
+from tests.support.in_process.image_world import ImageWorld, decode_records, encode_records
+from tests.support.security.kafka_permissions import acl
 
 from odradek.common.slices import finish
 from odradek.node.controller.features import DATA_VERSION

@@ -1,4 +1,4 @@
-from tests.support.image_world import encode_records
+from tests.support.in_process.image_world import encode_records
 
 from odradek.common.slices import finish
 from odradek.node.controller.state import MetadataState

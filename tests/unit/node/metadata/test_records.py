@@ -1,5 +1,5 @@
 import pytest
-from tests.support.image_world import decode_records, encode_records
+from tests.support.in_process.image_world import decode_records, encode_records
 
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.metadata.records import (

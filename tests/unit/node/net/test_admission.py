@@ -1,8 +1,8 @@
 """Limits on the number and the rate of connections, in virtual time."""
 
 import pytest
-from tests.support.data_path import at, fetch_request
-from tests.support.metered import Node, row
+from tests.support.in_process.data_path import at, fetch_request
+from tests.support.in_process.metered import Node, row
 
 from odradek.node.config import NodeConfig
 from odradek.node.net.limits import connection_limits

@@ -6,7 +6,7 @@ import sys
 from functools import partial
 
 import pytest
-from tests.support.data_path import CONTEXT, World, at, batch, fetch_request
+from tests.support.in_process.data_path import CONTEXT, World, at, batch, fetch_request
 from tests.unit.node.net.test_listener import until
 
 from odradek.common.durations import new_durations

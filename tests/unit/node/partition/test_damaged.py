@@ -1,7 +1,7 @@
 """A replica whose log lost a part does not lead, nor count as in sync, while another one has the records."""
 
 import pytest
-from tests.support.replication_world import ClusterWorld, Place, batch
+from tests.support.in_process.replication_world import ClusterWorld, Place, batch
 
 from odradek.node.metadata.image import LOST_DIRECTORY
 from odradek.node.partition.damaged import must_step_aside

@@ -1,6 +1,6 @@
 """What a partition says of itself."""
 
-from tests.support.data_path import NOW_MS, Place, World, batch
+from tests.support.in_process.data_path import NOW_MS, Place, World, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, Record, build_batch, build_end_txn_marker

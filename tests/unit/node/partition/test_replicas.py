@@ -1,7 +1,7 @@
 """The shell around replica and log: opening, wake-ups, deletion, failure."""
 
 import pytest
-from tests.support.data_path import Place, World, batch
+from tests.support.in_process.data_path import Place, World, batch
 
 from odradek.node.partition.waiters import BROKEN
 from odradek.proto.kafka.errors import ErrorCode

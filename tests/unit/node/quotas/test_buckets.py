@@ -4,8 +4,8 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from tests.support.data_path import CONTEXT
-from tests.support.metered import Node, row
+from tests.support.in_process.data_path import CONTEXT
+from tests.support.in_process.metered import Node, row
 
 from odradek.node.quotas.buckets import Quota
 from odradek.proto.kafka.api import ApiKey

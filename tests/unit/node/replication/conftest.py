@@ -1,1 +1,1 @@
-from tests.support.replication_world import cluster  # noqa: F401
+from tests.support.in_process.replication_world import cluster  # noqa: F401

@@ -4,7 +4,7 @@ import asyncio
 import itertools
 
 import pytest
-from tests.support.replication_world import ClusterWorld, Image, batch
+from tests.support.in_process.replication_world import ClusterWorld, Image, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.support.replication_world import ClusterWorld, batch
+from tests.support.in_process.replication_world import ClusterWorld, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 

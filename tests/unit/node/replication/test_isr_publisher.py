@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.support.data_path import World
+from tests.support.in_process.data_path import World
 
 from odradek.common.slices import finish
 from odradek.node.partition.isr import IsrAnswer, IsrMember, IsrProposal

@@ -1,7 +1,7 @@
 """Three replicas in one process: the whole way from a produce to a follower's disk and back, and its stories."""
 
 import pytest
-from tests.support.replication_world import ClusterWorld, batch
+from tests.support.in_process.replication_world import ClusterWorld, batch
 
 from odradek.node.replication.config import ReplicationConfig
 from odradek.proto.kafka.errors import ErrorCode

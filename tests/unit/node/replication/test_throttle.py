@@ -1,7 +1,7 @@
 """Replication throttles: the bucket, and who is throttled."""
 
 import pytest
-from tests.support.data_path import Place, World
+from tests.support.in_process.data_path import Place, World
 
 from odradek.node.replication.throttle import UNLIMITED, ReplicationThrottle, TokenBucket
 from odradek.storage.log_config import LogConfig

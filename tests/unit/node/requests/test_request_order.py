@@ -4,10 +4,10 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from tests.support.kafka_messages import build
-from tests.support.stream_node import Client, on_node, settle
-from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER, grant
-from tests.unit.node.api.kafka.kafka_errors import errors_in
+from tests.support.clients.kafka_errors import errors_in
+from tests.support.clients.kafka_messages import build
+from tests.support.in_process.stream_node import Client, on_node, settle
+from tests.support.security.kafka_permissions import AUTHORIZER, grant
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE

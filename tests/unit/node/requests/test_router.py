@@ -5,8 +5,8 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from tests.support.kafka_messages import build
-from tests.unit.node.api.kafka.kafka_errors import errors_in
+from tests.support.clients.kafka_errors import errors_in
+from tests.support.clients.kafka_messages import build
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.handlers.envelope import answer_node

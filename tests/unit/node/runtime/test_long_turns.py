@@ -3,7 +3,7 @@ import time
 from collections import Counter
 
 import pytest
-from tests.support import wire
+from tests.support.clients import wire
 
 from odradek.node.partition.replicas import Replicas
 from odradek.node.runtime import long_turns

@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from tests.support.pki import Authority
+from tests.support.security.pki import Authority
 
 from odradek.node.config import NodeConfig
 from odradek.node.config.providers import Provided

@@ -4,8 +4,8 @@ import asyncio
 import socket
 
 import pytest
-from tests.support.pki import Authority
-from tests.support.servers import HOST, quiet_ports
+from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.security.pki import Authority
 
 from odradek.node.config import ConfigError, load_config
 from odradek.node.net.peer import PeerConnection, PeerUnavailableError

@@ -6,7 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 from tests.bench.growth_scenarios import Request, fetch, list_offsets, produce
-from tests.support import wire
+from tests.support.clients import wire
 
 from odradek.node.config import load_config
 from odradek.node.server.server import Server

@@ -6,7 +6,7 @@ import shutil
 import struct
 
 import pytest
-from tests.support.replication_world import batch
+from tests.support.in_process.replication_world import batch
 
 from odradek.node.config import ConfigError, load_config
 from odradek.node.log_dirs.identity import format_uuid

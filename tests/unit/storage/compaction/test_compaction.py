@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from tests.support.compacting import (
+from tests.support.in_process.compacting import (
     COMPACT,
     RETENTION_MS,
     begin,
@@ -14,7 +14,7 @@ from tests.support.compacting import (
     read_committed,
     seal,
 )
-from tests.support.storage_kit import NOW_MS, SMALL, Storage, append, end_txn, keyed, produce
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, end_txn, keyed, produce
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.record_batch import (

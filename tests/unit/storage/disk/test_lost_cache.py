@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from tests.support.storage_kit import Storage, append
+from tests.support.in_process.storage_kit import Storage, append
 
 from odradek.storage.disk.lost_cache import BOOT, boot_of_system
 from odradek.storage.disk.os_disk import OsDisk

@@ -2,7 +2,7 @@
 
 import threading
 
-from tests.support.storage_kit import NOW_MS, append, batch
+from tests.support.in_process.storage_kit import NOW_MS, append, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.os_disk import OsDisk

@@ -1,6 +1,6 @@
 """Bulk writes in group commit."""
 
-from tests.support.storage_kit import NOW_MS, append, batch
+from tests.support.in_process.storage_kit import NOW_MS, append, batch
 
 
 def write(storage, topic, count):

@@ -1,7 +1,7 @@
 """What a log does that lost a part: one row for each loss, after each kind of end."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, SMALL, Storage, append, batch, read_all
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch, read_all
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now

@@ -1,7 +1,7 @@
 """The leader epoch file follows the log, and a failure to write it changes nothing."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, append, batch
+from tests.support.in_process.storage_kit import NOW_MS, append, batch
 
 from odradek.storage.disk.port import DiskFullError
 

@@ -1,6 +1,6 @@
 """The files of a log: created in order, durable in order, dropped without a hole."""
 
-from tests.support.storage_kit import NOW_MS, SMALL, append
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, append
 
 from odradek.storage.disk.maintenance_steps import do_now
 

@@ -3,7 +3,7 @@
 from itertools import chain
 
 import pytest
-from tests.support.storage_kit import NOW_MS, SMALL, Storage, append
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append
 
 from odradek.storage.disk.failed_sync import FAILED_SYNC
 from odradek.storage.disk.maintenance_steps import do_now

@@ -3,7 +3,7 @@
 from itertools import islice
 
 import pytest
-from tests.support.storage_kit import NOW_MS, append, read_all
+from tests.support.in_process.storage_kit import NOW_MS, append, read_all
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode

@@ -2,7 +2,7 @@
 
 import tracemalloc
 
-from tests.support.storage_kit import NOW_MS, SMALL, Storage, append, batch, read_all
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch, read_all
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode

@@ -1,7 +1,7 @@
 """What is known of producers after a start."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, SMALL, Storage, append, batch
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch
 
 
 def _retries(log, count, producer_id=7):

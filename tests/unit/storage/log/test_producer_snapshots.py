@@ -1,6 +1,6 @@
 """Producer snapshots: one per closed segment, one inside the active one, none of another history."""
 
-from tests.support.storage_kit import NOW_MS, Storage, batch
+from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
 
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.log import log_dir

@@ -1,7 +1,7 @@
 """Loading: what is scanned, what is kept, what is made anew."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch, read_all
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch, read_all
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now

@@ -1,7 +1,7 @@
 from unittest.mock import Mock
 
 import pytest
-from tests.support.data_path import NOW_MS, World, batch
+from tests.support.in_process.data_path import NOW_MS, World, batch
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.log.region import RegionGoneError

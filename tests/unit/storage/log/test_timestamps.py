@@ -1,7 +1,7 @@
 """ListOffsets by time: the first record at or after it, the newest, in any order of timestamps, and compressed."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, SMALL, Storage, append, batch
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append, batch
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode

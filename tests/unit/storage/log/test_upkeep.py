@@ -1,6 +1,6 @@
 """Roll and deletion: whole before and after every step."""
 
-from tests.support.storage_kit import NOW_MS, SMALL, Storage, append
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, Storage, append
 
 from odradek.storage.log.upkeep import roll
 from odradek.storage.log_config import LogConfig

@@ -1,6 +1,6 @@
 """A clean stop with many changed logs."""
 
-from tests.support.storage_kit import NOW_MS, append, batch, read_all
+from tests.support.in_process.storage_kit import NOW_MS, append, batch, read_all
 
 from odradek.storage.disk.memory_disk import MemoryFile
 from odradek.storage.log_config import LogConfig

@@ -1,6 +1,6 @@
 """A deletion that a kill interrupts."""
 
-from tests.support.storage_kit import NOW_MS, SMALL, TOPIC_ID, append
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, append
 
 from odradek.common.slices import finish
 

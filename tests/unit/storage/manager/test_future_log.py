@@ -5,7 +5,7 @@ from contextlib import suppress
 from random import Random
 
 import pytest
-from tests.support.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch, read_all
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch, read_all
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode

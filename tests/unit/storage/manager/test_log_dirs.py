@@ -1,7 +1,7 @@
 """All log directories: which log is where, names that change hands, maintenance that touches only what is due."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch
+from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storage, append, batch
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode

@@ -4,8 +4,8 @@ from itertools import count, islice
 from random import Random
 
 import pytest
-from tests.support.compacting import COMPACT, aborts, begin, commit, compact, read_committed, seal
-from tests.support.storage_kit import NOW_MS, Storage, append, end_txn, keyed, produce
+from tests.support.in_process.compacting import COMPACT, aborts, begin, commit, compact, read_committed, seal
+from tests.support.in_process.storage_kit import NOW_MS, Storage, append, end_txn, keyed, produce
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker

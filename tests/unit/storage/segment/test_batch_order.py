@@ -1,7 +1,7 @@
 """One field of a batch has changed on disk: a reader gets the right batches or an error, and the log notes it."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, Storage, batch
+from tests.support.in_process.storage_kit import NOW_MS, Storage, batch
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode

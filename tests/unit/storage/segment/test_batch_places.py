@@ -1,7 +1,7 @@
 """Where batches can begin; bytes that were lost, inserted or overwritten are told, and nothing else is lost."""
 
 import pytest
-from tests.support.storage_kit import Storage, append, batch
+from tests.support.in_process.storage_kit import Storage, append, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now

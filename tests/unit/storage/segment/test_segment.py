@@ -1,7 +1,7 @@
 """One segment: which bytes answer a read, whatever is still in memory; indexes written, lost, stale or damaged."""
 
 import pytest
-from tests.support.storage_kit import NOW_MS, batch
+from tests.support.in_process.storage_kit import NOW_MS, batch
 
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.disk.memory_disk import MemoryDisk

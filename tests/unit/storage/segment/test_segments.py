@@ -1,6 +1,6 @@
 """The list of segments: who holds an offset, when to roll, and taking segments off either end."""
 
-from tests.support.storage_kit import NOW_MS, batch
+from tests.support.in_process.storage_kit import NOW_MS, batch
 
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.log_config import LogConfig

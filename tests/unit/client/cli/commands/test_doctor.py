@@ -3,7 +3,7 @@ import json
 import re
 
 import pytest
-from tests.support.pki import Authority
+from tests.support.security.pki import Authority
 from tests.unit.client.cli.conftest import running_node
 
 from odradek.client.cli import exits

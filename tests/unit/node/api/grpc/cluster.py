@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 from tests.apis.grpc_api import GrpcCarrier, Refused
-from tests.support.servers import quiet_ports
+from tests.support.processes.servers import quiet_ports
 
 from odradek.node.api.grpc import methods
 from odradek.node.config import NodeConfig

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 from google.protobuf.json_format import ParseDict
 from grpc import StatusCode
+from tests.support.security.kafka_permissions import AUTHORIZER, batch, grant, revoke
 from tests.unit.node.api.grpc import cluster
 from tests.unit.node.api.kafka.handlers.conftest import CONTEXT, Kafka
-from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER, batch, grant, revoke
 
 from odradek.common.slices import finish
 from odradek.node.api.grpc import services

@@ -2,8 +2,8 @@
 
 import pytest
 import pytest_asyncio
-from tests.support.pki import Authority
-from tests.support.secured import login, secured
+from tests.support.security.pki import Authority
+from tests.support.security.secured import login, secured
 from tests.unit.node.api.grpc.cluster import SETTINGS, Cluster
 
 from odradek.client import AccessDeniedError, Admin, AuthenticationError, Consumer, OdradekError, Producer

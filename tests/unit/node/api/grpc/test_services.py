@@ -4,7 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from tests.support.image_world import ImageWorld
+from tests.support.in_process.image_world import ImageWorld
 from tests.unit.node.api.grpc.cluster import at, batch, fields, giving_up_early, until
 
 from odradek.node.api.grpc.methods import Call

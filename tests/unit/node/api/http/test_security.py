@@ -5,8 +5,8 @@ from urllib.error import HTTPError
 from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 import pytest
-from tests.support.pki import Authority
-from tests.support.secured import basic, secured, token
+from tests.support.security.pki import Authority
+from tests.support.security.secured import basic, secured, token
 
 from odradek.testing import Broker
 

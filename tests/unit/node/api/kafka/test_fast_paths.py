@@ -7,7 +7,16 @@ from random import Random
 from types import SimpleNamespace
 
 import pytest
-from tests.support.data_path import CONTEXT, Place, Topic, World, at, batch, fetch_request, produce_request
+from tests.support.in_process.data_path import (
+    CONTEXT,
+    Place,
+    Topic,
+    World,
+    at,
+    batch,
+    fetch_request,
+    produce_request,
+)
 
 from odradek.common.durations import new_durations
 from odradek.node.api.kafka.session import Session

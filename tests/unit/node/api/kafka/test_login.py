@@ -8,8 +8,17 @@ from base64 import b64encode
 from dataclasses import replace
 
 import pytest
-from tests.support.logins import MECHANISMS, OAUTH, PASSWORDS, PLAIN, SCRAM, Provider, basic, every_mechanism
-from tests.unit.node.api.kafka.sasl_client import Client, frame, plain
+from tests.support.security.logins import (
+    MECHANISMS,
+    OAUTH,
+    PASSWORDS,
+    PLAIN,
+    SCRAM,
+    Provider,
+    basic,
+    every_mechanism,
+)
+from tests.support.security.sasl_client import Client, frame, plain
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka import login

@@ -6,7 +6,7 @@ from base64 import b64encode
 
 import grpc
 import pytest
-from tests.support.logins import PASSWORDS, basic
+from tests.support.security.logins import PASSWORDS, basic
 from tests.unit.node.api.kafka import test_login
 from tests.unit.node.api.kafka.test_login import SHA256, header, upsertion
 

@@ -1,6 +1,6 @@
 import pytest
 from kafka.protocol.broker_version_data import BROKER_API_VERSIONS
-from tests.unit.node.api.kafka.kafka_errors import errors_in, errors_of, known
+from tests.support.clients.kafka_errors import errors_in, errors_of, known
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.error_codes import for_client

@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from tests.support.data_path import CONTEXT, Place, at, batch, fetch_request, produce_request
-from tests.support.metered import INCARNATION, Node, row
+from tests.support.in_process.data_path import CONTEXT, Place, at, batch, fetch_request, produce_request
+from tests.support.in_process.metered import INCARNATION, Node, row
 
 from odradek.node.quotas.buckets import Quota
 from odradek.node.requests.api import EncodedResponse, answer_of

@@ -5,7 +5,7 @@ from itertools import pairwise
 from types import SimpleNamespace
 
 import pytest
-from tests.support.stream_node import on_node, settle
+from tests.support.in_process.stream_node import on_node, settle
 
 from odradek.node.gateway.consume import reading
 from odradek.node.gateway.consume.service import WOKEN_PER_TURN

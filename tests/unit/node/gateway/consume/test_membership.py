@@ -3,7 +3,7 @@
 from asyncio import sleep, wait_for
 
 import pytest
-from tests.support.stream_node import on_node, settle
+from tests.support.in_process.stream_node import on_node, settle
 
 from odradek.node.gateway.consume.membership import beat_pause_s
 from odradek.node.gateway.consume.service import RECONNECT_GRACE_S

@@ -1,7 +1,7 @@
 """Rules of single requests; whole stories are in tests/scenarios/group."""
 
 import pytest
-from tests.support.group_world import World
+from tests.support.in_process.group_world import World
 
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (

@@ -1,6 +1,6 @@
 """Barriers and sessions where a script would hide the point; the rest is in tests/scenarios/group."""
 
-from tests.support.group_world import World
+from tests.support.in_process.group_world import World
 
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import Result

@@ -3,7 +3,7 @@
 import logging
 from dataclasses import replace
 
-from tests.support.data_path import NOW_MS, Place, World, batch
+from tests.support.in_process.data_path import NOW_MS, Place, World, batch
 
 from odradek.common.slices import finish
 from odradek.node.partition.partition import Partition

@@ -1,7 +1,7 @@
 """Writes to partitions in sync do not wait for those that lag or need new files."""
 
 import pytest
-from tests.support.replication_world import ClusterWorld, batch
+from tests.support.in_process.replication_world import ClusterWorld, batch
 from tests.unit.node.replication.follower.test_follower import asked_by, following
 
 from odradek.node.replication.config import ReplicationConfig

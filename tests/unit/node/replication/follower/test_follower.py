@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 from tests.support.garbage import left_in_cycles
-from tests.support.replication_world import NOW_MS, ClusterWorld, Delta, batch
+from tests.support.in_process.replication_world import NOW_MS, ClusterWorld, Delta, batch
 
 from odradek.node.replication.assignments import BROKER
 from odradek.node.replication.follower.catch_up import PIECE_BATCHES_MAX

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
-from tests.support.compacting import COMPACT, RETENTION_MS, compact, read_committed
-from tests.support.replication_world import ClusterWorld
-from tests.support.storage_kit import NOW_MS, end_txn, keyed, produce
+from tests.support.in_process.compacting import COMPACT, RETENTION_MS, compact, read_committed
+from tests.support.in_process.replication_world import ClusterWorld
+from tests.support.in_process.storage_kit import NOW_MS, end_txn, keyed, produce
 
 from odradek.node.partition.waiters import APPENDED
 from odradek.node.replication.config import ReplicationConfig

@@ -1,6 +1,6 @@
 """A follower's requests as Kafka reads them."""
 
-from tests.support.data_path import World
+from tests.support.in_process.data_path import World
 
 from odradek.common.slices import finish
 from odradek.node.replication.config import ReplicationConfig

@@ -1,5 +1,5 @@
 import pytest
-from tests.support.logins import OAUTH, PLAIN, SCRAM
+from tests.support.security.logins import OAUTH, PLAIN, SCRAM
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.authentication.mechanisms import Mechanisms

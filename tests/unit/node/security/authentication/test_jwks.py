@@ -9,8 +9,8 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
-from tests.support.logins import Provider, every_mechanism
-from tests.support.pki import PASSWORD, Authority
+from tests.support.security.logins import Provider, every_mechanism
+from tests.support.security.pki import PASSWORD, Authority
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.authentication import jwks, oauth

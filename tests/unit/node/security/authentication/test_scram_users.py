@@ -5,9 +5,9 @@ import shutil
 from unittest.mock import Mock
 
 import pytest
-from tests.support.logins import SCRAM
-from tests.support.servers import HOST
-from tests.unit.node.api.kafka.sasl_client import SHA256, Client
+from tests.support.processes.servers import HOST
+from tests.support.security.logins import SCRAM
+from tests.support.security.sasl_client import SHA256, Client
 from tests.unit.node.api.kafka.test_login import Alter, deletion, upsertion
 from tests.unit.node.server import test_controller_listener
 from tests.unit.node.server.test_controller_listener import until

@@ -1,6 +1,6 @@
 import pytest
-from tests.support.image_world import ImageWorld
-from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER, acl
+from tests.support.in_process.image_world import ImageWorld
+from tests.support.security.kafka_permissions import AUTHORIZER, acl
 
 from odradek.common.slices import finish
 from odradek.node.requests.api import Operation, Resource

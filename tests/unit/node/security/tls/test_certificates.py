@@ -1,8 +1,8 @@
 from pathlib import Path
 
 import pytest
-from tests.support.clusters import until
-from tests.support.pki import Authority, renewed
+from tests.support.processes.clusters import until
+from tests.support.security.pki import Authority, renewed
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls import certificates as tls

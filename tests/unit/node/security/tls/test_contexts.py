@@ -2,7 +2,7 @@ import ssl
 from contextlib import suppress
 
 import pytest
-from tests.support.pki import Authority, renewed, weak
+from tests.support.security.pki import Authority, renewed, weak
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls.contexts import load

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import (
     PrivateFormat,
     pkcs12,
 )
-from tests.support.pki import PASSWORD, Authority, renewed
+from tests.support.security.pki import PASSWORD, Authority, renewed
 
 from odradek.node.config import ConfigError, NodeConfig, load_config
 from odradek.node.security.tls.stores import read_identity, read_trusted

@@ -2,7 +2,7 @@
 
 import pytest
 from cryptography.x509 import Name, NameAttribute, NameOID, RelativeDistinguishedName
-from tests.support.pki import Authority
+from tests.support.security.pki import Authority
 
 from odradek.node.security.tls.subjects import MappingRules, subject_of
 

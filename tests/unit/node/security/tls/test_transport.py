@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 import uvloop
-from tests.support.pki import Authority
+from tests.support.security.pki import Authority
 
 from odradek.node.config import NodeConfig
 from odradek.node.security.tls import transport as tls

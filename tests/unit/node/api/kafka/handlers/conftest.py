@@ -6,8 +6,8 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 
 import pytest
-from tests.support.kafka_messages import build
-from tests.unit.node.api.kafka.kafka_errors import over_the_wire
+from tests.support.clients.kafka_errors import over_the_wire
+from tests.support.clients.kafka_messages import build
 
 from odradek.node.controller.topics import NewTopic
 from odradek.node.metadata.image import BrokerImage, Endpoint

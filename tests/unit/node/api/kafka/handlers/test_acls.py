@@ -1,5 +1,5 @@
 import pytest
-from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER, acl, grant
+from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant
 
 from odradek.node.controller.features import DATA_VERSION
 from odradek.node.metadata.records import FeatureLevelRecord, Result

@@ -1,7 +1,7 @@
 import json
 
 import pytest
-from tests.unit.node.api.kafka.handlers.permissions import AUTHORIZER, grant
+from tests.support.security.kafka_permissions import AUTHORIZER, grant
 
 from odradek.node.security import audit
 

@@ -3,8 +3,8 @@ from itertools import count
 from unittest.mock import DEFAULT, Mock
 
 import pytest
-from tests.support.data_path import Place, Topic, World, at, batch
-from tests.support.storage_kit import end_txn, produce
+from tests.support.in_process.data_path import Place, Topic, World, at, batch
+from tests.support.in_process.storage_kit import end_txn, produce
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest

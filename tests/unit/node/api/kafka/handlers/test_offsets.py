@@ -2,7 +2,7 @@ import asyncio
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from tests.support.kafka_messages import build
+from tests.support.clients.kafka_messages import build
 from tests.unit.node.api.kafka.handlers.responses import UNKNOWN_ID, error, pick
 
 from odradek.common.slices import finish

@@ -7,8 +7,8 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
-from tests.unit.node.api.kafka.handlers.permissions import (
+from tests.support.clients.kafka_errors import errors_in
+from tests.support.security.kafka_permissions import (
     AUTHORIZER,
     BETWEEN_NODES,
     ID,
@@ -22,7 +22,7 @@ from tests.unit.node.api.kafka.handlers.permissions import (
     revoke,
     topics,
 )
-from tests.unit.node.api.kafka.kafka_errors import errors_in
+from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
 
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.requests.api import Api, CloseConnection, Operation, Owner, Resource, settled

@@ -2,7 +2,7 @@ import asyncio
 import itertools
 
 import pytest
-from tests.support.data_path import NOW_MS, Place, World, batch, produce_request
+from tests.support.in_process.data_path import NOW_MS, Place, World, batch, produce_request
 from tests.unit.node.api.kafka.test_fast_paths import Side
 
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame

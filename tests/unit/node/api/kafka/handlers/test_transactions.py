@@ -7,8 +7,8 @@ from copy import copy
 from functools import partial
 
 import pytest
-from tests.support.raw_producer import V1, V2, RawProducer, over, read_committed
-from tests.support.wire import Connection
+from tests.support.clients.raw_producer import V1, V2, RawProducer, over, read_committed
+from tests.support.clients.wire import Connection
 from tests.unit.node.api.kafka.handlers.responses import error, pick
 
 from odradek.node.api.kafka.handlers import markers, offsets, produce

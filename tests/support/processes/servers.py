@@ -22,7 +22,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Protocol, Self
 
-from tests.support import wire
+from tests.support.clients import wire
 from tests.support.places import ROOT
 
 from odradek.jepsen.db.kafka_jars import kafka_classpath

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Self
 
-from tests.support.clusters import until
+from tests.support.processes.clusters import until
 
 PATIENCE_S = 180.0
 

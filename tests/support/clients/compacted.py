@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, TopicPartition
-from tests.support import confluent
+from tests.support.clients import confluent
 
 
 def configure(server, topic, settings):

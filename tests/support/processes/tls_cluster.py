@@ -7,9 +7,9 @@ import ssl
 from collections.abc import Mapping
 from pathlib import Path
 
-from tests.support.clusters import Cluster
-from tests.support.pki import Authority
-from tests.support.servers import HOST, Flavour, quiet_ports
+from tests.support.processes.clusters import Cluster
+from tests.support.processes.servers import HOST, Flavour, quiet_ports
+from tests.support.security.pki import Authority
 
 
 class TlsCluster(Cluster):

@@ -6,7 +6,7 @@
 import asyncio
 import itertools
 
-from tests.support.kafka_messages import build
+from tests.support.clients.kafka_messages import build
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.api import ApiKey, request_class, response_class

@@ -9,9 +9,9 @@ import itertools
 from collections.abc import Mapping
 
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from tests.support import confluent, wire
-from tests.support.clusters import Cluster, until
-from tests.support.load import PARTITIONS, Load
+from tests.support.clients import confluent, wire
+from tests.support.clients.load import PARTITIONS, Load
+from tests.support.processes.clusters import Cluster, until
 
 _readers = itertools.count(1)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
 
-from tests.support.data_path import CONTEXT, World
+from tests.support.in_process.data_path import CONTEXT, World
 
 from odradek.common.durations import new_durations
 from odradek.node.api.kafka.session import Session

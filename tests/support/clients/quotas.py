@@ -4,8 +4,8 @@ import struct
 import time
 
 from confluent_kafka import Producer
-from tests.support import confluent, wire
-from tests.support.toolchains import kafka_tool
+from tests.support.clients import confluent, wire
+from tests.support.clients.toolchains import kafka_tool
 
 ALTER_CLIENT_QUOTAS = 49
 CONFIG_COMMAND = "org.apache.kafka.tools.ConfigCommand"

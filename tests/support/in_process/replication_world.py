@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from tests.support.data_path import Bell, Held, parts, produce_request
+from tests.support.in_process.data_path import Bell, Held, parts, produce_request
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.handlers.fetch import fetch

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from tests.support.clusters import until
-from tests.support.servers import HOST, free_port
-from tests.support.toolchains import run
+from tests.support.clients.toolchains import run
+from tests.support.processes.clusters import until
+from tests.support.processes.servers import HOST, free_port
 
 
 class Postgres(NamedTuple):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.clusters import Cluster, OdradekFromFile, until
-from tests.support.servers import HOST, Server, quiet_ports
+from tests.support.processes.clusters import Cluster, OdradekFromFile, until
+from tests.support.processes.servers import HOST, Server, quiet_ports
 
 
 class Isolated(Cluster):

@@ -2,7 +2,7 @@
 
 from itertools import pairwise
 
-from tests.support.storage_kit import NOW_MS
+from tests.support.in_process.storage_kit import NOW_MS
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.record_batch import compute_crc, iter_headers, iter_records, parse_end_txn_marker

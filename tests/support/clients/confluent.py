@@ -8,8 +8,8 @@ from typing import Any
 
 import confluent_kafka.admin
 from confluent_kafka import Consumer, KafkaException, Message, Producer
-from tests.support.clusters import Cluster
-from tests.support.servers import Server
+from tests.support.processes.clusters import Cluster
+from tests.support.processes.servers import Server
 
 DEADLINE_S = 30.0
 api: Any = confluent_kafka.admin

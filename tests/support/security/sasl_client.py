@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from base64 import b64encode
 
-from tests.support.logins import PASSWORDS
+from tests.support.security.logins import PASSWORDS
 
 from odradek.common.slices import finish
 from odradek.node.security.authentication import scram

@@ -17,8 +17,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Self, TypeVar
 
-from tests.support import wire
-from tests.support.servers import HOST, Flavour, Server, ServerFailed, quiet_ports
+from tests.support.clients import wire
+from tests.support.processes.servers import HOST, Flavour, Server, ServerFailed, quiet_ports
 
 T = TypeVar("T")
 _POLL_S = 0.005

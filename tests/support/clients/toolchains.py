@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.support.places import CACHE
-from tests.support.servers import java
+from tests.support.processes.servers import java
 
 from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath, maven_jars, missing_toolchain
 

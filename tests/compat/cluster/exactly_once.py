@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import NamedTuple, Self
 
 from confluent_kafka import OFFSET_BEGINNING, IsolationLevel, KafkaError, KafkaException, TopicPartition
-from tests.compat.conftest import OF_THREE, cluster_flavour
-from tests.support import confluent
-from tests.support.clusters import Cluster, until
+from tests.support.clients import confluent
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.presets import OF_THREE, cluster_flavour
 
 PROPERTIES = OF_THREE | {
     "min.insync.replicas": "2",

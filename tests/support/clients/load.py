@@ -12,9 +12,9 @@ from functools import partial
 from typing import Any
 
 from confluent_kafka import KafkaException, Message, Producer
-from tests.support import confluent
-from tests.support.clusters import Cluster, until
-from tests.support.servers import Server
+from tests.support.clients import confluent
+from tests.support.processes.clusters import Cluster, until
+from tests.support.processes.servers import Server
 
 PARTITIONS = 3
 #: A load with a rate sends in bursts. A request for every few records would keep two processors busy.

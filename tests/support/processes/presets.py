@@ -1,0 +1,62 @@
+"""The settings with which tests start real brokers, and the topics that they create on them.
+
+`ODRADEK_COMPAT_TARGET=kafka` starts Apache Kafka instead of Odradek, which is how an expectation is checked.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import time
+from collections.abc import Callable
+
+from tests.support.clients import wire
+from tests.support.processes.clusters import Cluster, OdradekFromFile
+from tests.support.processes.servers import ApacheKafka, Flavour, Odradek, Server
+
+PROPERTIES = {
+    "group.initial.rebalance.delay.ms": "0",
+    "group.min.session.timeout.ms": "500",
+    "offsets.topic.num.partitions": "4",
+    "log.retention.ms": "-1",  # some tests write records with timestamps of years ago
+}
+OF_THREE = PROPERTIES | {"default.replication.factor": "3", "offsets.topic.replication.factor": "3"}
+CreateTopic = Callable[..., str]
+"""(partitions=1) -> the name of a new topic, each partition of which has a leader."""
+_numbers = itertools.count(1)
+
+
+def flavour() -> Flavour:
+    return ApacheKafka() if on_kafka() else Odradek()
+
+
+def on_kafka() -> bool:
+    """True when the tests are run against Apache Kafka to check what they expect."""
+    target = os.environ.get("ODRADEK_COMPAT_TARGET", "odradek")
+    assert target in ("odradek", "kafka"), f"ODRADEK_COMPAT_TARGET={target}"
+    return target == "kafka"
+
+
+def cluster_flavour() -> Flavour:
+    return ApacheKafka(alone=False) if on_kafka() else OdradekFromFile()
+
+
+def create_topic(server: Server, partitions: int = 1, prefix: str = "topic") -> str:
+    """Create a topic with a name that no other test uses and wait until its partitions answer."""
+    name = f"{prefix}-{next(_numbers)}"
+    with server.connect() as connection:
+        outcome = wire.create_topics(connection, {name: partitions})
+        assert outcome[name] == (0, None), outcome
+        deadline = time.monotonic() + 20
+        while any(found.error for found in wire.list_offsets(connection, {name: range(partitions)})):
+            assert time.monotonic() < deadline, f"{name} has no leader"
+            time.sleep(0.005)
+    return name
+
+
+def replicated_topic(cluster: Cluster, partitions: int = 1, configs: dict[str, str] | None = None) -> str:
+    """A topic on all three nodes, with a name that no other test uses, in sync when this returns."""
+    name = f"topic-{next(_numbers)}"
+    cluster.create_topic(name, partitions, 3, configs)
+    cluster.await_in_sync({name: partitions}, 3)
+    return name
