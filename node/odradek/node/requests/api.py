@@ -20,9 +20,7 @@ class Owner(Enum):
     ANY = "this node"
     CONTROLLER = "active controller"
     COORDINATOR = "coordinator"
-    """Of the request's first group, or of its transactional id."""
     LEADER = "leader"
-    """Of the request's first partition."""
     BROKER = "broker"
     """The one that the caller names. Each broker gives another answer."""
 
@@ -90,6 +88,8 @@ class Api(NamedTuple):
     resource: Resource | None = None
     operation: Operation | None = None
     """The permission that the request needs. `security/authorization/rules` says where it names its resources."""
+    owner_key: Callable[[Any], Any] | None = None
+    """For a coordinator or a leader: the function of `owner_keys` that reads its key from a request."""
     once: bool = False
     """The request is not sent again when its outcome is unknown: a second DeleteTopics could delete a new topic."""
     own_version: int | None = None

@@ -32,7 +32,6 @@ from odradek.node.requests.api import (
     CloseConnection,
     EncodedResponse,
     Owner,
-    Resource,
     Route,
     answer_of,
     settled,
@@ -224,7 +223,8 @@ class Router:
         target = self.owner(request) if to is None else to
         unreached = _MOVED[api.owner][0]
         if target is None:
-            if api.owner is Owner.LEADER and self._controller.image.partition(*_partition(request)) is None:
+            image, key_of = self._controller.image, api.owner_key
+            if api.owner is Owner.LEADER and key_of and image.partition(*key_of(request)) is None:
                 raise NoAnswerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "the partition does not exist")
             raise NoAnswerError(unreached, f"no {api.owner.value} is known")
         is_broker = target in self._controller.image.brokers
@@ -312,11 +312,11 @@ class Router:
         api = self.apis[request.INFO.key]
         if api.owner is Owner.CONTROLLER:
             return self._controller.active_controller_id
-        if api.owner is Owner.COORDINATOR and (key := _coordinator_key(api, request)) is not None:
+        if api.owner_key is None or (key := api.owner_key(request)) is None:
+            return self._node_id
+        if api.owner is Owner.COORDINATOR:
             return self._coordinators.leader_of(key)
-        if api.owner is Owner.LEADER:
-            return (self.marker_owner if hasattr(request, "markers") else self._leader)(*_partition(request))
-        return self._node_id
+        return self.marker_owner(*key) if api.key == ApiKey.WRITE_TXN_MARKERS else self._leader(*key)
 
     def marker_owner(self, topic: str, index: int) -> int | None:
         """The marker for the offsets of a group goes to the leader of its shard."""
@@ -419,27 +419,3 @@ def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
         else "the active controller could not read the forwarded request: if it runs an earlier release, upgrade it"
     )
     return NoAnswerError(ErrorCode.UNKNOWN_SERVER_ERROR, reason)
-
-
-def _first(structure: Any, *names: str) -> Any:
-    """The first field that is set. Kafka's messages have several names for the same thing."""
-    for name in names:
-        value = getattr(structure, name, None)
-        if value is not None and value != []:
-            return value[0] if isinstance(value, list) else value
-    return structure
-
-
-def _coordinator_key(api: Api, request: Message) -> str | None:
-    """None for an InitProducerId without a transactional id, which any node answers."""
-    if api.resource is not Resource.TRANSACTIONAL_ID:
-        return str(_first(_first(request, "groups", "groups_names"), "group_id"))
-    first = _first(request, "transactions", "transactional_ids")
-    key = _first(first, "transactional_id", "v3_and_below_transactional_id")
-    return key if isinstance(key, str) else None
-
-
-def _partition(request: Message) -> tuple[str, int]:
-    topic = _first(_first(request, "markers"), "topics", "topic_data")
-    partition = _first(topic, "partitions", "partition_data", "partition_indexes")
-    return _first(topic, "name", "topic"), _first(partition, "index", "partition", "partition_index")

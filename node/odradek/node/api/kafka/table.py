@@ -1,8 +1,7 @@
-"""The Kafka APIs that a node serves. `requests/router`, ApiVersions and docs/reference/protocol.md all read this
-table.
+"""The table of the Kafka APIs that a node serves. The router, ApiVersions and the manual's list of APIs all read it.
 
-Columns: key, first and last version, handler, owner, and resource and operation for the access check. `requests/api`
-explains them. Own requests use the last version that names topics by name.
+Columns: key, first and last version, handler, owner, resource and operation for the access check, and how to find the
+key of the owner. `requests/api` explains them. A node's own requests use the last version that names topics by name.
 """
 
 from typing import Final
@@ -33,6 +32,7 @@ from odradek.node.api.kafka.handlers import (
 )
 from odradek.node.api.kafka.handlers.certificates import check_stores
 from odradek.node.api.kafka.handlers.heartbeat_fast_path import heartbeat_fast_path
+from odradek.node.requests import owner_keys as by
 from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.api import Operation as Op
 from odradek.proto.kafka.api import ApiKey as Key
@@ -43,36 +43,44 @@ TOPIC, GROUP, CLUSTER, TXN_ID, TOKEN, USER, NAMED = Resource
 # fmt: off
 TABLE: Final = (
     # Records
-    Api(Key.PRODUCE, 3, 13, produce.produce, LEADER, TOPIC, Op.WRITE, once=True, own_version=12,
-        fast_path=produce.fast_path),
-    Api(Key.FETCH, 4, 18, fetch.fetch, LEADER, TOPIC, Op.READ, own_version=12, fast_path=fetch.fast_path),
-    Api(Key.LIST_OFFSETS, 1, 11, partitions.list_offsets, LEADER, TOPIC, Op.DESCRIBE),
-    Api(Key.OFFSET_FOR_LEADER_EPOCH, 2, 4, partitions.offset_for_leader_epoch, LEADER, TOPIC, Op.DESCRIBE),
-    Api(Key.DELETE_RECORDS, 0, 2, partitions.delete_records, LEADER, TOPIC, Op.DELETE),
-    Api(Key.DESCRIBE_PRODUCERS, 0, 0, partitions.describe_producers, LEADER, TOPIC, Op.READ),
+    Api(Key.PRODUCE, 3, 13, produce.produce, LEADER, TOPIC, Op.WRITE,
+        by.produced_partition, once=True, own_version=12, fast_path=produce.fast_path),
+    Api(Key.FETCH, 4, 18, fetch.fetch, LEADER, TOPIC, Op.READ,
+        by.fetched_partition, own_version=12, fast_path=fetch.fast_path),
+    Api(Key.LIST_OFFSETS, 1, 11, partitions.list_offsets, LEADER, TOPIC, Op.DESCRIBE, by.named_partition),
+    Api(Key.OFFSET_FOR_LEADER_EPOCH, 2, 4, partitions.offset_for_leader_epoch, LEADER, TOPIC, Op.DESCRIBE,
+        by.fetched_partition),
+    Api(Key.DELETE_RECORDS, 0, 2, partitions.delete_records, LEADER, TOPIC, Op.DELETE, by.named_partition),
+    Api(Key.DESCRIBE_PRODUCERS, 0, 0, partitions.describe_producers, LEADER, TOPIC, Op.READ, by.indexed_partition),
     # Transactions
-    Api(Key.INIT_PRODUCER_ID, 0, 6, transactions.init_producer_id, COORDINATOR, TXN_ID, Op.WRITE, own_version=5),
-    Api(Key.ADD_PARTITIONS_TO_TXN, 0, 5, transactions.add_partitions_to_txn, COORDINATOR, TXN_ID, Op.WRITE),
-    Api(Key.ADD_OFFSETS_TO_TXN, 0, 4, transactions.add_offsets_to_txn, COORDINATOR, TXN_ID, Op.WRITE),
-    Api(Key.TXN_OFFSET_COMMIT, 0, 6, offsets.txn_offset_commit, COORDINATOR, GROUP, Op.READ, own_version=5),
-    Api(Key.END_TXN, 0, 5, transactions.end_txn, COORDINATOR, TXN_ID, Op.WRITE),
-    Api(Key.WRITE_TXN_MARKERS, 1, 2, markers.write_txn_markers, LEADER, CLUSTER, Op.ALTER),
-    Api(Key.DESCRIBE_TRANSACTIONS, 0, 0, transactions.describe_transactions, COORDINATOR, TXN_ID, Op.DESCRIBE),
+    Api(Key.INIT_PRODUCER_ID, 0, 6, transactions.init_producer_id, COORDINATOR, TXN_ID, Op.WRITE,
+        by.transactional_id, own_version=5),
+    Api(Key.ADD_PARTITIONS_TO_TXN, 0, 5, transactions.add_partitions_to_txn, COORDINATOR, TXN_ID, Op.WRITE,
+        by.added_transaction),
+    Api(Key.ADD_OFFSETS_TO_TXN, 0, 4, transactions.add_offsets_to_txn, COORDINATOR, TXN_ID, Op.WRITE,
+        by.transactional_id),
+    Api(Key.TXN_OFFSET_COMMIT, 0, 6, offsets.txn_offset_commit, COORDINATOR, GROUP, Op.READ,
+        by.group_id, own_version=5),
+    Api(Key.END_TXN, 0, 5, transactions.end_txn, COORDINATOR, TXN_ID, Op.WRITE, by.transactional_id),
+    Api(Key.WRITE_TXN_MARKERS, 1, 2, markers.write_txn_markers, LEADER, CLUSTER, Op.ALTER, by.marked_partition),
+    Api(Key.DESCRIBE_TRANSACTIONS, 0, 0, transactions.describe_transactions, COORDINATOR, TXN_ID, Op.DESCRIBE,
+        by.described_transaction),
     Api(Key.LIST_TRANSACTIONS, 0, 2, transactions.list_transactions, BROKER, TXN_ID, Op.DESCRIBE),
     # Groups
     Api(Key.FIND_COORDINATOR, 0, 6, groups.find_coordinator, ANY, NAMED, Op.DESCRIBE),
-    Api(Key.JOIN_GROUP, 0, 9, groups.join_group, COORDINATOR, GROUP, Op.READ),
-    Api(Key.SYNC_GROUP, 0, 5, groups.sync_group, COORDINATOR, GROUP, Op.READ),
-    Api(Key.HEARTBEAT, 0, 4, groups.heartbeat, COORDINATOR, GROUP, Op.READ, fast_path=heartbeat_fast_path),
-    Api(Key.LEAVE_GROUP, 0, 5, groups.leave_group, COORDINATOR, GROUP, Op.READ, once=True),
-    Api(Key.DESCRIBE_GROUPS, 0, 6, groups.describe_groups, COORDINATOR, GROUP, Op.DESCRIBE),
+    Api(Key.JOIN_GROUP, 0, 9, groups.join_group, COORDINATOR, GROUP, Op.READ, by.group_id),
+    Api(Key.SYNC_GROUP, 0, 5, groups.sync_group, COORDINATOR, GROUP, Op.READ, by.group_id),
+    Api(Key.HEARTBEAT, 0, 4, groups.heartbeat, COORDINATOR, GROUP, Op.READ, by.group_id, fast_path=heartbeat_fast_path),
+    Api(Key.LEAVE_GROUP, 0, 5, groups.leave_group, COORDINATOR, GROUP, Op.READ, by.group_id, once=True),
+    Api(Key.DESCRIBE_GROUPS, 0, 6, groups.describe_groups, COORDINATOR, GROUP, Op.DESCRIBE, by.described_group),
     Api(Key.LIST_GROUPS, 0, 5, groups.list_groups, BROKER, GROUP, Op.DESCRIBE),
-    Api(Key.DELETE_GROUPS, 0, 2, groups.delete_groups, COORDINATOR, GROUP, Op.DELETE, once=True),
-    Api(Key.CONSUMER_GROUP_HEARTBEAT, 0, 1, groups.unsupported, COORDINATOR, GROUP, Op.READ),
-    Api(Key.SHARE_GROUP_HEARTBEAT, 1, 1, groups.unsupported, COORDINATOR, GROUP, Op.READ),
-    Api(Key.OFFSET_COMMIT, 2, 10, offsets.offset_commit, COORDINATOR, GROUP, Op.READ, own_version=9),
-    Api(Key.OFFSET_FETCH, 1, 10, offsets.offset_fetch, COORDINATOR, GROUP, Op.DESCRIBE, own_version=9),
-    Api(Key.OFFSET_DELETE, 0, 0, offsets.offset_delete, COORDINATOR, GROUP, Op.DELETE),
+    Api(Key.DELETE_GROUPS, 0, 2, groups.delete_groups, COORDINATOR, GROUP, Op.DELETE, by.deleted_group, once=True),
+    Api(Key.CONSUMER_GROUP_HEARTBEAT, 0, 1, groups.unsupported, COORDINATOR, GROUP, Op.READ, by.group_id),
+    Api(Key.SHARE_GROUP_HEARTBEAT, 1, 1, groups.unsupported, COORDINATOR, GROUP, Op.READ, by.group_id),
+    Api(Key.OFFSET_COMMIT, 2, 10, offsets.offset_commit, COORDINATOR, GROUP, Op.READ, by.group_id, own_version=9),
+    Api(Key.OFFSET_FETCH, 1, 10, offsets.offset_fetch, COORDINATOR, GROUP, Op.DESCRIBE,
+        by.fetched_group, own_version=9),
+    Api(Key.OFFSET_DELETE, 0, 0, offsets.offset_delete, COORDINATOR, GROUP, Op.DELETE, by.group_id),
     # Topics and configs
     Api(Key.METADATA, 0, 13, metadata.metadata, ANY, TOPIC, Op.DESCRIBE),
     Api(Key.DESCRIBE_TOPIC_PARTITIONS, 0, 0, metadata.describe_topic_partitions, ANY, TOPIC, Op.DESCRIBE),

@@ -5,7 +5,8 @@ from tests.support.clients.kafka_errors import errors_in, errors_of, known
 from odradek.common.slices import finish
 from odradek.node.api.kafka.error_codes import for_client
 from odradek.node.api.kafka.table import TABLE
-from odradek.proto.kafka.api import ApiKey, response_class, versions
+from odradek.node.requests.api import Owner, Resource
+from odradek.proto.kafka.api import ApiKey, request_class, response_class, versions
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import resolve
 
@@ -56,3 +57,26 @@ def test_cached_metadata_keeps_its_errors():
     (cached,) = answer.topics[0].partitions
     finish(for_client(answer, ApiKey.METADATA, 5))
     assert cached.error_code == ErrorCode.LISTENER_NOT_FOUND != answer.topics[0].partitions[0].error_code
+
+
+def with_own_names(cls):
+    """An instance with one element in each list. Each string is the name of its field, and each number is 7."""
+    filled = cls()
+    for field in cls.FIELDS:
+        if field.kind in ("array", "struct") and isinstance(inner := resolve(cls, field), type):
+            value = with_own_names(inner)
+        else:
+            value = field.name if "string" in (field.kind, field.element) else 7
+        setattr(filled, field.name, [value] if field.kind == "array" else value)
+    return filled
+
+
+@each_api
+def test_the_row_finds_the_key_of_a_coordinator_or_a_leader(api):
+    key = api.owner_key and api.owner_key(with_own_names(request_class(api.key)))
+    if api.owner is Owner.LEADER:
+        assert key in (("name", 7), ("topic", 7))
+    elif api.owner is Owner.COORDINATOR:
+        assert key.startswith("group" if api.resource is Resource.GROUP else "transactional_id")
+    else:
+        assert api.owner_key is None

@@ -1,0 +1,59 @@
+"""Functions for the column `Api.owner_key`: each reads from a request the key by which the router finds its owner.
+
+The key of a coordinator is a group id or a transactional id, and that of a leader a topic name and a partition.
+A request with several keys goes to the owner of the first.
+"""
+
+from typing import Any
+
+
+def group_id(request: Any) -> str:
+    return str(request.group_id)
+
+
+def described_group(request: Any) -> str:
+    return next(iter(request.groups), "")
+
+
+def deleted_group(request: Any) -> str:
+    return next(iter(request.groups_names), "")
+
+
+def fetched_group(request: Any) -> str:
+    """OffsetFetch has a list of groups from version 8 on."""
+    return group_id(request.groups[0] if request.groups else request)
+
+
+def transactional_id(request: Any) -> Any:
+    """None for an InitProducerId of a producer without transactions, which any node answers."""
+    return request.transactional_id
+
+
+def added_transaction(request: Any) -> Any:
+    """AddPartitionsToTxn has a list of transactions from version 4 on."""
+    listed = request.transactions
+    return listed[0].transactional_id if listed else request.v3_and_below_transactional_id
+
+
+def described_transaction(request: Any) -> str | None:
+    return next(iter(request.transactional_ids), None)
+
+
+def produced_partition(request: Any) -> tuple[str, int]:
+    return request.topic_data[0].name, request.topic_data[0].partition_data[0].index
+
+
+def fetched_partition(request: Any) -> tuple[str, int]:
+    return request.topics[0].topic, request.topics[0].partitions[0].partition
+
+
+def named_partition(request: Any) -> tuple[str, int]:
+    return request.topics[0].name, request.topics[0].partitions[0].partition_index
+
+
+def indexed_partition(request: Any) -> tuple[str, int]:
+    return request.topics[0].name, request.topics[0].partition_indexes[0]
+
+
+def marked_partition(request: Any) -> tuple[str, int]:
+    return indexed_partition(request.markers[0])
