@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from odradek.common import slices
@@ -53,6 +54,7 @@ from odradek.node.requests.router import Router, after
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.security.authentication.authenticator import Authenticator
 from odradek.node.security.authorization.access import Access
+from odradek.node.security.authorization.rules import authorize
 from odradek.node.security.dialer import Dialer
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.telemetry import ClientMetrics
@@ -185,7 +187,7 @@ class Node:
             to_voters,
             self.current,
             config,
-            self.access.guard,
+            partial(authorize, self.access),
         )
 
     def _make_data_path(

@@ -39,8 +39,7 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.runtime.deadlines import Deadlines
-from odradek.node.security.authorization.access import Access
-from odradek.node.security.authorization.check import Refusal
+from odradek.node.security.authorization.access import Access, Refusal
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import HEADER_SIZE

@@ -57,7 +57,7 @@ class CoordinatorProxy:
         self._call = call
 
     @property
-    def are_needed(self) -> bool:
+    def is_needed(self) -> bool:
         brokers, told = self._controller.image.brokers, self._coordinators.told_leaders
         leaders = self._coordinators.leaders()
         return any(told is not None if one is None else one not in brokers for one in leaders)

@@ -18,7 +18,7 @@ from types import GeneratorType
 from typing import Any, Final
 
 from odradek.common.durations import Durations, new_durations
-from odradek.common.slices import run
+from odradek.common.slices import Steps, run
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.features import DATA_VERSION
@@ -36,6 +36,7 @@ from odradek.node.requests.api import (
     answer_of,
     settled,
 )
+from odradek.node.requests.authorized import Authorize, AuthorizedRequest
 from odradek.node.requests.context import RequestContext, Stamp
 from odradek.node.requests.coordinator_proxy import BATCHES, LISTINGS, CoordinatorProxy
 from odradek.node.requests.envelope import unwrap_response, wrap
@@ -77,10 +78,6 @@ _WITHOUT_CONTROLLER: Final = {
     ErrorCode.REQUEST_TIMED_OUT: "the active controller did not answer in time: check whether the change was made",
 }
 
-CarryOut = Callable[[Api, RequestContext, Any, int], Any]
-Guard = Callable[[Api, RequestContext, Any, int, CarryOut], Any]
-"""Authorizes a request, and passes the part that is allowed to its last argument."""
-
 log = logging.getLogger(__name__)
 
 
@@ -112,11 +109,11 @@ class Router:
         controllers: ControllerRequests | Peers,
         catch_up: Callable[[], Awaitable[None]],
         config: NodeConfig,
-        guard: Guard,
+        authorize: Authorize,
     ) -> None:
         """Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before."""
         self._node = node
-        self._guard = guard
+        self._authorize = authorize
         self._node_id = controller.node_id
         self._controller = controller
         self._coordinators = coordinators
@@ -153,6 +150,66 @@ class Router:
             )
             for api in self.apis.values()
         }
+
+    # -- on the node that owns the request
+
+    def handle_locally(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
+        """Authorize a request and run its handler on this node. Returns an `Answer`."""
+        api = self.apis[request.INFO.key]
+        version = _version(api, version)
+        authorizing = self._authorize(api, context, request, version)
+        if authorizing is None:
+            return self._run_handler(api, context, request, version)
+        return answer_of(self._run_authorized(authorizing, api, context, version))
+
+    def _run_authorized(
+        self, authorizing: Steps[AuthorizedRequest], api: Api, context: RequestContext, version: int
+    ) -> Steps[Any]:
+        allowed = yield from authorizing
+        answer = allowed.response or self._run_handler(api, context, allowed.request, version)
+        return (yield from allowed.amended(answer))
+
+    def _run_handler(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
+        # After the access check, or a client without permission could get the requests of others refused.
+        if not self.admit(context, request, version):
+            reason = "the connection was closed, and a later request has been carried out"
+            return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
+        if api.owner is Owner.CONTROLLER:
+            return self._run_as_controller(api, context, request, version)
+        if not context.is_node and self._needs_proxy(api, request):
+            return self._proxy.pass_on(context, request, version)
+        answer = api.handler(self._node, context, request, version)
+        return answer_of(answer) if isinstance(answer, GeneratorType) else answer
+
+    async def _run_as_controller(
+        self, api: Api, context: RequestContext, request: Message, version: int
+    ) -> Any:
+        try:
+            if not self._controller.is_active:
+                raise not_controller()
+            return await api.handler(self._node, context, request, version)
+        except ControllerError as failure:
+            # NOT_CONTROLLER would have the request sent again.
+            error = ErrorCode.REQUEST_TIMED_OUT if failure.is_undecided and api.once else failure.error
+            return await run(error_response_steps(request, error, str(failure)))
+
+    def admit(self, context: RequestContext, request: Message, version: int) -> bool:
+        """False if a later request may have overtaken this one. A handler that waits before its change asks again."""
+        return self.order.admit(context, subjects_of(self.apis[request.INFO.key], context, request, version))
+
+    def _needs_proxy(self, api: Api, request: Message) -> bool:
+        if not (api.owner is Owner.COORDINATOR or api.key in LISTINGS) or not self._proxy.is_needed:
+            return False
+        is_of_many_shards = api.key in LISTINGS or api.key in BATCHES
+        return is_of_many_shards or self.owner(request) not in self._controller.image.brokers
+
+    # -- on the node that has the client
+
+    def _forward(self, context: RequestContext, request: Message, version: int) -> Any:
+        if self._controller.is_active and not self.apis[request.INFO.key].precheck:
+            return self.handle_locally(context, request, version)
+        wait_ms = min(max(getattr(request, "timeout_ms", WAIT_MS_MAX), WAIT_MS_MIN), WAIT_MS_MAX)
+        return self.send(context, request, after(wait_ms / 1000), version=version, encoded=True)
 
     async def send(
         self,
@@ -278,35 +335,6 @@ class Router:
             and self._controller.image.features.get(DATA_VERSION, 0) >= _ALL_TAKE_ENVELOPES_LEVEL
         )
 
-    def handle_locally(self, context: RequestContext, request: Message, version: int | None = None) -> Any:
-        """Check the access and the order, and run the handler on this node. Returns an `Answer`."""
-        api = self.apis[request.INFO.key]
-        return self._guard(api, context, request, _version(api, version), self._carry_out)
-
-    def admit(self, context: RequestContext, request: Message, version: int) -> bool:
-        """False if the request may have been overtaken. A handler that waits before its change asks again."""
-        return self.order.admit(context, subjects_of(self.apis[request.INFO.key], context, request, version))
-
-    def _carry_out(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
-        # After the access check, or a client without permission could get the requests of others refused.
-        if not self.order.admit(context, subjects_of(api, context, request, version)):
-            reason = "the connection was closed, and a later request has been carried out"
-            return answer_of(error_response_steps(request, _MOVED[api.owner][0], reason))
-        if api.owner is Owner.CONTROLLER:
-            return self._as_controller(api, context, request, version)
-        is_of_shards = api.owner is Owner.COORDINATOR or api.key in LISTINGS
-        if is_of_shards and not context.is_node and self._proxy.are_needed and self._is_proxied(api, request):
-            return self._proxy.pass_on(context, request, version)
-        answer = api.handler(self._node, context, request, version)
-        return answer_of(answer) if isinstance(answer, GeneratorType) else answer
-
-    def _is_proxied(self, api: Api, request: Message) -> bool:
-        return (
-            api.key in LISTINGS
-            or api.key in BATCHES
-            or self.owner(request) not in self._controller.image.brokers
-        )
-
     def owner(self, request: Message) -> int | None:
         """The node that has to carry a request out; None while it is unknown."""
         api = self.apis[request.INFO.key]
@@ -327,22 +355,6 @@ class Router:
     def _leader(self, topic: str, index: int) -> int | None:
         partition = self._controller.image.partition(topic, index)
         return None if partition is None or partition.leader < 0 else partition.leader
-
-    def _forward(self, context: RequestContext, request: Message, version: int) -> Any:
-        if self._controller.is_active and not self.apis[request.INFO.key].precheck:
-            return self.handle_locally(context, request, version)
-        wait_ms = min(max(getattr(request, "timeout_ms", WAIT_MS_MAX), WAIT_MS_MIN), WAIT_MS_MAX)
-        return self.send(context, request, after(wait_ms / 1000), version=version, encoded=True)
-
-    async def _as_controller(self, api: Api, context: RequestContext, request: Message, version: int) -> Any:
-        try:
-            if not self._controller.is_active:
-                raise not_controller()
-            return await api.handler(self._node, context, request, version)
-        except ControllerError as failure:
-            # NOT_CONTROLLER would have the request sent again.
-            error = ErrorCode.REQUEST_TIMED_OUT if failure.is_undecided and api.once else failure.error
-            return await run(error_response_steps(request, error, str(failure)))
 
     async def _transmit(
         self,

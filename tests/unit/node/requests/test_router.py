@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -23,6 +24,7 @@ from odradek.node.requests.envelope import unwrap, unwrap_response, wrap
 from odradek.node.requests.request_order import MAY_BE_LATE
 from odradek.node.requests.router import Router, after
 from odradek.node.security.authorization.access import Access
+from odradek.node.security.authorization.rules import authorize
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode as E
@@ -70,7 +72,9 @@ class Cluster:
         self.first, self.successor, self.active_controller_id = first, successor, 2
         self.events, self.image, self.catch_up_s, self.features = [], self, 0, {}
         table = [api._replace(handler=self.handler) for api in TABLE]
-        self.router = Router(table, None, self, self, self, self, self.catch_up, NodeConfig(), ACCESS.guard)
+        self.router = Router(
+            table, None, self, self, self, self, self.catch_up, NodeConfig(), partial(authorize, ACCESS)
+        )
 
     @property
     def is_active(self):

@@ -10,30 +10,21 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
-from typing import Any, Final
+from typing import Final, NamedTuple
 
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.common.slices import Steps
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
-from odradek.node.requests.api import Api, Operation, Owner, Resource, answer_of
+from odradek.node.requests.api import Api, Operation, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import CarryOut
 from odradek.node.security.audit import Audit
 from odradek.node.security.authorization.acls import CLUSTER_NAME
 from odradek.node.security.authorization.authorizer import BY_DEFAULT, EVERYTHING, Authorizer
-from odradek.node.security.authorization.check import Check, Refusal
-from odradek.node.security.authorization.rules import OPEN, rule_of
-from odradek.proto.kafka.api import ApiKey
-from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.schema import ZERO_UUID, Message
+from odradek.proto.kafka.schema import ZERO_UUID
 
 STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
-_ALSO_OF_NODES: Final = (ApiKey.ADD_PARTITIONS_TO_TXN, ApiKey.WRITE_TXN_MARKERS)
-"""Some forms of these are for nodes alone, also without an authorizer."""
 _INTERNAL_NAMES: Final = {topic_id: name for name, topic_id in INTERNAL_TOPIC_IDS.items()}
 _ERRORS: Final = {
     Resource.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -45,6 +36,13 @@ _ERRORS: Final = {
 }
 
 log = logging.getLogger(__name__)
+
+
+class Refusal(NamedTuple):
+    """The error code and the message with which a request, or a part of it, is denied."""
+
+    error: ErrorCode
+    message: str
 
 
 class Access:
@@ -61,7 +59,6 @@ class Access:
         self.denials: Counter[str] = Counter()
         """By the name of the resource type."""
         self._between_nodes = {config.inter_broker_listener_name, *config.controller_listener_names}
-        self._is_idle = not self.is_enabled and "change" not in self.audit.events
         self._warnings = RateLimitedLog(log)
 
     def on_current(self) -> None:
@@ -84,11 +81,10 @@ class Access:
     ) -> bool:
         return bool(self.operations(context, resource, name) >> operation & 1)
 
-    def fast_path_allows(
-        self, context: RequestContext, operation: Operation, resource: Resource, name: str
-    ) -> bool:
-        """A lane leaves to `guard` what is denied, and what the audit log has to show."""
-        return self.allows(context, operation, resource, name) and "allowed" not in self.audit.events
+    def fast_path_allows(self, api: Api, context: RequestContext, name: str) -> bool:
+        """Whether a fast path may serve the request. It leaves denials, and all that is audited, to the router."""
+        assert api.operation is not None and api.resource is not None
+        return self.allows(context, api.operation, api.resource, name) and "allowed" not in self.audit.events
 
     def is_node(self, context: RequestContext) -> bool:
         """Whether the client may send the requests between nodes.
@@ -154,43 +150,8 @@ class Access:
             return self.refusal(context, api, operation, Resource.CLUSTER)
         return self.refusal(context, api, operation, Resource.TOPIC, topic)
 
-    # -- requests
-
-    def guard(
-        self, api: Api, context: RequestContext, request: Message, version: int, carry_out: CarryOut
-    ) -> Any:
-        """The `Answer` to a request, of which `carry_out` gets the part that is allowed."""
-        if (self._is_idle and not api.is_inter_broker and api.key not in _ALSO_OF_NODES) or context.is_node:
-            return carry_out(api, context, request, version)
-        return answer_of(self._guard(Check(self, api, context, request, version), carry_out))
-
-    def _guard(self, check: Check, carry_out: CarryOut) -> Steps[Any]:
-        api, context = check.api, check.context
-        rule = rule_of(api) if self.is_enabled or api.is_inter_broker or api.key in _ALSO_OF_NODES else OPEN
-        if rule and self.is_enabled and not self._can_decide(context):
-            # An authorization error would end the client. After these it asks again.
-            error = (
-                ErrorCode.NOT_CONTROLLER if api.owner is Owner.CONTROLLER else ErrorCode.BROKER_NOT_AVAILABLE
-            )
-            reason = "this node is loading its ACLs"
-            if api.is_inter_broker:
-                reason = (
-                    f"until it has the ACLs it serves only super.users, which lacks {context.principal!r}"
-                )
-            return (yield from error_response_steps(check.request, error, reason))
-        for clause in rule:
-            yield from clause(check)
-            if check.response is not None:
-                return (yield from check.amended(check.response))
-        if (
-            api.is_change
-            and "change" in self.audit.events
-            and not getattr(check.request, "are_numbered", False)
-        ):
-            check.amendments.append(partial(self.audit.changes, context, check.request))
-        return (yield from check.amended(carry_out(api, context, check.request, check.version)))
-
-    def _can_decide(self, context: RequestContext) -> bool:
+    def can_decide(self, context: RequestContext) -> bool:
+        """False while the node loads its ACLs, unless the client is a super user."""
         return self.authorizer.is_current or context.principal in self.authorizer.super_users
 
 

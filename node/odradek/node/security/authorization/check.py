@@ -7,40 +7,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from copy import copy
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any
 
-from odradek.common.slices import Steps, collect, run
-from odradek.node.requests.api import NOT_ASKED, Api, CloseConnection, Operation, Resource, settled
+from odradek.common.slices import Steps, collect
+from odradek.node.requests.api import NOT_ASKED, Api, Operation, Resource
+from odradek.node.requests.authorized import AuthorizedRequest
 from odradek.node.requests.context import RequestContext
+from odradek.node.security.authorization.access import Access, Refusal
 from odradek.node.security.authorization.acls import CLUSTER_NAME
 from odradek.proto.kafka.api import response_class
 from odradek.proto.kafka.error_responses import error_response_steps
-from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.schema import ZERO_UUID, Message
-
-if TYPE_CHECKING:
-    from odradek.node.security.authorization.access import Access
+from odradek.proto.kafka.schema import ZERO_UUID
 
 
-class Refusal(NamedTuple):
-    error: ErrorCode
-    message: str
+class Check(AuthorizedRequest):
+    """A request while the clauses of its rule check it, with the tools that they share."""
 
-
-class Check:
     def __init__(self, access: Access, api: Api, context: RequestContext, request: Any, version: int) -> None:
+        super().__init__(request)
         self.access = access
         self.api = api
         self.context = context
         self.version = version
-        self.request = request
-        """What is left for the handler. The caller's own message is never changed."""
-        self.response: Any = None
-        """Set when nothing is left."""
-        self.is_refused = False
-        """In whole or in part."""
-        self.amendments: list[Callable[[Any], Steps[None]]] = []
-        """They change the response, the last one first."""
 
     def allows(self, operation: Operation, resource: Resource, name: str = CLUSTER_NAME) -> bool:
         return self.access.allows(self.context, operation, resource, name)
@@ -110,21 +98,6 @@ class Check:
         if not self.allows(Operation.DESCRIBE, resource, name):
             return 0
         return operations & self.access.operations(self.context, resource, name)
-
-    def amended(self, answer: Any) -> Steps[Any]:
-        if not self.amendments and not self.is_refused:
-            return answer
-        if not (answer is None or isinstance(answer, (Message, CloseConnection))):
-            return self._amended_later(answer)
-        amendments, self.amendments = self.amendments, []  # they refer to this object
-        if getattr(self.request, "acks", None) == 0:
-            return CloseConnection("it is not authorized, and a producer with acks=0 gets no response")
-        for amend in reversed(amendments) if isinstance(answer, Message) else ():
-            yield from amend(answer)
-        return answer
-
-    async def _amended_later(self, answer: Any) -> Any:
-        return await run(self.amended(await settled(answer)))
 
 
 def _merged(errors: list[Any], answers: list[Any]) -> Steps[list[Any]]:

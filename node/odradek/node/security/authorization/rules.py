@@ -8,23 +8,29 @@ Source: KafkaApis and ControllerApis of Kafka 4.4.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
-from odradek.node.requests.api import Api, Resource
+from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.api import Operation as Op
-from odradek.node.security.authorization.check import Check, Clause, Refusal, afterwards, each, unless, whole
+from odradek.node.requests.context import RequestContext
+from odradek.node.security.authorization.access import Access, Refusal
+from odradek.node.security.authorization.check import Check, Clause, afterwards, each, unless, whole
 from odradek.proto.kafka.api import ApiKey as Key
 from odradek.proto.kafka.api import response_class
+from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.metadata import MetadataResponse
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.proto.kafka.schema import ZERO_UUID
 
 TOPIC, GROUP, CLUSTER, TXN_ID, TOKEN, USER, _ = Resource
+_ALSO_OF_NODES: Final = (Key.ADD_PARTITIONS_TO_TXN, Key.WRITE_TXN_MARKERS)
+"""Some forms of these are for nodes alone, also without an authorizer."""
 _HIDDEN: Final = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
 Rule = tuple[Clause, ...]
@@ -32,6 +38,39 @@ OPEN: Final[Rule] = ()
 _NODES: Final = whole(Op.CLUSTER_ACTION, CLUSTER)
 _MEMBER: Final = whole(Op.READ, GROUP, "group_id")
 _PRODUCER: Final = whole(Op.WRITE, TXN_ID, "transactional_id")
+
+
+def authorize(
+    access: Access, api: Api, context: RequestContext, request: Any, version: int
+) -> Steps[Check] | None:
+    """Check a request against the rule of its API. None if there is nothing to check or to audit."""
+    is_checked = access.is_enabled or api.is_inter_broker or api.key in _ALSO_OF_NODES
+    if context.is_node or not (is_checked or "change" in access.audit.events):
+        return None
+    return _apply(rule_of(api) if is_checked else OPEN, Check(access, api, context, request, version))
+
+
+def _apply(rule: Rule, check: Check) -> Steps[Check]:
+    access, api, context = check.access, check.api, check.context
+    if rule and access.is_enabled and not access.can_decide(context):
+        # An authorization error would end the client. After these it asks again.
+        error = ErrorCode.NOT_CONTROLLER if api.owner is Owner.CONTROLLER else ErrorCode.BROKER_NOT_AVAILABLE
+        reason = "this node is loading its ACLs"
+        if api.is_inter_broker:
+            reason = f"until it has the ACLs it serves only super.users, which lacks {context.principal!r}"
+        check.response = yield from error_response_steps(check.request, error, reason)
+        return check
+    for clause in rule:
+        yield from clause(check)
+        if check.response is not None:
+            return check
+    if (
+        api.is_change
+        and "change" in access.audit.events
+        and not getattr(check.request, "are_numbered", False)
+    ):
+        check.amendments.append(partial(access.audit.changes, context, check.request))
+    return check
 
 
 def rule_of(api: Api) -> Rule:

@@ -8,7 +8,6 @@ from odradek.node.api.kafka.handlers.groups import heartbeat_error
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.groups.commands import Heartbeat
 from odradek.node.node import Node
-from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import HeartbeatRequest
@@ -33,9 +32,7 @@ def heartbeat_fast_path(node: Node, route: SessionRoute) -> FastPath:
                 body,
                 Heartbeat(asked.group_id, asked.generation_id, asked.member_id, asked.group_instance_id),
             )
-        if access.is_enabled and not access.fast_path_allows(
-            route.context, Operation.READ, Resource.GROUP, last[1].group_id
-        ):
+        if access.is_enabled and not access.fast_path_allows(route.api, route.context, last[1].group_id):
             return None
         error = heartbeat_error(node, last[1])
         if error is ErrorCode.NOT_COORDINATOR:

@@ -22,7 +22,7 @@ from odradek.node.dataplane.produce import ATTRIBUTES_AT, VALID_ACKS, Records
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.replicas import Partition
-from odradek.node.requests.api import CloseConnection, Operation, Outcome, Resource
+from odradek.node.requests.api import CloseConnection, Outcome
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.transactions.states import NO_PARTITIONS, NO_PRODUCER, Partitions, Producer
@@ -298,7 +298,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
     appending, connection_id = produces.appending, route.context.connection_id
     may_write = None
     if node.access.is_enabled:
-        may_write = partial(node.access.fast_path_allows, route.context, Operation.WRITE, Resource.TOPIC)
+        may_write = partial(node.access.fast_path_allows, route.api, route.context)
     last_topic: bytes | None = None
     name: str | None = None
 

@@ -24,8 +24,10 @@ from tests.support.security.kafka_permissions import (
 )
 from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
 
+from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.requests.api import Api, CloseConnection, Operation, Owner, Resource, settled
+from odradek.node.security.authorization.rules import authorize
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
@@ -67,17 +69,13 @@ async def ask(kafka, user, api, fields=None, version=None):
 
 
 async def is_carried_out(node, api, user, request=None):
-    request, reached = request or request_class(api.key)(), []
-
-    def carry_out(*_):
-        reached.append(True)
-        return response_class(api.key)()
-
-    response = await settled(
-        node.access.guard(api, replace(CONTEXT, **user), request, api.max_version, carry_out)
-    )
+    request = request or request_class(api.key)()
+    checking = authorize(node.access, api, replace(CONTEXT, **user), request, api.max_version)
+    check = checking and finish(checking)
+    reached = check is None or check.response is None
+    response = response_class(api.key)() if reached else finish(check.amended(check.response))
     assert denials_in(response) == (set() if reached else {"CLUSTER"})
-    return bool(reached)
+    return reached
 
 
 def test_each_api_has_a_row():

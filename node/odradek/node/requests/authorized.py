@@ -1,0 +1,45 @@
+"""What the router gets back from authorization. `security/authorization/rules` produces it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from odradek.common.slices import Steps, run
+from odradek.node.requests.api import Api, CloseConnection, settled
+from odradek.node.requests.context import RequestContext
+from odradek.proto.kafka.schema import Message
+
+
+class AuthorizedRequest:
+    """The part of a request that its client may send, and the changes that the handler's response then needs."""
+
+    def __init__(self, request: Any) -> None:
+        self.request = request
+        """What is left for the handler. The caller's own message is never changed."""
+        self.response: Any = None
+        """Set when nothing is left for the handler."""
+        self.is_refused = False
+        """Whether the request was denied, in whole or in part."""
+        self.amendments: list[Callable[[Any], Steps[None]]] = []
+        """Functions that change the response, such as by adding the errors of denied topics. The last runs first."""
+
+    def amended(self, answer: Any) -> Steps[Any]:
+        """Apply the amendments to an `Answer`, now or when it is ready."""
+        if not self.amendments and not self.is_refused:
+            return answer
+        if not (answer is None or isinstance(answer, (Message, CloseConnection))):
+            return self._amended_later(answer)
+        amendments, self.amendments = self.amendments, []  # they refer to this object
+        if getattr(self.request, "acks", None) == 0:
+            return CloseConnection("it is not authorized, and a producer with acks=0 gets no response")
+        for amend in reversed(amendments) if isinstance(answer, Message) else ():
+            yield from amend(answer)
+        return answer
+
+    async def _amended_later(self, answer: Any) -> Any:
+        return await run(self.amended(await settled(answer)))
+
+
+Authorize = Callable[[Api, RequestContext, Message, int], Steps[AuthorizedRequest] | None]
+"""Takes a row, a context, a request and its version. Returns None if the request needs no check."""
