@@ -21,7 +21,7 @@ from odradek.node.partition.work_queue import WorkQueue
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.transactions.verification import RETRY, Verified, admit
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.record_batch import HEADER_SIZE, TRANSACTIONAL, parse_header
+from odradek.proto.kafka.record_batch import CODEC_MASK, HEADER_SIZE, TRANSACTIONAL, parse_header
 from odradek.storage.log.large_batches import write_then
 from odradek.storage.log.partition_log import AppendResult
 from odradek.storage.validation.batch_validator import Rejected, Validated, takes_long, validate_steps
@@ -29,7 +29,8 @@ from odradek.storage.validation.batch_validator import Rejected, Validated, take
 Records = bytearray | memoryview
 """One batch in a writable buffer: the log sets its offsets in place."""
 
-VALID_ACKS: Final = (ACKS_ALL, 0, 1)
+SMALL_BYTES: Final = 16 * 1024
+"""An uncompressed batch up to this size is always appended in one step."""
 _WITHOUT_ID: Final = AppendResult(
     ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
     error_message="the batch is transactional, and the request has no transactional id",
@@ -47,16 +48,21 @@ _NOT_ADMITTED: Final = {
 }
 SWEEP_MS_MIN: Final = 20
 """The shortest timeout, and the pause after a sweep for timeouts, which visits every request that waits."""
-ATTRIBUTES_AT: Final = 22  # the low byte of a batch's attributes
+_ATTRIBUTES_AT: Final = 22  # the low byte of a batch's attributes
 
 
 class WaitingProduce(OffsetWaiter, Protocol):
+    """A Produce request that waits until its batches may be acknowledged."""
+
     def expire(self) -> None:
         """The request's `timeout_ms` has passed."""
 
 
 class ProduceService:
-    """`clock` gives the wall-clock ms that record timestamps are checked against."""
+    """The rules of Produce, for the handler and for the fast path, and the timeouts of requests that wait.
+
+    Record timestamps are checked against `clock`, in wall-clock ms.
+    """
 
     def __init__(
         self,
@@ -93,8 +99,27 @@ class ProduceService:
             yield
         return found
 
+    def check(
+        self, found: Partition | ErrorCode, topic_id: bytes | None, acks: int
+    ) -> Partition | AppendResult:
+        """The partition that `find` returned, or why the request cannot write to it. Old versions have no id."""
+        if acks not in (ACKS_ALL, 0, 1):
+            message = f"acks={acks} is invalid: use -1 (all), 0 or 1"
+            return AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message)
+        if not isinstance(found, Partition):
+            return AppendResult(found)
+        if topic_id is not None and topic_id != found.topic_id:  # the topic was created again
+            return AppendResult(ErrorCode.UNKNOWN_TOPIC_ID)
+        return found
+
+    def has_earlier_appends(self, connection_id: str, partition: Partition) -> bool:
+        """Whether a new batch has to wait, as it does in `in_order` and `find`."""
+        return connection_id in self.appending or partition.long_append is not None
+
     def takes_long(self, partition: Partition, records: Records) -> bool:
         """Whether the batch needs `append_long`."""
+        if _ATTRIBUTES_AT < len(records) <= SMALL_BYTES and not records[_ATTRIBUTES_AT] & CODEC_MASK:
+            return False  # saves parsing the header and reading the clock
         return takes_long(records, partition.log.config, self._clock())
 
     def append_long(
@@ -148,8 +173,8 @@ class ProduceService:
         if (
             records is not None
             and len(records) >= HEADER_SIZE
-            and records[ATTRIBUTES_AT] & TRANSACTIONAL
-            and (refusal := _refusal(partition, records, verified)) is not None
+            and records[_ATTRIBUTES_AT] & TRANSACTIONAL
+            and (refusal := _transaction_refusal(partition, records, verified)) is not None
         ):
             return refusal, False
         result = self._replicas.append(partition, records, self._clock(), version, acks, bulk, checked)
@@ -190,7 +215,9 @@ class ProduceService:
         return max(min(self._deadlines_ms.values()), now_ms + SWEEP_MS_MIN) if self._deadlines_ms else None
 
 
-def _refusal(partition: Partition, records: Records, verified: Verified | None) -> AppendResult | None:
+def _transaction_refusal(
+    partition: Partition, records: Records, verified: Verified | None
+) -> AppendResult | None:
     if verified is None:
         return _WITHOUT_ID
     header = parse_header(records)

@@ -125,6 +125,16 @@ def each(operation: Operation, resource: Resource, asked: str = "topics", answer
     return lambda check: check.split(asked, answered, lambda one: check.refusal_of(one, operation, resource))
 
 
+def each_by_row(asked: str, answered: str) -> Clause:
+    """Like `each`, with the permission in the row of the API, which its fast path checks too."""
+
+    def clause(check: Check) -> Steps[None]:
+        assert check.api.operation is not None and check.api.resource is not None
+        return each(check.api.operation, check.api.resource, asked, answered)(check)
+
+    return clause
+
+
 def afterwards(amend: Callable[[Check, Any], Steps[None]]) -> Clause:
     """`amend(check, response)` takes out what the client may not see."""
 

@@ -19,7 +19,15 @@ from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.api import Operation as Op
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authorization.access import Access, Refusal
-from odradek.node.security.authorization.check import Check, Clause, afterwards, each, unless, whole
+from odradek.node.security.authorization.check import (
+    Check,
+    Clause,
+    afterwards,
+    each,
+    each_by_row,
+    unless,
+    whole,
+)
 from odradek.proto.kafka.api import ApiKey as Key
 from odradek.proto.kafka.api import response_class
 from odradek.proto.kafka.error_responses import error_response_steps
@@ -346,7 +354,7 @@ def _visible_tokens(check: Check, response: Any) -> Steps[None]:
 
 _RULES: Final[dict[Key, Rule]] = {
     # Records
-    Key.PRODUCE: (_transactional_batches, each(Op.WRITE, TOPIC, "topic_data", "responses")),
+    Key.PRODUCE: (_transactional_batches, each_by_row("topic_data", "responses")),
     Key.FETCH: OPEN,  # `dataplane/fetch` asks at each read, because a session has partitions that no request names
     Key.LIST_OFFSETS: (
         unless(lambda check: check.request.replica_id >= 0 and _is_node(check), each(Op.DESCRIBE, TOPIC)),

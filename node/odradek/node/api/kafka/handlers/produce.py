@@ -1,4 +1,7 @@
-"""Produce: the handler, and the lane for a request with one partition. `dataplane/produce` has the rules of both.
+"""Handles Produce requests. One for a single partition takes a fast path, which builds no message objects.
+
+Both only translate: `dataplane/produce` has the rules. The fast path returns None for all that it cannot append at
+once, and the handler then gets the request.
 
 Behaviour: one batch per partition; acks 0 gets no response, and closes the connection when it fails.
 Version notes: 13 names topics by id in both directions; 10 names the current leader (KIP-951); 9 is flexible; 8 adds
@@ -18,7 +21,7 @@ from typing import cast
 from odradek.common.slices import Steps, begin, finish, release, run
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
-from odradek.node.dataplane.produce import ATTRIBUTES_AT, VALID_ACKS, Records
+from odradek.node.dataplane.produce import SMALL_BYTES, Records
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.partition.replicas import Partition
@@ -30,7 +33,7 @@ from odradek.node.transactions.verification import Verified, is_open, verify
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
 from odradek.proto.kafka.primitives import long_uvarint
-from odradek.proto.kafka.record_batch import CODEC_MASK, HEADER_SIZE, parse_header
+from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.storage.log.partition_log import AppendResult
 from odradek.storage.validation.batch_validator import Rejected, Validated
 
@@ -45,9 +48,8 @@ _INTERNAL = AppendResult(
 )
 _NAMED_TWICE = AppendResult(ErrorCode.INVALID_REQUEST, error_message="the request names this partition twice")
 _BULK_FROM = 33
-"""The logs of a request with so many partitions are synced after those of smaller requests (`storage.backlog`)."""
+"""The logs of a request with so many partitions are synced after those of smaller requests (`storage/log/backlog`)."""
 _UNPAUSED_PARTITIONS = 8
-_SMALL_BYTES = 16 * 1024
 
 log = logging.getLogger(__name__)
 
@@ -64,7 +66,7 @@ def produce(node: Node, context: RequestContext, request: ProduceRequest, versio
 
 
 class _PendingProduce(Deferred[Outcome]):
-    """The `WaitingProduce` of a request with any number of partitions."""
+    """A Produce request of the handler, from its first append until all of its partitions are acknowledged."""
 
     def __init__(self, node: Node, context: RequestContext, request: ProduceRequest, version: int) -> None:
         super().__init__()
@@ -141,14 +143,13 @@ class _PendingProduce(Deferred[Outcome]):
             for asked in topic.partition_data:
                 self._topics[-1][2].append(asked.index)
                 records = cast("Records | None", asked.records)
-                if self._acks not in VALID_ACKS:
-                    message = f"acks={self._acks} is invalid: use -1 (all), 0 or 1"
-                    self._results.append(AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message))
-                elif not isinstance(partition := (yield from produces.find(name, asked.index)), Partition):
-                    is_internal = self._node.internal_topics.has(name, asked.index)
-                    self._results.append(_INTERNAL if is_internal else AppendResult(partition))
-                elif by_id and partition.topic_id != topic.topic_id:  # created again during a pause
-                    self._results.append(AppendResult(ErrorCode.UNKNOWN_TOPIC_ID))
+                found = yield from produces.find(name, asked.index)
+                partition = produces.check(found, topic.topic_id if by_id else None, self._acks)
+                if isinstance(partition, AppendResult):
+                    is_internal = partition.error is found and self._node.internal_topics.has(
+                        name, asked.index
+                    )
+                    self._results.append(_INTERNAL if is_internal else partition)
                 elif partition in seen:
                     self._results.append(_NAMED_TWICE)
                 else:
@@ -159,7 +160,7 @@ class _PendingProduce(Deferred[Outcome]):
                         assert len(self._results) > place, f"{partition}: failed in another request's step"
                     else:
                         self._append(partition, records, None)
-                if not self._is_small or len(records or ()) > 8 * _SMALL_BYTES:
+                if not self._is_small or len(records or ()) > 8 * SMALL_BYTES:
                     yield
             if not self._is_small:
                 yield
@@ -266,7 +267,7 @@ def _answer(index: int, result: AppendResult) -> ProduceResponse.PartitionProduc
     )
 
 
-# -- the lane
+# -- the fast path
 
 
 @cache
@@ -319,7 +320,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
                 name, last_topic = topic_name(topic) if by_id else topic.decode(), topic
         except (struct.error, IndexError, ValueError):
             return None
-        if transactional_id != null or topics != one or partitions != one or acks not in VALID_ACKS:
+        if transactional_id != null or topics != one or partitions != one:
             return None
         if not by_id and length != frame[length_at]:  # the name is longer than its last length byte says
             return None
@@ -327,16 +328,15 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
         if size < 0 or end + tags != len(frame) or (tags and (frame[-3] or frame[-2] or frame[-1])):
             return None
         partition = led(name or "", index)
-        if partition is None or (by_id and partition.topic_id != topic):
+        if partition is None or produces.check(partition, topic if by_id else None, acks) is not partition:
             last_topic = None  # the id may be of a deleted topic, or of one that is not known yet
             return None
         if may_write is not None and not may_write(partition.topic):
             return None
-        if appending and (connection_id in appending or partition.long_append):
+        if appending and produces.has_earlier_appends(connection_id, partition):
             return None
         records = frame[at:end]
-        is_plain = ATTRIBUTES_AT < size <= _SMALL_BYTES and not records[ATTRIBUTES_AT] & CODEC_MASK
-        if not is_plain and produces.takes_long(partition, records):
+        if produces.takes_long(partition, records):
             return None
         reply = _ProduceReply(route, correlation_id)
         result, waits = produces.append(reply, partition, records, acks, timeout_ms, version)
@@ -357,7 +357,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
 
 
 class _ProduceReply(Reply):
-    """The `WaitingProduce` of the lane. Its answer is packed in advance, for the case that the batch becomes safe."""
+    """A Produce request of the fast path that waits for its acknowledgement. Its response is packed in advance."""
 
     __slots__ = ("acks", "node", "partition", "result", "success")
 
