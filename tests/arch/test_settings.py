@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from odradek.node.config.definitions import Support, broker_definition, broker_names
+from odradek.node.config.definitions import broker_definition, broker_names
 from odradek.node.config.node_config import NodeConfig
+from odradek.node.config.row import Support
 from odradek.storage.log_config import topic_definitions
 
 ROOT = Path(__file__).parents[2]
@@ -50,7 +51,7 @@ def _acted_on() -> list[str]:
     for name in broker_names():
         definition = broker_definition(name)
         assert definition is not None
-        if definition.support is Support.ACTS:
+        if definition.support is Support.SUPPORTED:
             names.append(name)
     return names
 
@@ -87,4 +88,4 @@ def test_it_is_read(name: str) -> None:
     attribute = _attributes().get(name)
     assert attribute is not None, f"{name} is marked as acted on, but NodeConfig has no attribute for it"
     is_read = re.search(rf"\.{attribute}\b", _SOURCES) is not None
-    assert is_read, f"nobody reads {attribute}: mark {name} with - in its table until somebody does"
+    assert is_read, f"nobody reads {attribute}: mark {name} NOT_IMPLEMENTED in its table until somebody does"

@@ -11,7 +11,8 @@ from functools import cache
 from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData
 from tests.sim.clocks import EPOCH_MS
 
-from odradek.node.config.definitions import UpdateMode, broker_definition, broker_names
+from odradek.node.config.definitions import broker_definition, broker_names
+from odradek.node.config.row import UpdateMode
 from odradek.proto.kafka import record_batch as rb
 from odradek.proto.kafka.api import APIS, request_class
 from odradek.proto.kafka.codec import DecodeError, EncodeError, decode, encode_to_bytes

@@ -11,11 +11,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.node.config import Listener, security
+from odradek.node.config import Listener, listeners
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
 
-GRPC_LISTENER: Final = security.GRPC_LISTENER
+GRPC_LISTENER: Final = listeners.GRPC_LISTENER
 """Under this name a broker tells clients where it speaks gRPC."""
 GRPC_NODES_LISTENER: Final = "GRPC_NODES"
 """And under this one the other nodes, which may live in another network than clients do."""

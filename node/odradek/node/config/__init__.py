@@ -6,7 +6,7 @@ The front of the package is here; the tables behind it are imported when a defin
 from odradek.node.config.listeners import Listener, Voter
 from odradek.node.config.load import Loaded, load_config
 from odradek.node.config.names import Note
-from odradek.node.config.node_config import ConfigSource, NodeConfig, check_dynamic
+from odradek.node.config.node_config import ConfigSource, ListenerSecurity, NodeConfig, check_dynamic
 from odradek.proto.kafka.config_types import ConfigError, InvalidValueError
 
 __all__ = [
@@ -14,6 +14,7 @@ __all__ = [
     "ConfigSource",
     "InvalidValueError",
     "Listener",
+    "ListenerSecurity",
     "Loaded",
     "NodeConfig",
     "Note",

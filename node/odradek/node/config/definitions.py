@@ -1,28 +1,15 @@
-"""Every broker setting: what is known about a name, and which name an unknown one was probably meant to be.
+"""Looks up the definition of a broker setting by its name, also behind a listener prefix, and finds its synonyms.
 
-Decides: the definition behind a name, the groups of names that stand for one another, and whether a name
-belongs to a plugin and is therefore not checked. Does not read files or values.
-
-A row of a table is (name, type, default, allowed, flags, documentation); types and allowed values as in
-`odradek.proto.kafka.config_types`. The flags are one letter each:
-  importance  h high, m medium, l low
-  update mode c for the whole cluster at runtime, b per broker at runtime, r at start only
-  support     + this node acts on it, ~ nothing here that it could tune, - not acted on yet,
-              ! keeps clients out in Kafka, or says who they are, and is not served: only its default lets a node start
-  visibility  i internal: listed by DescribeConfigs only when it is set
-
-The tables are imported when a definition is first asked for.
-Source: Kafka 4.4.0, KafkaConfig and DynamicBrokerConfig, dumped. `log.flush.interval.messages` is 1 here, and
-`socket.listen.backlog.size` 4096.
+The tables in `config/tables` are imported when a definition is first asked for.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from enum import Enum
 from functools import cache
 from typing import Final, NamedTuple
 
+from odradek.node.config.row import Row, Support, UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
 
 LISTENER_PREFIX: Final = "listener.name."
@@ -65,32 +52,11 @@ PER_LISTENER: Final = frozenset(
     )
 )
 
-#: Name, type, default, allowed, flags, documentation.
-Row = tuple[str, str, str | None, str, str, str]
-
-
-class UpdateMode(Enum):
-    """When a setting may change."""
-
-    READ_ONLY = "r"
-    PER_BROKER = "b"
-    CLUSTER_WIDE = "c"
-
-
-class Support(Enum):
-    """What Odradek does with a setting that Kafka knows."""
-
-    ACTS = "+"
-    NO_MEANING = "~"
-    NOT_YET = "-"
-    RESTRICTS = "!"
-
 
 class BrokerDefinition(NamedTuple):
     """One broker setting: its value definition and how Odradek treats it."""
 
     value: ConfigDefinition
-    importance: str
     update_mode: UpdateMode
     support: Support
     is_internal: bool
@@ -103,14 +69,13 @@ class BrokerDefinition(NamedTuple):
 
 def broker_definition(name: str) -> BrokerDefinition | None:
     """The definition of a broker setting, None for a name that nobody knows."""
-    row = _rows().get(name)
-    return None if row is None else _definition(*row)
+    return _definition(name, name) if name in _rows() else None
 
 
 def definition_of(name: str) -> BrokerDefinition | None:
     """The same, also for a listener's own setting, such as `listener.name.NAME.max.connections`."""
-    row = _rows().get(plain_name(name))
-    return None if row is None else _definition(name, *row[1:])
+    plain = plain_name(name)
+    return _definition(name, plain) if plain in _rows() else None
 
 
 def plain_name(name: str) -> str:
@@ -125,7 +90,7 @@ def plain_name(name: str) -> str:
 def is_password(name: str) -> bool:
     """True for a known setting whose value is never shown."""
     row = _rows().get(plain_name(name))
-    return row is not None and row[1] == "PASSWORD"
+    return row is not None and row.type == "PASSWORD"
 
 
 @cache
@@ -161,21 +126,15 @@ def closest_name(name: str, among: Iterable[str] | None = None, cutoff: float = 
 
 @cache
 def _rows() -> Mapping[str, Row]:
-    from odradek.node.config.tables import access as table_access
-    from odradek.node.config.tables import cluster as table_cluster
-    from odradek.node.config.tables import groups as table_groups
-    from odradek.node.config.tables import log as table_log
-    from odradek.node.config.tables import logins as table_logins
-    from odradek.node.config.tables import network as table_network
-    from odradek.node.config.tables import tls as table_tls
+    from odradek.node.config.tables import authorization, cluster, groups, log, network, sasl, tls
 
-    tables = (table_access, table_cluster, table_groups, table_log, table_logins, table_network, table_tls)
-    return {row[0]: row for table in tables for row in table.ROWS}
+    tables = (authorization, cluster, groups, log, network, sasl, tls)
+    return {row.name: row for table in tables for row in table.ROWS}
 
 
 @cache
-def _definition(
-    name: str, kind: str, default: str | None, allowed: str, flags: str, documentation: str
-) -> BrokerDefinition:
-    value = ConfigDefinition(name, ConfigType[kind], default, allowed, synonyms_of(name)[1:], documentation)
-    return BrokerDefinition(value, flags[0], UpdateMode(flags[1]), Support(flags[2]), flags.endswith("i"))
+def _definition(name: str, plain: str) -> BrokerDefinition:
+    row = _rows()[plain]
+    synonyms = synonyms_of(name)[1:]
+    value = ConfigDefinition(name, ConfigType[row.type], row.default, row.allowed, synonyms, row.doc)
+    return BrokerDefinition(value, row.update_mode, row.support, row.is_internal)

@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 from odradek.node.config.definitions import (
     BrokerDefinition,
-    UpdateMode,
     broker_definition,
     broker_names,
     definition_of,
     synonyms_of,
 )
 from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue
+from odradek.node.config.row import UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
 from odradek.storage.log_config import in_topic_unit, topic_definitions
 

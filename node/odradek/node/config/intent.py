@@ -12,7 +12,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from odradek.node.config.definitions import Support, definition_of
+from odradek.node.config.definitions import definition_of
+from odradek.node.config.row import Support
 from odradek.proto.kafka.config_types import ConfigError, InvalidValueError, trim
 
 _ADDRESSES: Final = (
@@ -73,7 +74,11 @@ def check_intent(name: str, text: str) -> None:
     """Raises `ConfigError` for a setting that would silently do something else than it says."""
     text = text.strip()
     definition = definition_of(name)
-    if definition and definition.support is Support.RESTRICTS and text not in ("", definition.value.default):
+    if (
+        definition
+        and definition.support is Support.ONLY_DEFAULT
+        and text not in ("", definition.value.default)
+    ):
         raise ConfigError(
             f"{name}={text} decides who clients are or what they may do, and Odradek does not support it:"
             " remove it only if the cluster is safe without it"

@@ -19,6 +19,9 @@ from odradek.proto.kafka.config_types import ConfigError, InvalidValueError, spl
 
 SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 """By their numbers in BrokerRegistration."""
+GRPC_LISTENER: Final = "GRPC"
+HTTP_LISTENER: Final = "HTTP"
+OWN_LISTENERS: Final = (GRPC_LISTENER, HTTP_LISTENER)
 
 # Compiled when first used, by `re` itself: a node without controllers never needs two of them.
 _IPV6: Final = r"\[[0-9a-fA-F:.]*(?:%[\w.-]+)?\]"

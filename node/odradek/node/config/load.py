@@ -15,13 +15,12 @@ from odradek.node.config import jvm
 from odradek.node.config.definitions import definition_of, is_password
 from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
 from odradek.node.config.intent import doubts_about_super_users
-from odradek.node.config.listeners import Listener, format_address, parse_address
+from odradek.node.config.listeners import OWN_LISTENERS, Listener, format_address, parse_address
 from odradek.node.config.names import Note, notes_on_names
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.origins import Given, hints, with_places
 from odradek.node.config.properties import is_damaged, read_properties
 from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided, fill_in
-from odradek.node.config.security import OWN_LISTENERS
 from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
 
 GRPC_LISTENER: Final = "odradek.grpc.listener"

@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 from odradek.node.config.definitions import (
     LISTENER_PREFIX,
-    Support,
     broker_definition,
     broker_names,
     closest_name,
@@ -19,6 +18,7 @@ from odradek.node.config.definitions import (
     is_foreign,
     plain_name,
 )
+from odradek.node.config.row import Support
 from odradek.storage.log_config import topic_definitions
 
 #: The settings that count behind `listener.name.NAME.`.
@@ -60,17 +60,19 @@ def notes_on_names(settings: Mapping[str, str], listeners: Collection[str] = ())
     A name set to its default is not mentioned. `settings`: text by name; every value of a known name is
     valid. `listeners`: the names that `listener.name.NAME.` may have; none for any."""
     notes: list[Note] = []
-    unused: dict[Support, list[str]] = {Support.NOT_YET: [], Support.NO_MEANING: []}
+    unused: dict[Support, list[str]] = {Support.NOT_IMPLEMENTED: [], Support.NOT_APPLICABLE: []}
     for name, text in settings.items():
         known = definition_of(name)
         if unknown := note_on_unknown(name, listeners):
             notes.append(Note(True, unknown))
         elif known and known.support in unused and known.value.parse(text) != known.value.default_value:
             unused[known.support].append(name)
-    if unused[Support.NOT_YET]:
-        notes.append(Note(True, f"these settings have no effect yet: {_list(unused[Support.NOT_YET])}"))
-    if unused[Support.NO_MEANING]:
-        names = _list(unused[Support.NO_MEANING])
+    if unused[Support.NOT_IMPLEMENTED]:
+        notes.append(
+            Note(True, f"these settings have no effect yet: {_list(unused[Support.NOT_IMPLEMENTED])}")
+        )
+    if unused[Support.NOT_APPLICABLE]:
+        names = _list(unused[Support.NOT_APPLICABLE])
         notes.append(
             Note(False, f"these settings are for parts of Kafka that Odradek does not have: {names}")
         )

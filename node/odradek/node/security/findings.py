@@ -13,9 +13,9 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from odradek.node.config import NodeConfig
+from odradek.node.config import ListenerSecurity, NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
-from odradek.node.config.security import GRPC_LISTENER, HTTP_LISTENER, OWN_LISTENERS, ListenerSecurity
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, OWN_LISTENERS
 from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:

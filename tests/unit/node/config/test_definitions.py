@@ -2,12 +2,8 @@
 
 import pytest
 
-from odradek.node.config.definitions import (
-    Support,
-    broker_definition,
-    broker_names,
-    closest_name,
-)
+from odradek.node.config.definitions import broker_definition, broker_names, closest_name
+from odradek.node.config.row import Support
 from odradek.storage.log_config import topic_definitions
 
 
@@ -30,8 +26,7 @@ def test_what_we_act_on_is_documented():
     for name in broker_names():
         definition = broker_definition(name)
         assert definition is not None
-        assert definition.importance in "hml"
-        assert definition.value.documentation or definition.support is not Support.ACTS, name
+        assert definition.value.documentation or definition.support is not Support.SUPPORTED, name
 
 
 def test_the_settings_behind_topic_configs_agree_with_them():

@@ -14,8 +14,7 @@ import ssl
 from typing import Final, NamedTuple
 from weakref import WeakSet
 
-from odradek.node.config.listeners import format_address
-from odradek.node.config.security import GRPC_LISTENER
+from odradek.node.config.listeners import GRPC_LISTENER, format_address
 from odradek.node.net.own_host import EVERYWHERE
 from odradek.node.quorum.raft_relay import End
 from odradek.node.security.tls.certificates import Certificates

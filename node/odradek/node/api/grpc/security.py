@@ -18,7 +18,7 @@ import grpc
 from odradek.node.api.grpc.refusal import RefusalError, refused
 from odradek.node.api.grpc.relay import Caller, TlsRelay
 from odradek.node.config import ConfigError
-from odradek.node.config.security import GRPC_LISTENER
+from odradek.node.config.listeners import GRPC_LISTENER
 from odradek.node.node import Node
 from odradek.node.security.authentication.authenticator import Login, LoginError, TryLaterError
 from odradek.proto.kafka.errors import ErrorCode

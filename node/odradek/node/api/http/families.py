@@ -18,7 +18,7 @@ from odradek.node.api.http.groups import write_groups
 from odradek.node.api.http.partitions import PartitionFamilies
 from odradek.node.api.http.sources import Sources
 from odradek.node.api.http.text import Family, Page, labels
-from odradek.node.config.security import GRPC_LISTENER
+from odradek.node.config.listeners import GRPC_LISTENER
 from odradek.node.quotas.buckets import Quota
 from odradek.node.runtime import long_turns
 from odradek.proto.kafka.api import ApiKey

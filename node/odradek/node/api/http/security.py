@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import Final
 
 from odradek.node.api.http.connection import HttpConnection, Request, Response, plain
-from odradek.node.config.security import HTTP_LISTENER
+from odradek.node.config.listeners import HTTP_LISTENER
 from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext

@@ -1,1 +1,5 @@
-"""The definitions of broker settings, one row for each, by subject. `config/definitions` explains the columns."""
+"""The tables of all broker settings, one file for each subject. `config/row` explains the columns.
+
+Source: the names, types, defaults and update modes of Kafka 4.4.0 (KafkaConfig, DynamicBrokerConfig,
+StandardAuthorizer). Where a default differs here, `doc` gives Kafka's.
+"""

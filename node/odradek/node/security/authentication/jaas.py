@@ -7,9 +7,8 @@ import re
 from typing import Final
 
 from odradek.common import text_files
-from odradek.node.config import ConfigError, NodeConfig, jaas_syntax, jvm
+from odradek.node.config import ConfigError, ListenerSecurity, NodeConfig, jaas_syntax, jvm
 from odradek.node.config.jaas_syntax import Entry
-from odradek.node.config.security import ListenerSecurity
 from odradek.proto.kafka.config_types import split_list
 
 _SETTING: Final = "sasl.jaas.config"

@@ -19,8 +19,7 @@ import jwt
 
 from odradek.common import text_files
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.config import ConfigError
-from odradek.node.config.security import ListenerSecurity
+from odradek.node.config import ConfigError, ListenerSecurity
 from odradek.node.security.authentication.oauth import invalid, login_of, unverified
 from odradek.node.security.authentication.provider import Endpoint
 from odradek.node.security.authentication.sasl import OAUTHBEARER, Login, Recent, TryLaterError

@@ -9,8 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
-from odradek.node.config import ConfigError, NodeConfig, jvm
-from odradek.node.config.security import ListenerSecurity
+from odradek.node.config import ConfigError, ListenerSecurity, NodeConfig, jvm
 from odradek.node.security.authentication.sasl import OAUTHBEARER
 from odradek.node.security.tls.namesakes import trusting
 from odradek.node.security.tls.stores import read_trusted

@@ -16,8 +16,8 @@ from typing import Final
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
-from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.security import GRPC_LISTENER, ListenerSecurity
+from odradek.node.config import ConfigError, ListenerSecurity, NodeConfig
+from odradek.node.config.listeners import GRPC_LISTENER
 from odradek.node.security.tls.namesakes import trusting
 from odradek.node.security.tls.stores import (
     Identity,

@@ -16,8 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
 from odradek.common import text_files
-from odradek.node.config import ConfigError
-from odradek.node.config.security import ListenerSecurity
+from odradek.node.config import ConfigError, ListenerSecurity
 from odradek.node.security.tls import der, jks, pbe, pkcs12
 from odradek.node.security.tls.x509 import Certificate
 
