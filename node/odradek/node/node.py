@@ -1,4 +1,4 @@
-"""The parts of one node, constructed and joined. Handlers and gRPC methods get them as `node`.
+"""Constructs the parts of one node and connects them.
 
 Metadata flows from the controller's image to the replicas and the coordinators; nothing flows back but requests.
 """
@@ -49,7 +49,7 @@ from odradek.node.quotas.buckets import Quotas
 from odradek.node.replication.config import replication_config
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.api import Api
-from odradek.node.requests.context import greeting_of
+from odradek.node.requests.context import handshake_id_of
 from odradek.node.requests.router import Router, after
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.security.authentication.authenticator import Authenticator
@@ -73,6 +73,8 @@ NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]
 
 
 class Node:
+    """All parts of a running node. Kafka handlers and gRPC methods get it as `node`."""
+
     def __init__(
         self,
         config: NodeConfig,
@@ -83,7 +85,7 @@ class Node:
         table: Iterable[Api],
     ) -> None:
         self.config = config
-        """As the node was started; see `node_config`."""
+        """The settings at the start. `node_config` has the dynamic changes too."""
         self.node_id = config.node_id
         self.log_dirs = log_dirs
         self._quorum = quorum
@@ -96,9 +98,9 @@ class Node:
         self.client_metrics = ClientMetrics()
         self.warnings = RateLimitedLog(logging.getLogger(__name__))
         self.directory_ids: Mapping[str, bytes] = {}
-        """Of the log directories by path, once they are known."""
+        """The ids of the log directories by path, once they are known."""
         self.lifecycle: Lifecycle | None = None
-        """From the registration on, in a cluster of several nodes."""
+        """Sends the broker's heartbeats. Set at the registration, in a cluster of several nodes."""
         self.described_partitions: dict[bytes, dict[str, Any]] = {}
         """The cache of the Metadata handler, by topic id and listener."""
         self._loop = asyncio.get_running_loop()
@@ -108,7 +110,7 @@ class Node:
         self.quotas = Quotas(
             lambda: self.node_config, lambda: self.image, self.monotonic_ms, self.access.is_node
         )
-        self._make_call_path(config, ports, new_timer, table)
+        self._make_request_path(config, ports, new_timer, table)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.router)
         self.auto_topics = AutoTopics(self.router, lambda: self.node_config)
         self.producer_id_block = ProducerIdBlock(
@@ -134,17 +136,17 @@ class Node:
         self.controller.subscribe(self._on_image)
         self.controller.subscribe(self.quotas.on_image)
 
-    def _make_call_path(
+    def _make_request_path(
         self, config: NodeConfig, ports: NodePorts, new_timer: NewTimer, table: Iterable[Api]
     ) -> None:
-        """The controller, the coordinators, and the ways to those of other nodes."""
+        """Construct the controller, the coordinators, the connections to other nodes, and the router."""
         settings, listener = ControllerSettings.of(config), config.inter_broker_listener_name
         self.lease = Lease(config.broker_session_timeout_ms, ports.elapsed_ms, is_alone=settings.is_alone)
         self.dialer = Dialer(config, listener, self.certificates)
         self._peers = Peers(
             BrokerEndpoints(listener, self.broker),
             self.dialer.connect,
-            greeting=greeting_of(self.incarnation_id),
+            handshake_id=handshake_id_of(self.incarnation_id),
         )
         to_voters: ControllerRequests | Peers
         to_voters = probe = ControllerRequests(
@@ -257,13 +259,13 @@ class Node:
         )
 
     def attach(self) -> None:
-        """The Raft groups are open."""
+        """Give the controller and the coordinators their Raft groups, once these are open."""
         self.controller.attach(self.quorum.metadata)
         for index, shard in enumerate(self.quorum.shards):
             self.coordinators.attach(index, shard)
 
     def stop(self) -> None:
-        """Answer what is parked, ask nothing of anybody any more."""
+        """Answer the parked requests, and stop sending requests to other nodes."""
         self.replication.stop()
         self.coordinators.stop()
         self._markers.stop()
@@ -299,19 +301,19 @@ class Node:
         return -1 if broker is None else broker.epoch
 
     def heartbeat_now(self) -> None:
-        """See `Lifecycle.heartbeat_now`."""
+        """Send the next broker heartbeat without waiting for its interval."""
         if self.lifecycle is not None:
             self.lifecycle.heartbeat_now()
 
     async def alter_partition(self, request: AlterPartitionRequest) -> Any:
-        """One attempt, because the leader must know when the outcome is unknown. Raises ConnectionError."""
+        """Send AlterPartition once: the leader must know when the outcome is unknown. Raises ConnectionError."""
         return await self.router.attempt(self.router.own, request, after(ALTER_PARTITION_TIMEOUT_S))
 
     def monotonic_ms(self) -> int:
         return int(self._loop.time() * 1000)
 
     def health(self) -> BrokerHealth:
-        """Why others should lead what is led here, or some of it."""
+        """The faults that this broker reports in its heartbeats, so that other brokers lead its partitions."""
         ids, now_ms = self.directory_ids, self.monotonic_ms()
         known = [log_dir for log_dir in self.log_dirs.dirs if log_dir.path in ids]
         return BrokerHealth(
@@ -326,7 +328,7 @@ class Node:
         return self._effective.node(self.controller.image)
 
     def _throttle_rates(self) -> tuple[int, int]:
-        """Of replication, in bytes a second, as leader and as follower."""
+        """The replication throttles as leader and as follower, in bytes a second."""
         node = self.node_config
         return node.leader_replication_throttled_rate, node.follower_replication_throttled_rate
 
@@ -339,9 +341,9 @@ class Node:
 
     def _on_log_moved(self, log: PartitionLog) -> None:
         topic = self.image.topic(log.topic)
-        place = None if topic is None else self.image.partition(log.topic, log.partition)
-        if topic is not None and place is not None and self.node_id in place.replicas:
-            self.replication.directories.may_be_followed(topic, log.partition, place)
+        partition_image = None if topic is None else self.image.partition(log.topic, log.partition)
+        if topic is not None and partition_image is not None and self.node_id in partition_image.replicas:
+            self.replication.directories.may_be_followed(topic, log.partition, partition_image)
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self.consume.on_acls(image.acls)

@@ -135,7 +135,7 @@ async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_pa
     }
     wanted = [acl("READ TOPIC *"), acl("!ALL TOPIC payroll"), acl("READ TOPIC orders", "User:bob")]
     wanted += [acl("WRITE TOPIC orders", f"User:device{number}") for number in range(1, 150)]
-    everything = acls.Filter(acls.ANY, acls.ANY, None, None, None, acls.ANY, acls.ANY)
+    everything = acls.AclBindingFilter(acls.ANY, acls.ANY, None, None, None, acls.ANY, acls.ANY)
 
     async def seen_by(user, password, more):
         client = Client(*await asyncio.open_connection("127.0.0.1", broker._port))

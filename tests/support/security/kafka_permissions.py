@@ -25,7 +25,7 @@ def acl(text, principal="User:alice", host="*"):
     pattern = (acls.PREFIXED, name[:-1]) if is_prefix else (acls.LITERAL, name)
     number = acls.ALL_OPERATIONS if operation == "ALL" else Operation[operation].value
     permission = acls.DENY if text.startswith("!") else acls.ALLOW
-    return acls.Acl(Resource[resource].value, *pattern, principal, host, number, permission)
+    return acls.AclBinding(Resource[resource].value, *pattern, principal, host, number, permission)
 
 
 async def grant(node, name, *texts):
@@ -36,7 +36,7 @@ async def grant(node, name, *texts):
 
 
 async def revoke(node, name):
-    everything = acls.Filter(acls.ANY, acls.ANY, None, f"User:{name}", None, acls.ANY, acls.ANY)
+    everything = acls.AclBindingFilter(acls.ANY, acls.ANY, None, f"User:{name}", None, acls.ANY, acls.ANY)
     await node.controller.run(lambda image: acls.delete(image, [everything]))
 
 

@@ -13,7 +13,7 @@ from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.image import MetadataImage, PartitionImage, TopicImage
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_IDS, TRANSACTION_STATE
-from odradek.node.requests.coordinator_proxy import front_of
+from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.transactions.shard import TransactionShard
 
 
@@ -45,7 +45,7 @@ class InternalTopics:
                 alive, own = self._image().brokers, self._coordinators.node_id
                 leaders = [
                     one if one is not None and one in alive and not alive[one].fenced else own
-                    for one in (front_of(self._image(), leader) for leader in self._coordinators.leaders())
+                    for one in (proxy_of(self._image(), leader) for leader in self._coordinators.leaders())
                 ]
                 places = tuple(PartitionImage((one,), (one,), one) for one in leaders)
                 return TopicImage(known, INTERNAL_TOPIC_IDS[known], places)

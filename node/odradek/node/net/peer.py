@@ -188,11 +188,11 @@ class Peers:
         resolve: Callable[[int], Address | None],
         connect: Callable[[PeerConnection, Address], Awaitable[None]] | None = None,
         connect_timeout_ms: int = 2_000,
-        greeting: str = "",
+        handshake_id: str = "",
     ) -> None:
-        """Only `is_listening` needs no `connect`. `greeting` is the client id of this broker: see
+        """Only `is_listening` needs no `connect`. `handshake_id` is the client id of this broker: see
         `requests/context`."""
-        self._greeting = greeting
+        self._handshake_id = handshake_id
         self._open = connect
         self._resolve = resolve
         self._connect_timeout_ms = connect_timeout_ms
@@ -269,9 +269,9 @@ class Peers:
         try:
             async with asyncio.timeout(self._connect_timeout_ms / 1000):
                 await self._open(connection, address)
-                if self._greeting:
+                if self._handshake_id:
                     await connection.request(
-                        ApiVersionsRequest(), 0, self._connect_timeout_ms, self._greeting
+                        ApiVersionsRequest(), 0, self._connect_timeout_ms, self._handshake_id
                     )
         except OSError as error:  # TimeoutError is one
             reason = str(error) or f"no answer in {self._connect_timeout_ms} ms"

@@ -1,4 +1,4 @@
-"""A row of the API table (`api/kafka/table`), and what the handler of a row may return."""
+"""The type of a row in the API table (`api/kafka/table`), and the forms in which a handler may answer."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from odradek.proto.kafka.schema import Buffer, Message
 
 
 class Owner(Enum):
-    """The node that carries a request out."""
+    """The kind of node that has to handle the requests of an API."""
 
     ANY = "this node"
     CONTROLLER = "active controller"
     COORDINATOR = "coordinator"
     LEADER = "leader"
     BROKER = "broker"
-    """The one that the caller names. Each broker gives another answer."""
+    """The broker that the caller names. Each broker gives another answer."""
 
 
 class Operation(IntEnum):
@@ -61,8 +61,7 @@ class Resource(IntEnum):
     """The request names the type."""
 
     def authorized_operations(self, is_asked: bool) -> int:
-        """The field of that name for a client that may do everything. `security/authorization/access` takes away from
-        it."""
+        """All operations on this type, as the bit field of a response. Authorization clears the denied ones."""
         return _OPERATIONS[self] if is_asked else NOT_ASKED
 
 
@@ -78,6 +77,8 @@ _OPERATIONS: Final = {
 
 
 class Api(NamedTuple):
+    """One row of the API table: a Kafka API with its versions, handler, owner and permission."""
+
     key: ApiKey
     min_version: int
     max_version: int
@@ -95,20 +96,19 @@ class Api(NamedTuple):
     own_version: int | None = None
     """The version of this node's own requests, if that is not the newest."""
     fast_path: Callable[[Any, Any], Any] | None = None
-    """`fast_path(node, route)` makes a connection's short cut past `Router` and the handler: see
-    `api/kafka/replies`."""
+    """`fast_path(node, route)` makes a function that serves common frames without the router (`api/kafka/replies`)."""
     precheck: Callable[[Any, RequestContext, Any], Any] | None = None
     """`await precheck(node, context, request)` runs on the node that the client asked, and on the one that it meant
     (`received_by`). It returns a refusal or None."""
 
     @property
     def is_inter_broker(self) -> bool:
-        """Only other nodes may send it, and it is not advertised."""
+        """Whether only other nodes may send this API. Such an API is not advertised."""
         return self.operation is Operation.CLUSTER_ACTION
 
     @property
     def is_change(self) -> bool:
-        """An administrative change, for the audit log."""
+        """Whether the audit log counts this API as an administrative change."""
         return self.operation in _CHANGES or (self.operation is None and self.owner is Owner.CONTROLLER)
 
 
@@ -119,11 +119,11 @@ class Route(NamedTuple):
     call: Callable[[RequestContext, Any, int], Any]
     durations: Durations
     fast_path: Callable[[Any], Any] | None = None
-    """`odradek.testing` drops it when it replaces `call`, because a lane would bypass its faults."""
+    """`odradek.testing` drops the fast path when it replaces `call`, because it would bypass injected faults."""
 
 
 class CloseConnection(Exception):
-    """An answer where the protocol leaves no other (a failed acks=0 produce): close, no reply."""
+    """A handler's answer that closes the connection without a response, as for a failed Produce with acks=0."""
 
 
 class EncodedResponse(NamedTuple):
@@ -140,7 +140,7 @@ Answer = Message | Deferred[Outcome] | Awaitable[Outcome]
 
 
 async def settled(answer: Answer) -> Any:
-    """The outcome of an answer of any form. A caller that is cancelled abandons a parked request."""
+    """Wait for the outcome of an answer of any form. A caller that is cancelled abandons a parked request."""
     if answer is None or isinstance(answer, (Message, CloseConnection)):
         return answer
     if not isinstance(answer, Deferred):

@@ -1,4 +1,4 @@
-"""What the router gets back from authorization. `security/authorization/rules` produces it."""
+"""The result of authorizing a request, which the router gets from `security/authorization/rules`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The client that asks and the API that it uses: the value that both APIs hand to every use case."""
+"""Who sent a request, and on which connection. Every handler gets this beside the request."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from odradek.node.net.presence import Presence
 
 
 class Stamp(NamedTuple):
-    """A time at which a client was waiting for a response: see `requests/request_order`."""
+    """A time at which a client still waited for its response. `request_order` refuses late requests by it."""
 
     node_id: int
     """The node that has the client."""
@@ -23,7 +23,7 @@ class Stamp(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class RequestContext:
-    """One client connection as the application layer sees it.
+    """The client of a request: its principal, client id, listener and addresses.
 
     `local_host` and `local_port` are the address that this client dialled: a node without
     `advertised.listeners` answers Metadata and FindCoordinator with it. `received_by` is the node whose connection
@@ -45,7 +45,7 @@ class RequestContext:
     connected_ms: int | None = None
     is_token_login: bool = False
     is_node: bool = False
-    greeting: str | None = field(default=None, repr=False)
+    handshake_id: str | None = field(default=None, repr=False)
     presence: Presence | None = field(default=None, repr=False, compare=False)
     stamp: Stamp | None = None
 
@@ -54,12 +54,12 @@ class RequestContext:
         return self.stamp is None and (self.presence is None or self.presence.is_there())
 
     def is_of_broker(self, image: MetadataImage) -> bool:
-        """Whether the connection began with the greeting of a registered broker."""
-        return self.greeting is not None and any(
-            self.greeting == greeting_of(broker.incarnation_id) for broker in image.brokers.values()
+        """Whether the connection began with the handshake id of a registered broker."""
+        return self.handshake_id is not None and any(
+            self.handshake_id == handshake_id_of(broker.incarnation_id) for broker in image.brokers.values()
         )
 
 
-def greeting_of(incarnation_id: bytes) -> str:
+def handshake_id_of(incarnation_id: bytes) -> str:
     """The client id with which a broker begins its connections. Clients cannot learn an incarnation id."""
     return f"{CLIENT_ID} {incarnation_id.hex()}"

@@ -1,9 +1,9 @@
-"""Brokers stand in for coordinators that clients cannot reach.
+"""Lets brokers act as proxies for coordinators that clients cannot reach.
 
 The coordinator shards are Raft groups of the voters. A voter that is only a controller has no listener for clients. So
-FindCoordinator names a broker in its place, its *front*, which also lists its groups and transactions. Every broker
-passes requests on to such a coordinator, and repeats them while a new one is elected. So clients notice neither a new
-front nor a new leader of the shard.
+FindCoordinator names a broker as its proxy, which also lists its groups and transactions. Every broker passes requests
+on to such a coordinator, and repeats them while a new one is elected. So clients notice neither a new proxy nor a new
+leader of the shard.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 
 LISTINGS: Final = {ApiKey.LIST_GROUPS: "groups", ApiKey.LIST_TRANSACTIONS: "transaction_states"}
-"""The list in the response."""
+"""Requests that list all groups or transactions, each with the list in its response."""
 BATCHES: Final = {
     ApiKey.DESCRIBE_GROUPS: ("groups", "groups"),
     ApiKey.DELETE_GROUPS: ("groups_names", "results"),
@@ -38,7 +38,7 @@ _SYNC_TIMEOUT_S: Final = 3600.0
 """SyncGroup does not name the rebalance timeout for which the coordinator may park it."""
 
 
-def front_of(image: MetadataImage, leader_id: int | None) -> int | None:
+def proxy_of(image: MetadataImage, leader_id: int | None) -> int | None:
     """The broker that clients take for the coordinator of the shards that a voter leads."""
     if leader_id is None or leader_id in image.brokers:
         return leader_id
@@ -47,14 +47,14 @@ def front_of(image: MetadataImage, leader_id: int | None) -> int | None:
 
 
 class CoordinatorProxy:
-    """`call` is that of `Router`. The client's access is checked before, so the coordinator does not check it again."""
+    """Forwards authorized group and transaction requests to their coordinators, which do not authorize them again."""
 
     def __init__(
-        self, controller: Controller, coordinators: CoordinatorRuntime, call: Callable[..., Awaitable[Any]]
+        self, controller: Controller, coordinators: CoordinatorRuntime, send: Callable[..., Awaitable[Any]]
     ) -> None:
         self._controller = controller
         self._coordinators = coordinators
-        self._call = call
+        self._send = send
 
     @property
     def is_needed(self) -> bool:
@@ -72,11 +72,11 @@ class CoordinatorProxy:
             waits_s += max(request.rebalance_timeout_ms, request.session_timeout_ms, 0) / 1000
         deadline = asyncio.get_running_loop().time() + waits_s
         if key not in BATCHES or len(getattr(request, BATCHES[key][0])) < 2:
-            return await self._call(context, request, deadline, version=version)
+            return await self._send(context, request, deadline, version=version)
         asked, answered = BATCHES[key]
         parts = await run(self._by_shard(request, asked))
         responses = await asyncio.gather(
-            *(self._call(context, one, deadline, version=version) for one in parts)
+            *(self._send(context, one, deadline, version=version) for one in parts)
         )
         return _merged(responses, answered)
 
@@ -94,10 +94,10 @@ class CoordinatorProxy:
     async def _list(self, context: RequestContext, request: Any, version: int) -> Any:
         own, image = self._controller.node_id, self._controller.image
         leaders = self._coordinators.leaders()
-        nodes = sorted({own} | {one for one in leaders if one is not None and front_of(image, one) == own})
+        nodes = sorted({own} | {one for one in leaders if one is not None and proxy_of(image, one) == own})
         deadline = asyncio.get_running_loop().time() + _LIST_TIMEOUT_S
         responses = await asyncio.gather(
-            *(self._call(context, request, deadline, to=one, version=version) for one in nodes)
+            *(self._send(context, request, deadline, to=one, version=version) for one in nodes)
         )
         error = max(one.error_code for one in responses)
         response = _merged(responses, LISTINGS[request.INFO.key])

@@ -1,6 +1,6 @@
-"""The Envelope in which a node passes a request on to the node that owns it: the request, and who sent it.
+"""Wraps a request and its client's identity in an Envelope, to forward it to the node that owns it.
 
-The identity is Kafka's `DefaultPrincipalData`, with the rest of the `RequestContext` in tagged fields. Pure.
+The identity is Kafka's `DefaultPrincipalData`, with the rest of the `RequestContext` in tagged fields.
 
 A long response travels deflated. That of a CreateTopics repeats the configs of each topic: 12 MB for 10,000 topics. The
 transport would copy it several times, each time in one turn, and Raft's heartbeats share its connection.
@@ -32,7 +32,7 @@ _STEP_BYTES: Final = 64 * 1024
 
 
 class ForwardedIdentity(Message, versions="0", flexible="0+"):
-    """Who asks, and where they came in. `node_id` is the broker whose connection the client has."""
+    """The principal and connection of a forwarded request. `node_id` is the broker whose connection the client has."""
 
     type: str = string("0+")
     name: str = string("0+")

@@ -1,4 +1,4 @@
-"""Keeps a request that was given up from undoing a later one.
+"""Refuses a delayed request that its client has given up, so that it cannot undo the client's later one.
 
 A client that waits too long closes its connection and goes on with another one, and a node that passes requests on does
 the same. The first request may still lie in a socket or a queue, and reach its owner after the second.

@@ -1,8 +1,8 @@
-"""The path of every request: find its owner, run the handler here or send the request there, retry, answer.
+"""Routes every request to the node that owns it: runs the handler here, or sends the request there and retries.
 
-Kafka connections, the gRPC services, Publish, Consume and the node's own requests all use it. The row of the API table
-says who owns a request and whether it may be repeated. None is repeated after its client has left, and
-`requests/request_order` stops those that were under way. A deadline is a time of the event loop, in seconds.
+Kafka connections, the gRPC services, the gateway and the node's own requests all use the router. The row of the API
+table says who owns a request and whether it may be repeated. None is repeated after its client has left, and
+`request_order` stops those that were under way. A deadline is a time of the event loop, in seconds.
 
 Source: KIP-590; Kafka's ForwardingManager and NodeToControllerRequestThread, observed.
 """
@@ -57,7 +57,7 @@ CATCH_UP_S: Final = 1.0
 WATCH_S: Final = 0.2
 """How often a request under way checks whether another node has replaced its owner."""
 _ALL_TAKE_ENVELOPES_LEVEL: Final = 4
-"""Of the data format. Below it there may be nodes that take an Envelope only as the active controller."""
+"""A level of the data format. Below it, some nodes may take an Envelope only as the active controller."""
 
 _MOVED: Final = {
     Owner.CONTROLLER: (ErrorCode.NOT_CONTROLLER,),
@@ -82,7 +82,7 @@ log = logging.getLogger(__name__)
 
 
 class NoAnswerError(ConnectionError):
-    """An attempt got no response. With REQUEST_TIMED_OUT its outcome is unknown; with other errors nothing was done."""
+    """A request got no response. With REQUEST_TIMED_OUT its outcome is unknown; otherwise nothing was done."""
 
     def __init__(self, error: ErrorCode, reason: str) -> None:
         super().__init__(reason)
@@ -90,15 +90,20 @@ class NoAnswerError(ConnectionError):
 
 
 class RejectedError(NoAnswerError):
-    """The node was reached, but is not the active controller."""
+    """A request for the active controller reached a node that is not the active controller."""
 
 
 def after(seconds: float) -> float:
-    """A deadline."""
+    """The deadline that is `seconds` from now."""
     return asyncio.get_running_loop().time() + seconds
 
 
 class Router:
+    """Gets each request to its handler: `send` from any node, `handle_locally` on the node that owns it.
+
+    Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before.
+    """
+
     def __init__(
         self,
         table: Iterable[Api],
@@ -111,7 +116,6 @@ class Router:
         config: NodeConfig,
         authorize: Authorize,
     ) -> None:
-        """Handlers get `node`. `catch_up` returns when this node has applied all metadata that was committed before."""
         self._node = node
         self._authorize = authorize
         self._node_id = controller.node_id
@@ -126,7 +130,7 @@ class Router:
         self._proxy = CoordinatorProxy(controller, coordinators, self.send)
         self.apis: dict[int | None, Api] = {int(api.key): api for api in table}
         self.durations: dict[int, Durations] = {int(api.key): new_durations() for api in self.apis.values()}
-        """By API key: from the arrival of a request on a socket to its response."""
+        """Request times by API key: from the arrival of a request on a socket to its response."""
         self.own = RequestContext(
             CLIENT_ID,
             "User:ANONYMOUS",
@@ -140,7 +144,7 @@ class Router:
         """The context of requests that a node makes for itself."""
 
     def routes(self) -> dict[int, Route]:
-        """For Kafka connections. Their clients find leaders and coordinators themselves, but not the controller."""
+        """The APIs as Kafka connections call them. Clients find leaders and coordinators, but not the controller."""
         return {
             int(api.key): Route(
                 api,
@@ -221,7 +225,7 @@ class Router:
         version: int | None = None,
         encoded: bool = False,
     ) -> Any:
-        """The owner's response, or one with an error in every slot.
+        """Send a request to its owner, with retries. Returns the response, or one with an error in every slot.
 
         `to` names a broker, which is asked once. With `encoded` the result is any `Outcome`.
         """
@@ -286,7 +290,7 @@ class Router:
             raise NoAnswerError(unreached, f"no {api.owner.value} is known")
         is_broker = target in self._controller.image.brokers
         if api.owner is Owner.COORDINATOR and not (is_broker or context.is_node):
-            target = self._node_id  # as its front
+            target = self._node_id  # as its proxy
         is_direct = (api.owner is not Owner.CONTROLLER or to is not None) and self._is_broker and is_broker
         is_wrapped = not api.is_inter_broker and (
             not is_direct
@@ -347,7 +351,7 @@ class Router:
         return self.marker_owner(*key) if api.key == ApiKey.WRITE_TXN_MARKERS else self._leader(*key)
 
     def marker_owner(self, topic: str, index: int) -> int | None:
-        """The marker for the offsets of a group goes to the leader of its shard."""
+        """The node that writes a transaction marker. For the offsets of a group, it is the leader of their shard."""
         return (
             self._coordinators.leaders()[index] if topic == CONSUMER_OFFSETS else self._leader(topic, index)
         )
@@ -366,7 +370,7 @@ class Router:
         is_direct: bool,
         is_wrapped: bool,
     ) -> Any:
-        """`is_direct`: to its listener for brokers, else by a controller listener. `is_wrapped`: in an Envelope."""
+        """Send to `target`: if `is_direct` at its inter-broker listener, and if `is_wrapped` in an Envelope."""
 
         def ask(message: Message, version: int) -> Awaitable[Any]:
             timeout_ms = max(int((deadline - after(0)) * 1000), 1)
@@ -385,7 +389,7 @@ class Router:
         return await self.order.pass_on(context, subjects, target, deadline, ask_in_envelope)
 
     async def _unless_replaced(self, sending: Awaitable[Any], target: int, request: Message) -> Any:
-        """A frozen owner breaks no connection, so the request is given up when a successor is known."""
+        """Await a request, but give it up when another owner is known: a frozen owner breaks no connection."""
         loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
 
@@ -405,7 +409,7 @@ class Router:
 
 
 def _is_forwarded(api: Api) -> bool:
-    """A client's request to the controller, which travels in an Envelope."""
+    """Whether a broker forwards this API to the active controller in an Envelope."""
     return api.owner is Owner.CONTROLLER and not api.is_inter_broker
 
 
@@ -414,7 +418,7 @@ def _version(api: Api, version: int | None) -> int:
 
 
 def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
-    """For the error of an Envelope."""
+    """The exception for the error code of an Envelope."""
     if api.owner is not Owner.CONTROLLER or error is MAY_BE_LATE:
         return NoAnswerError(
             _MOVED[api.owner][0], f"the {api.owner.value} rejected the request: {error.name}"

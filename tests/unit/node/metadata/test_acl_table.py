@@ -10,9 +10,9 @@ from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.records import FeatureLevelRecord
 from odradek.node.metadata.tables import AclAction, AclsRecord
 from odradek.node.security.authorization import acls
-from odradek.node.security.authorization.acls import ANY, Filter
+from odradek.node.security.authorization.acls import ANY, AclBindingFilter
 
-EVERY = Filter(ANY, ANY, None, None, None, ANY, ANY)
+EVERY = AclBindingFilter(ANY, ANY, None, None, None, ANY, ANY)
 
 
 def world_at(level):
@@ -45,7 +45,10 @@ def test_the_table_is_a_set_of_acls_at_every_level_and_in_snapshots(raised_at):
             world.run(lambda image, chosen=chosen: acls.create(image, chosen))
             model |= set(chosen)
         else:
-            filters = [Filter(*chosen[0]), Filter(*chosen[1])._replace(host=None, permission_type=ANY)]
+            filters = [
+                AclBindingFilter(*chosen[0]),
+                AclBindingFilter(*chosen[1])._replace(host=None, permission_type=ANY),
+            ]
             world.run(lambda image, filters=filters: acls.delete(image, filters))
             model -= {chosen[0], *(one for one in some if one[:4] == chosen[1][:4])}
         assert sorted(finish(acls.find(world.image, EVERY))) == sorted(model)
@@ -69,5 +72,5 @@ def test_a_change_beside_many_acls_has_few_bytes_and_steps():
         assert 20 < len(frame) < 50
 
     assert len(list(change(acls.create, one))) < 20
-    assert len(list(change(acls.delete, Filter(*one)))) < 20
+    assert len(list(change(acls.delete, AclBindingFilter(*one)))) < 20
     assert len(finish(acls.find(world.image, EVERY))) == 2000

@@ -4,7 +4,7 @@ import pytest
 
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.coordinator_proxy import CoordinatorProxy, front_of
+from odradek.node.requests.coordinator_proxy import CoordinatorProxy, proxy_of
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest, ListGroupsRequest
@@ -19,7 +19,7 @@ def image_of(*brokers, **state_of_last):
     )
 
 
-def fronts_of(node_id, leaders, call):
+def proxies_of(node_id, leaders, call):
     """Brokers 1 and 2. A key is in the shard of its first digit."""
     coordinators = SimpleNamespace(
         told_leaders=leaders, leaders=lambda: leaders, shard=lambda key: SimpleNamespace(index=int(key[0]))
@@ -28,10 +28,10 @@ def fronts_of(node_id, leaders, call):
 
 
 def test_each_controller_has_a_front_among_the_brokers_that_stay():
-    assert [front_of(image_of(1, 2, 3), one) for one in (2, 101, 102, 103, None)] == [2, 3, 1, 2, None]
+    assert [proxy_of(image_of(1, 2, 3), one) for one in (2, 101, 102, 103, None)] == [2, 3, 1, 2, None]
     for state in ("fenced", "in_controlled_shutdown"):
-        assert front_of(image_of(1, 2, **{state: True}), 101) == 1
-        assert front_of(image_of(1, **{state: True}), 101) is None
+        assert proxy_of(image_of(1, 2, **{state: True}), 101) == 1
+        assert proxy_of(image_of(1, **{state: True}), 101) is None
 
 
 async def test_the_keys_of_a_request_go_to_their_own_shards():
@@ -42,7 +42,7 @@ async def test_the_keys_of_a_request_go_to_their_own_shards():
         return error_response(request, ErrorCode.NONE)
 
     request = DeleteGroupsRequest(groups_names=["0a", "1b", "0c"])
-    response = await fronts_of(1, [101, 102], call).pass_on(CLIENT, request, 2)
+    response = await proxies_of(1, [101, 102], call).pass_on(CLIENT, request, 2)
     assert asked == [("User:alice", True, ["0a", "0c"]), ("User:alice", True, ["1b"])]
     assert sorted(one.group_id for one in response.results) == ["0a", "0c", "1b"]
 
@@ -61,6 +61,6 @@ async def test_all_brokers_together_list_each_group_once_or_say_that_some_are_mi
         response.groups = [response.ListedGroup(group_id=str(to))] if to in leaders else []
         return response
 
-    lists = [await fronts_of(node, leaders, call).pass_on(CLIENT, ListGroupsRequest(), 5) for node in (1, 2)]
+    lists = [await proxies_of(node, leaders, call).pass_on(CLIENT, ListGroupsRequest(), 5) for node in (1, 2)]
     assert sorted(group.group_id for one in lists for group in one.groups) == ["1", "101", "102", "103"]
     assert max(one.error_code for one in lists) == error

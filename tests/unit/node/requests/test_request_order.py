@@ -30,13 +30,13 @@ CLIENT = RequestContext("me", "User:alice", "PLAINTEXT", "h", 1, "c1", "10.0.0.7
 
 class Nodes:
     def __init__(self):
-        self.owner, self.fronts = RequestOrder(9), {1: RequestOrder(1), 2: RequestOrder(2)}
-        self.fronts[2]._now_us += 10**15  # its clock is far ahead
+        self.owner, self.proxy = RequestOrder(9), {1: RequestOrder(1), 2: RequestOrder(2)}
+        self.proxy[2]._now_us += 10**15  # its clock is far ahead
 
     def sent(self, node_id, client=CLIENT):
         """The context of a request that is on its way."""
-        self.fronts[node_id].on_response(9, self.owner.now_us())
-        return replace(CLIENT, stamp=self.fronts[node_id].stamp(client, 9))
+        self.proxy[node_id].on_response(9, self.owner.now_us())
+        return replace(CLIENT, stamp=self.proxy[node_id].stamp(client, 9))
 
     def admits(self, context, subject="g"):
         return self.owner.admit(context, (subject,))
@@ -65,7 +65,7 @@ async def test_what_is_sent_after_its_client_has_left_keeps_the_old_stamp(later_
     client.presence.end()
     assert nodes.admits(nodes.sent(1, client))
     assert nodes.admits(nodes.sent(later_from))
-    nodes.fronts[1]._now_us += 10**6
+    nodes.proxy[1]._now_us += 10**6
     assert not nodes.admits(nodes.sent(1, client))
 
 
@@ -78,8 +78,8 @@ async def test_what_the_owner_cannot_know_counts_as_changed(monkeypatch):
     earlier = nodes.sent(1)
     assert all(nodes.admits(nodes.sent(2), subject) for subject in "ghi")
     assert not nodes.admits(earlier) and len(nodes.owner._changes) == 2
-    nodes.fronts[1].on_response(9, 10**18)
-    assert not nodes.admits(replace(CLIENT, stamp=nodes.fronts[1].stamp(CLIENT, 9)))
+    nodes.proxy[1].on_response(9, 10**18)
+    assert not nodes.admits(replace(CLIENT, stamp=nodes.proxy[1].stamp(CLIENT, 9)))
 
 
 async def test_a_slow_request_is_not_overtaken_for_ever():
@@ -93,12 +93,12 @@ async def test_a_slow_request_is_not_overtaken_for_ever():
             error = 0 if nodes.admits(replace(CLIENT, stamp=stamp)) else MAY_BE_LATE
             return EnvelopeResponse(error_code=error, clock_us=nodes.owner.now_us())
 
-        return nodes.fronts[1].pass_on(CLIENT, ("g",), 9, after(60), ask)
+        return nodes.proxy[1].pass_on(CLIENT, ("g",), 9, after(60), ask)
 
     slow = asyncio.create_task(send(20))
     while not slow.done():
         assert not (await send(1)).error_code and asked.count(20) < 5
-    assert not slow.result().error_code and not nodes.fronts[1]._precedence
+    assert not slow.result().error_code and not nodes.proxy[1]._precedence
 
 
 def subjects(api, version=3, **fields):

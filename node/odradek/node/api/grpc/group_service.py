@@ -19,7 +19,7 @@ from odradek.node.api.grpc.refusal import RefusalError, check, error_message, in
 from odradek.node.gateway.own_requests import drained
 from odradek.node.groups.classic.consumer_protocol import MalformedAssignmentError, decode_assignment
 from odradek.node.groups.classic.subscription import CONSUMER_PROTOCOL_TYPE
-from odradek.node.requests.coordinator_proxy import front_of
+from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
     DeleteGroupsRequest,
@@ -57,7 +57,7 @@ async def list_groups(call: Call, request: pb.ListGroupsRequest) -> pb.ListGroup
     states = [name for name, number in _STATES.items() if number in request.states]
     if call.is_forwarded:
         return await _groups_at(call, call.node.node_id, states, paging)
-    leaders = [front_of(call.node.image, one) for one in call.node.coordinators.leaders()]
+    leaders = [proxy_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
     nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
     parts = await asyncio.gather(*(_groups_at(call, node, states, paging) for node in nodes))
@@ -113,7 +113,7 @@ async def get_group(call: Call, request: pb.GetGroupRequest) -> pb.GetGroupRespo
     response = await call.ask(asked)
     (described,) = response.groups
     check(described.error_code, group_id=request.group_id)
-    coordinator_id = front_of(call.node.image, call.node.router.owner(asked))
+    coordinator_id = proxy_of(call.node.image, call.node.router.owner(asked))
     group = pb.Group(
         group_id=request.group_id,
         state=_STATES.get(described.group_state),

@@ -19,7 +19,7 @@ from odradek.node.api.grpc.refusal import RefusalError, check, error_message, in
 from odradek.node.gateway.own_requests import drained
 from odradek.node.gateway.transactions import Member, TransactionError, TransactionRequests
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
-from odradek.node.requests.coordinator_proxy import front_of
+from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.transactions.states import State
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import DescribeTransactionsRequest, ListTransactionsRequest
@@ -86,7 +86,7 @@ async def list_transactions(call: Call, request: pb.ListTransactionsRequest) -> 
     paging = Paging("transactions", sorted(set(request.states)), request.page_size, request.page_token)
     states = [name for name, number in _STATES.items() if number in request.states]
     found: dict[str, pb.TransactionDescription] = {}
-    leaders = [front_of(call.node.image, one) for one in call.node.coordinators.leaders()]
+    leaders = [proxy_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     missing = set(range(len(leaders)))
 
     async def ask(node: int) -> bool:
@@ -154,7 +154,7 @@ async def _describe(call: Call, name: str) -> tuple[Any, int | None]:
     asked = DescribeTransactionsRequest(transactional_ids=[name])
     (described,) = (await call.ask(asked)).transaction_states
     check(described.error_code, transactional_id=name)
-    return described, front_of(call.node.image, call.node.router.owner(asked))
+    return described, proxy_of(call.node.image, call.node.router.owner(asked))
 
 
 def _description(described: Any, coordinator_id: int | None) -> pb.TransactionDescription:

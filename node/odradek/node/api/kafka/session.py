@@ -47,7 +47,7 @@ _API_VERSIONS_REFUSAL = Struct(">iihihhh")
 _PRODUCE = int(ApiKey.PRODUCE)
 _PRODUCE_IN_FLIGHT_MAX = 128
 _FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
-_GREETING = CLIENT_ID + " "
+_HANDSHAKE_PREFIX = CLIENT_ID + " "
 _MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
 _DECODED_BYTES_PER_BYTE = 24
 """A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""
@@ -79,7 +79,7 @@ class Session:
         self._make_context = make_context
         self._quotas = quotas
         self._throttle: Throttle | None = None  # from the first request with a quota on
-        self._greeting: str | None = None
+        self._handshake_id: str | None = None
         self._routes: dict[int, SessionRoute] = {}  # of the last request of each API that has a lane
         self._replies: deque[Reply] = deque()
         self._may_overlap = False  # the replies that wait are those of Produce requests
@@ -200,10 +200,10 @@ class Session:
             return None
         header, body_at = decode_request_header(frame)
         context = self._make_context(self._connection, header.client_id)
-        if key == ApiKey.API_VERSIONS and (header.client_id or "").startswith(_GREETING):
-            self._greeting = header.client_id
-        if self._greeting is not None:
-            context = replace(context, greeting=self._greeting)
+        if key == ApiKey.API_VERSIONS and (header.client_id or "").startswith(_HANDSHAKE_PREFIX):
+            self._handshake_id = header.client_id
+        if self._handshake_id is not None:
+            context = replace(context, handshake_id=self._handshake_id)
         route = SessionRoute(
             api,
             version,

@@ -1,8 +1,7 @@
-"""The step in the request path that decides what a principal may do.
+"""Decides whether a principal may do an operation on a resource, and records the decision.
 
-`Router` passes every request through `guard`, on the node that carries it out. `security/authorization/rules` says what
-each API needs, and `security/authorization/authorizer` what the ACLs permit. Code that reads the node's state for a
-client asks `refusal` or `allows`.
+`rules` asks it for every request, on the node that handles the request. Other code that reads the node's state for a
+client asks `refusal` or `allows`. `authorizer` matches the ACLs.
 """
 
 from __future__ import annotations
@@ -46,7 +45,7 @@ class Refusal(NamedTuple):
 
 
 class Access:
-    """Raises `ConfigError`."""
+    """Authorizes operations against the ACLs, and audits the decisions. Bad settings raise ConfigError."""
 
     def __init__(
         self, config: NodeConfig, image: Callable[[], MetadataImage], wall_ms: Callable[[], int]
@@ -57,7 +56,7 @@ class Access:
         self.authorizer = Authorizer(config, image)
         self.audit = Audit(config, wall_ms)
         self.denials: Counter[str] = Counter()
-        """By the name of the resource type."""
+        """The number of denials, by the name of the resource type."""
         self._between_nodes = {config.inter_broker_listener_name, *config.controller_listener_names}
         self._warnings = RateLimitedLog(log)
 
@@ -90,7 +89,7 @@ class Access:
         """Whether the client may send the requests between nodes.
 
         While `inter.broker.listener.name` changes, nodes call each other on a listener for clients too. There it takes
-        a super user or an ACL, and without an authorizer the greeting of a broker.
+        a super user or an ACL, and without an authorizer the handshake id of a broker.
         """
         if context.is_node:
             return True
@@ -101,7 +100,7 @@ class Access:
         return may_act and (is_between_nodes or not self.operations(context, Resource.CLUSTER) & BY_DEFAULT)
 
     def topic_name(self, name: str | None, topic_id: bytes) -> str | None:
-        """Of a topic that a request names in either way. None for an id that is unknown."""
+        """The name of a topic that a request gives by name or by id. None for an id that is unknown."""
         if topic_id == ZERO_UUID:
             return name or ""
         topic = self.image().topics_by_id.get(topic_id)
@@ -117,7 +116,7 @@ class Access:
         resource: Resource,
         name: str = CLUSTER_NAME,
     ) -> Refusal | None:
-        """None if the client may do it. `api` names the request for the audit log."""
+        """Why the client may not do the operation, or None. `api` names the request for the audit log."""
         if operation is Operation.CLUSTER_ACTION:
             is_allowed = self.is_node(context)
         else:
@@ -139,7 +138,7 @@ class Access:
     def topic_refusal(
         self, context: RequestContext, api: str, operation: Operation, name: str | None, topic_id: bytes
     ) -> Refusal | None:
-        """An unknown id is refused here, because it might be known by the time that a handler looks it up."""
+        """`refusal` for a topic. It refuses an unknown id, which might be known when a handler looks it up."""
         if (name := self.topic_name(name, topic_id)) is None:
             return Refusal(ErrorCode.UNKNOWN_TOPIC_ID, "there is no topic with this id")
         return self.refusal(context, api, operation, Resource.TOPIC, name)

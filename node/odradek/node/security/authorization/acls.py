@@ -1,5 +1,4 @@
-"""CreateAcls, DeleteAcls and DescribeAcls on the table of ACLs. Pure. `security/authorization/authorizer` decides what
-ACLs permit.
+"""Creates, deletes and finds ACLs in the metadata, as pure functions. `authorizer` decides what they permit.
 
 Source: Kafka 4.4's AclControlManager, ResourcePatternFilter and AccessControlEntryFilter.
 """
@@ -34,7 +33,9 @@ _OPERATIONS: Final = range(2, 16)
 _ENTRIES_PER_STEP: Final = 256
 
 
-class Acl(NamedTuple):
+class AclBinding(NamedTuple):
+    """One ACL: a resource pattern, and an operation that a principal is allowed or denied from a host."""
+
     resource_type: int
     pattern_type: int
     name: str
@@ -52,7 +53,7 @@ class Acl(NamedTuple):
         return self[4:]
 
     def fault(self) -> str | None:
-        """Why it cannot be created."""
+        """Why this ACL is invalid, or None."""
         if self.resource_type not in _RESOURCE_TYPES:
             return f"resource type {self.resource_type} is not valid in an ACL"
         if self.pattern_type not in (LITERAL, PREFIXED):
@@ -72,8 +73,8 @@ class Acl(NamedTuple):
         return _host_fault(self.host)
 
 
-class Filter(NamedTuple):
-    """None and ANY match everything."""
+class AclBindingFilter(NamedTuple):
+    """The filter of DescribeAcls and DeleteAcls. None and ANY match everything."""
 
     resource_type: int
     pattern_type: int
@@ -95,7 +96,7 @@ class Filter(NamedTuple):
         return None
 
     def has_pattern(self, resource_type: int, pattern_type: int, name: str) -> bool:
-        """MATCH finds the patterns that apply to a resource of this name."""
+        """Whether the filter matches a pattern. MATCH finds all that apply to a resource of the filter's name."""
         if self.resource_type not in (ANY, resource_type):
             return False
         if self.pattern_type != MATCH or self.name is None:
@@ -112,8 +113,8 @@ class Filter(NamedTuple):
         )
 
 
-def find(image: MetadataImage, wanted: Filter) -> Steps[list[Acl]]:
-    """The ACLs of one pattern are neighbours in the result."""
+def find(image: MetadataImage, wanted: AclBindingFilter) -> Steps[list[AclBinding]]:
+    """The ACLs that match a filter. Those of one pattern are neighbours in the result."""
     found = []
     patterns: Iterable[AclPattern] = image.acls
     if wanted.resource_type != ANY and wanted.pattern_type in (LITERAL, PREFIXED) and wanted.name is not None:
@@ -125,19 +126,21 @@ def find(image: MetadataImage, wanted: Filter) -> Steps[list[Acl]]:
             entries = ((principal, rule) for principal in principals for rule in row.get(principal, ()))
             for count, (principal, rule) in enumerate(entries, 1):
                 if wanted.has_rule(*rule):
-                    found.append(Acl(*pattern, principal, *rule))
+                    found.append(AclBinding(*pattern, principal, *rule))
                 if count % _ENTRIES_PER_STEP == 0:
                     yield
         yield
     return found
 
 
-def create(image: MetadataImage, acls: Sequence[Acl]) -> Steps[Result[None]]:
-    """An ACL that exists is no error."""
+def create(image: MetadataImage, acls: Sequence[AclBinding]) -> Steps[Result[None]]:
+    """The records that add ACLs. An ACL that exists is no error."""
     return Result((yield from _records(image, acls, AclAction.ADD)), None)
 
 
-def delete(image: MetadataImage, filters: Sequence[Filter]) -> Steps[Result[list[list[Acl]] | None]]:
+def delete(
+    image: MetadataImage, filters: Sequence[AclBindingFilter]
+) -> Steps[Result[list[list[AclBinding]] | None]]:
     """The ACLs that each filter matches. None, and no change, if they are too many."""
     matches, doomed = [], []
     for wanted in filters:
@@ -149,7 +152,7 @@ def delete(image: MetadataImage, filters: Sequence[Filter]) -> Steps[Result[list
     return Result((yield from _records(image, doomed, AclAction.REMOVE)), matches)
 
 
-def _records(image: MetadataImage, acls: Sequence[Acl], action: AclAction) -> Steps[list[AclsRecord]]:
+def _records(image: MetadataImage, acls: Sequence[AclBinding], action: AclAction) -> Steps[list[AclsRecord]]:
     """One record for each pattern that changes."""
     by_pattern: dict[AclPattern, dict[tuple[str, Rule], None]] = {}
     for acl in acls:

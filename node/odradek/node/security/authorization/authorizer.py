@@ -1,4 +1,4 @@
-"""What the ACLs permit a principal at an address, with the meaning of Kafka 4.4's StandardAuthorizer. Pure.
+"""Matches a principal and its host against the ACLs, with the semantics of Kafka 4.4's StandardAuthorizer.
 
 A set of operations is an integer with the bit of each `Operation`, as in the authorized operations of a response.
 """
@@ -41,7 +41,7 @@ _IMPLIED: Final[Mapping[int, int]] = {
 
 
 class Authorizer:
-    """Raises `ConfigError`."""
+    """Computes and caches the operations that the ACLs permit. A bad `super.users` raises ConfigError."""
 
     def __init__(self, config: NodeConfig, image: Callable[[], MetadataImage]) -> None:
         self.super_users = _super_users(str(config.value("super.users") or ""))
@@ -69,7 +69,7 @@ class Authorizer:
         return permitted
 
     def may_write_any_topic(self, principal: str, host: str) -> Steps[bool]:
-        """Whether an ACL allows it on a pattern that no denial covers. An idempotent producer needs no more."""
+        """Whether an ACL allows WRITE on topics that no denial covers. An idempotent producer needs no more."""
         write = 1 << Op.WRITE
         if self.operations(principal, host, Resource.TOPIC, "") & write:  # only a wildcard or the default
             return True
@@ -105,7 +105,7 @@ class Authorizer:
 
 
 def _patterns(resource_type: int, name: str) -> Iterator[AclPattern]:
-    """All that apply to a resource."""
+    """All ACL patterns that could apply to a resource."""
     yield resource_type, LITERAL, name
     yield resource_type, LITERAL, WILDCARD
     for length in range(1, min(len(name), PREFIX_LENGTH_MAX) + 1):
@@ -127,7 +127,7 @@ def _scan(principal: str, host: str, row: ByPrincipal) -> tuple[int, int]:
 
 @lru_cache(maxsize=4096)
 def _covers(pattern: str, host: str) -> bool:
-    """Compares addresses, because an IPv6 address has many spellings. Host names are never resolved."""
+    """Whether a host matches. It compares addresses, since IPv6 has many spellings, and resolves no names."""
     try:
         network = ip_network(pattern, strict=False)
         address = ip_address(host.partition("%")[0])

@@ -1,4 +1,4 @@
-"""One request on its way through a rule of `security/authorization/rules`, and the clauses that most rules consist of.
+"""The clauses from which `rules` builds the authorization rule of each API.
 
 A clause refuses the whole request, takes the denied elements out of it, or leaves an amendment for the response.
 """

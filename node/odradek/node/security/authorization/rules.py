@@ -1,4 +1,4 @@
-"""What each API needs permission for. A rule is a sequence of the clauses of `security/authorization/check`.
+"""Authorizes a request by the rule of its API. A rule is a sequence of the clauses in `check`.
 
 An API whose row in `api/kafka/table` names the cluster needs no rule here. Any other API without one is refused.
 

@@ -8,7 +8,7 @@ from tests.support.in_process.metered import INCARNATION, Node, row
 
 from odradek.node.quotas.buckets import Quota
 from odradek.node.requests.api import EncodedResponse, answer_of
-from odradek.node.requests.context import greeting_of
+from odradek.node.requests.context import handshake_id_of
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame, encode_response_frame
 from odradek.proto.kafka.record_batch import iter_headers
@@ -100,13 +100,13 @@ async def test_new_connections_do_not_escape(waits_for_response, caplog):
 
 @pytest.mark.parametrize(
     ("greeting", "is_exempt"),
-    [(greeting_of(INCARNATION), True), (greeting_of(bytes(16)), False), ("odradek", False)],
+    [(handshake_id_of(INCARNATION), True), (handshake_id_of(bytes(16)), False), ("odradek", False)],
 )
-async def test_only_a_connection_that_knows_an_incarnation_id_is_exempt(greeting, is_exempt):
+async def test_only_a_connection_that_knows_an_incarnation_id_is_exempt(handshake_id, is_exempt):
     node = Node(row(ANYBODY, producer_byte_rate=1, consumer_byte_rate=1))
     node.world.topics.known["t"].partitions = [Place(replicas=(1, 2))]
     node.handle(ApiKey.API_VERSIONS, response_class(ApiKey.API_VERSIONS))
-    follower, producer = node.connect(greeting), node.connect(greeting)
+    follower, producer = node.connect(handshake_id), node.connect(handshake_id)
     for client in follower, producer:
         client.send(request_class(ApiKey.API_VERSIONS)(), version=0)
         client.client_id = "odradek"

@@ -10,7 +10,7 @@ from odradek.node.controller.operations import ControllerError
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authorization import acls
-from odradek.node.security.authorization.acls import CHANGES_MAX, Acl, Filter
+from odradek.node.security.authorization.acls import CHANGES_MAX, AclBinding, AclBindingFilter
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import (
     CreateAclsRequest,
@@ -48,7 +48,7 @@ async def create_acls(
 ) -> CreateAclsResponse:
     _require(node, len(request.creations))
     asked = await run(collect(map(_acl, request.creations)))
-    faults = await run(collect(map(Acl.fault, asked)))
+    faults = await run(collect(map(AclBinding.fault, asked)))
     if valid := [acl for acl, fault in zip(asked, faults, strict=True) if fault is None]:
         await node.data_format.require_tables()
         await node.controller.run(lambda image: acls.create(image, valid))
@@ -62,7 +62,7 @@ async def delete_acls(
 ) -> DeleteAclsResponse:
     _require(node, len(request.filters))
     filters = await run(collect(map(_filter, request.filters)))
-    faults = await run(collect(map(Filter.fault, filters)))
+    faults = await run(collect(map(AclBindingFilter.fault, filters)))
     valid = [one for one, fault in zip(filters, faults, strict=True) if fault is None]
     matches = await node.controller.run(lambda image: acls.delete(image, valid))
     if matches is None:
@@ -71,7 +71,7 @@ async def delete_acls(
     return await run(_deleted(faults, matches))
 
 
-def _deleted(faults: list[str | None], matches: list[list[Acl]]) -> Steps[DeleteAclsResponse]:
+def _deleted(faults: list[str | None], matches: list[list[AclBinding]]) -> Steps[DeleteAclsResponse]:
     response, remaining = DeleteAclsResponse(), iter(matches)
     for fault in faults:
         matching = yield from collect(
@@ -98,17 +98,19 @@ def _require(node: Node, count: int) -> None:
         raise ControllerError(ErrorCode.INVALID_REQUEST, _TOO_MANY)
 
 
-def _acl(one: CreateAclsRequest.AclCreation) -> Acl:
+def _acl(one: CreateAclsRequest.AclCreation) -> AclBinding:
     pattern = one.resource_type, one.resource_pattern_type, one.resource_name
-    return Acl(*pattern, one.principal, one.host, one.operation, one.permission_type)
+    return AclBinding(*pattern, one.principal, one.host, one.operation, one.permission_type)
 
 
-def _filter(one: DescribeAclsRequest | DeleteAclsRequest.DeleteAclsFilter) -> Filter:
+def _filter(one: DescribeAclsRequest | DeleteAclsRequest.DeleteAclsFilter) -> AclBindingFilter:
     pattern = one.resource_type_filter, one.pattern_type_filter, one.resource_name_filter
-    return Filter(*pattern, one.principal_filter, one.host_filter, one.operation, one.permission_type)
+    return AclBindingFilter(
+        *pattern, one.principal_filter, one.host_filter, one.operation, one.permission_type
+    )
 
 
-def _entry(acl: Acl) -> dict[str, Any]:
+def _entry(acl: AclBinding) -> dict[str, Any]:
     return {name: getattr(acl, name) for name in ("principal", "host", "operation", "permission_type")}
 
 

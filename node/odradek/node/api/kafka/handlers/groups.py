@@ -17,7 +17,7 @@ from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, TRANSACTION_STAT
 from odradek.node.node import Node
 from odradek.node.requests.api import Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.coordinator_proxy import front_of
+from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response
@@ -70,7 +70,7 @@ def find_coordinator(
 def _find(node: Node, context: RequestContext, kind: int, key: str) -> FindCoordinatorResponse.Coordinator:
     """The empty group id has a coordinator too: offsets can be committed to it, as in Kafka."""
     found = FindCoordinatorResponse.Coordinator(key=key, node_id=-1, port=-1)
-    leader_id = front_of(node.image, node.coordinators.leader_of(key))
+    leader_id = proxy_of(node.image, node.coordinators.leader_of(key))
     if leader_id is None and node.remote_quorum is not None:
         # This broker repeats the requests until one is elected. librdkafka would stop asking after three errors.
         leader_id = node.node_id

@@ -3,7 +3,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant
 
 from odradek.node.controller.features import DATA_VERSION
 from odradek.node.metadata.records import FeatureLevelRecord, Result
-from odradek.node.requests.context import greeting_of
+from odradek.node.requests.context import handshake_id_of
 from odradek.node.security.authorization import acls
 from odradek.node.security.authorization.acls import ANY, LITERAL, MATCH, PREFIXED
 from odradek.proto.kafka.errors import ErrorCode
@@ -48,7 +48,7 @@ async def create(kafka, *made):
 
 async def described(kafka, **fields):
     return sorted(
-        acls.Acl(
+        acls.AclBinding(
             of.resource_type, of.pattern_type, of.resource_name, *(getattr(one, name) for name in FIELDS[3:])
         )
         for of in (await kafka.ask("DESCRIBE_ACLS", **EVERY | fields)).resources
@@ -156,7 +156,7 @@ async def test_without_an_authorizer_a_listener_for_clients_takes_only_brokers_f
     kafka = await start()
     await kafka.register(2)
     await kafka.create("t", [1, 2])
-    context = {"listener": listener, "greeting": incarnation and greeting_of(incarnation)}
+    context = {"listener": listener, "greeting": incarnation and handshake_id_of(incarnation)}
     fetched = await kafka.unencoded(
         "FETCH", 12, context, replica_id=2, topics=[{"topic": "t", "partitions": [{}]}]
     )
