@@ -52,7 +52,7 @@ async def test_a_client_without_an_id_has_the_default_and_a_node_has_none():
 
 
 @pytest.mark.parametrize("is_node", [True, False])
-async def test_without_a_greeting_only_requests_that_a_client_has_no_use_for_are_exempt(is_node):
+async def test_without_a_handshake_id_only_requests_that_a_client_has_no_use_for_are_exempt(is_node):
     node = Node(controller_listener_names="CONTROLLER")
     node.quotas.is_node = lambda context: is_node
 

@@ -99,7 +99,7 @@ async def test_new_connections_do_not_escape(waits_for_response, caplog):
 
 
 @pytest.mark.parametrize(
-    ("greeting", "is_exempt"),
+    ("handshake_id", "is_exempt"),
     [(handshake_id_of(INCARNATION), True), (handshake_id_of(bytes(16)), False), ("odradek", False)],
 )
 async def test_only_a_connection_that_knows_an_incarnation_id_is_exempt(handshake_id, is_exempt):

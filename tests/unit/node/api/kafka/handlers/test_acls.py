@@ -156,7 +156,7 @@ async def test_without_an_authorizer_a_listener_for_clients_takes_only_brokers_f
     kafka = await start()
     await kafka.register(2)
     await kafka.create("t", [1, 2])
-    context = {"listener": listener, "greeting": incarnation and handshake_id_of(incarnation)}
+    context = {"listener": listener, "handshake_id": incarnation and handshake_id_of(incarnation)}
     fetched = await kafka.unencoded(
         "FETCH", 12, context, replica_id=2, topics=[{"topic": "t", "partitions": [{}]}]
     )
