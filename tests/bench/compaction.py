@@ -30,7 +30,6 @@ from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.cleaner_checkpoint import read_cleaned
-from odradek.storage.log.upkeep import roll
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 
@@ -71,7 +70,7 @@ def speed(total_bytes: int, size: int, count: int, codec: str) -> float:
             assert not log.append_as_leader(batch, 0, now_ms).error
         local, flusher = log.load(), log.log_dir.flusher
         assert local is not None and isinstance(flusher, SteppedFlusher)
-        roll(local, log.producers, now_ms)
+        log.roll(local, now_ms)
         flusher.step()
         log.offsets.high_watermark = log.log_end_offset
         log.update_config(LogConfig(segment_bytes=SEGMENT_BYTES, cleanup_policy=frozenset({"compact"})))

@@ -97,7 +97,7 @@ class World:
             self.follower = Node()
             commit(self.follower.log)
         else:
-            do_now(node.storage.dirs.dirs[0].save_recovery_points())
+            do_now(node.storage.dirs.schedule.save_recovery_points(node.storage.dirs.dirs[0]))
 
     def write(self):
         rng, log = self.rng, self.leader.log

@@ -210,7 +210,7 @@ class LogMachine(RuleBasedStateMachine):
     @rule()
     def checkpoint(self) -> None:
         """New recovery points: after a crash, what is before them is taken as it is."""
-        do_now(self.storage.dirs.dirs[0].save_recovery_points())
+        do_now(self.storage.dirs.schedule.save_recovery_points(self.storage.dirs.dirs[0]))
 
     @rule()
     def restart(self) -> None:

@@ -22,7 +22,7 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.proto.kafka.records import RecordError, read_records, scan_records, skip_records
 from odradek.storage.log_config import LogConfig
-from odradek.storage.validation import record_checks
+from odradek.storage.validation import batch_validator
 from odradek.storage.validation.batch_validator import Rejected, Validated, validate, validate_follower
 
 NOW = 1_700_000_000_000
@@ -43,7 +43,7 @@ def judge(data: bytes) -> None:
         if isinstance(result, Validated):
             header = parse_header(result.records)
             assert header.crc == rb.compute_crc(result.records, 0, len(result.records))
-            if header.record_count <= record_checks.FULL_SCAN_RECORDS:
+            if header.record_count <= batch_validator.FULL_SCAN_RECORDS:
                 assert len(iter_records(result.records)) == header.record_count
     validate_follower(data)
 

@@ -34,11 +34,10 @@ LIMITS = {
     "node.partition.isr_publisher": {"PROPOSALS_MAX": 1},
     "node.partition.replicas": {"_UNPAUSED_STEPS": 0, "_UNPAUSED_WAKE_STEPS": 0},
     "node.runtime.memory_limit": {"SMALL_BYTES": 1000},
-    "storage.backlog": {"SYNCS_PER_ROUND": 2},
-    "storage.batch_validator": {"LARGE_BYTES": 150},
-    "storage.local_log": {"_PIECE_BYTES": 30_000},
-    "storage.log": {"_QUICK_BYTES": 100, "_SMALL_LOAD_STEPS": 0},
-    "storage.truncation": {"_FEW_SEGMENTS": 1},
+    "storage.log.backlog": {"SYNCS_PER_ROUND": 2},
+    "storage.validation.batch_validator": {"LARGE_BYTES": 150},
+    "storage.log.local_log": {"_PIECE_BYTES": 30_000},
+    "storage.log.partition_log": {"_FEW_SEGMENTS": 1, "_QUICK_BYTES": 100, "_SMALL_LOAD_STEPS": 0},
 }
 
 

@@ -10,7 +10,6 @@ from odradek.storage.compaction.compaction import Compaction
 from odradek.storage.compaction.plan import plan_compaction
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.log.fetch_reads import aborted_transactions
-from odradek.storage.log.upkeep import roll
 from odradek.storage.log_config import LogConfig
 
 RETENTION_MS = 10_000
@@ -32,7 +31,7 @@ def commit(log, offset=None):
 
 def seal(storage, log):
     """Everything is in closed segments, durable and committed."""
-    roll(log.load(), log.producers, NOW_MS)
+    log.roll(log.load(), NOW_MS)
     storage.flush()
     commit(log)
 

@@ -55,7 +55,7 @@ class Compaction:
         self._buffer_bytes = buffer_bytes
         self.now_ms = now_ms
         """The caller keeps it up to date: delete horizons and the delay of removals count from it."""
-        self._version = local.generation, local.segments[0].base_offset
+        self._version = local.segments.generation, local.segments[0].base_offset
         self._output: CleanedSegment | None = None
         self.is_cancelled = False
         """Set it to have the work given up at its next step."""
@@ -71,7 +71,7 @@ class Compaction:
             with closing(self._passes()) as passes:
                 for chore in passes:
                     yield chore
-                    is_cut = self._version != (local.generation, local.segments[0].base_offset)
+                    is_cut = self._version != (local.segments.generation, local.segments[0].base_offset)
                     if is_cut or self.is_cancelled or not log_dir.responds:
                         break
         except DiskError as error:
@@ -86,7 +86,7 @@ class Compaction:
                     self._output.give_up()
             except DiskError as error:
                 self._on_error(error)
-            log_dir.schedule(log, 0)
+            log.request_maintenance()
 
     def _on_error(self, error: DiskError) -> None:
         self.has_failed = True

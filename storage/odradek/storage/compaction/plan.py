@@ -16,7 +16,6 @@ from odradek.storage.log.cleaner_checkpoint import read_cleaned
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.upkeep import roll
 from odradek.storage.segment.segment import Segment
 
 
@@ -35,7 +34,7 @@ def plan_compaction(log: PartitionLog, now_ms: int, *, may_forget: bool) -> Step
     if local is None or local.damaged_offset >= 0 or not log.config.is_compacted:
         return Plan()
     if _is_overdue(log, local, local.active, now_ms):
-        roll(local, log.producers, now_ms, "compaction")
+        log.roll(local, now_ms, "compaction")
     return (yield from local.unless_changed(_plan(log, local, now_ms, may_forget), Plan()))
 
 

@@ -7,31 +7,30 @@ for them. Bulk writes take turns, so one to 100 logs does not wait for one to 50
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Hashable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Hashable
+from typing import Final
 
 from odradek.storage.disk.flusher import Flusher
 from odradek.storage.disk.port import Syncable
 
-if TYPE_CHECKING:
-    from odradek.storage.log.local_log import LocalLog
-
-
 SYNCS_PER_ROUND: Final = 48
 _LOGS_PER_ROUND: Final = 1024
 """Including those that were submitted in the meantime."""
+
+Submit = Callable[[], tuple[int, Syncable | None]]
+"""Submits one log to the flusher: `LocalLog.submit_pending`."""
 
 
 class Backlog:
     def __init__(self, flusher: Flusher, directory: Syncable) -> None:
         self._flusher = flusher
         self._directory = directory
-        self._waiting: dict[Hashable, OrderedDict[LocalLog, None]] = {}
+        self._waiting: dict[Hashable, OrderedDict[Submit, None]] = {}
         self._is_syncing = False
 
-    def add(self, bulk: Hashable, local: LocalLog) -> None:
+    def add(self, bulk: Hashable, submit: Submit) -> None:
         """Submit the log later. `bulk` identifies the request or fetcher that wrote to it."""
-        self._waiting.setdefault(bulk, OrderedDict())[local] = None
+        self._waiting.setdefault(bulk, OrderedDict())[submit] = None
         if not self._is_syncing:
             self._submit_some()
 
@@ -46,12 +45,11 @@ class Backlog:
                 break
             bulk = next(iter(self._waiting))
             logs = self._waiting.pop(bulk)
-            local = logs.popitem(last=False)[0]
+            submit = logs.popitem(last=False)[0]
             if logs:
                 self._waiting[bulk] = logs
-            if count := local.unsubmitted_syncs:
-                local.submit()
-                syncs, last = syncs + count, local.active.file or last
+            count, file = submit()
+            syncs, last = syncs + count, file or last
         self._is_syncing = bool(syncs or self._waiting)
         if self._is_syncing:
             self._flusher.sync_then(last, self._submit_some)

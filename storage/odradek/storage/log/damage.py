@@ -31,7 +31,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import google_crc32c
 
@@ -45,11 +45,9 @@ from odradek.proto.kafka.record_batch import (
     compute_crc,
     parse_header,
 )
+from odradek.storage.log.log_dir import LogDir
 from odradek.storage.segment.batch_places import PLACE_SIZE, WALK_BYTES, measure, scan_bytes
 from odradek.storage.segment.segment import Segment
-
-if TYPE_CHECKING:
-    from odradek.storage.log.log_dir import LogDir
 
 log = logging.getLogger(__name__)
 

@@ -48,7 +48,6 @@ class LocalLog:
     """See the module. `on_flush` is called on the loop thread when the durable end has moved."""
 
     __slots__ = (
-        "_generation",
         "_submitted",
         "_unsynced",
         "active",
@@ -92,7 +91,6 @@ class LocalLog:
         self.on_flush = on_flush
         self.flush_due_ms = NEVER
         """When records that are not submitted yet have to be (`flush.ms`)."""
-        self._generation = 0
         self._unsynced: dict[Syncable, None] = {}
         self.ahead: Buffer | None = None
         """The batch whose beginning is in the active file, behind the log end."""
@@ -238,7 +236,7 @@ class LocalLog:
             self.submit()
         else:
             self._unsynced[file] = None
-            self.log_dir.backlog.add(bulk, self)
+            self.log_dir.backlog.add(bulk, self.submit_pending)
         self.active = self.segments.roll(self.offsets.log_end, now_ms)
         self.open_active()
 
@@ -247,7 +245,7 @@ class LocalLog:
     def submit(self) -> None:
         """Hand everything up to the end to the flusher."""
         flusher = self.log_dir.flusher
-        generation = self._generation
+        generation = self.segments.generation
         self.flush_due_ms = NEVER
         if self._unsynced:
             for target in self._unsynced:
@@ -257,6 +255,13 @@ class LocalLog:
         if file is not None:
             end = self._submitted = self.offsets.log_end
             flusher.submit(self, end, generation, file)
+
+    def submit_pending(self) -> tuple[int, Syncable | None]:
+        """`submit`, if there is anything to submit. Returns the number of syncs that it takes, and the active file."""
+        if count := len(self._unsynced) + (self._submitted < self.offsets.log_end):
+            self.submit()
+            return count, self.active.file
+        return 0, None
 
     def submit_if_due(self, config: LogConfig, now_ms: int) -> int:
         """Submit after `flush.messages` records; before, a new time by which to submit, NEVER for none."""
@@ -268,18 +273,9 @@ class LocalLog:
         return NEVER
 
     @property
-    def generation(self) -> int:
-        """Counts how often the end was cut off: what was read before may have been replaced since."""
-        return self._generation
-
-    @property
     def layout(self) -> int:
         """Changes with the generation, and when compaction replaces segments."""
-        return self._generation + self.swaps
-
-    @property
-    def unsubmitted_syncs(self) -> int:
-        return len(self._unsynced) + (self._submitted < self.offsets.log_end)
+        return self.segments.generation + self.swaps
 
     @property
     def needs_flush(self) -> bool:
@@ -287,12 +283,12 @@ class LocalLog:
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
         """See `FlushedLog.on_flushed`."""
-        if generation == self._generation and end_offset > self.offsets.durable_end:
+        if generation == self.segments.generation and end_offset > self.offsets.durable_end:
             self.offsets.durable_end = end_offset
             self.on_flush()
 
     def _shorten(self, end: int) -> None:
-        self._generation += 1
+        self.segments.generation += 1
         self.offsets.log_end, self._submitted = end, min(self._submitted, end)
         self.offsets.durable_end = min(self.offsets.durable_end, end)
         self.cleaned = after_cut(self.log_dir.disk, self.path, self.cleaned, self.active.base_offset)
@@ -340,7 +336,7 @@ class LocalLog:
                 return found
             assert copied_max is not None
             has_gaps = is_compacted or self.cleaned.first_dirty > 0
-            region = Region(self, offset, found, skips_empty)
+            region = Region(self.log_dir, self.segments, offset, found, skips_empty)
             if not region.shorten(may_block, has_gaps=has_gaps) or len(region) > max(copied_max, 0):
                 return region
             max_bytes = min(max_bytes, max(copied_max, _COPIED_BYTES_MIN))
@@ -484,6 +480,6 @@ class LocalLog:
 
     def abandon(self) -> None:
         """Give the descriptors back of a log that is being deleted; nothing of it is reported any more."""
-        self._generation += 1
+        self.segments.generation += 1
         self.ahead = None
         self.segments.close()

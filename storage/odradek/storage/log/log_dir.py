@@ -22,7 +22,7 @@ from bisect import insort
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
@@ -56,9 +56,6 @@ from odradek.storage.log.checkpoints import (
 )
 from odradek.storage.segment.segment import CorruptSegmentError
 
-if TYPE_CHECKING:
-    from odradek.storage.log.partition_log import PartitionLog
-
 logger = logging.getLogger(__name__)
 
 LOCK_FILE: Final = ".lock"
@@ -70,12 +67,8 @@ MOVED: Final = ".odradek-moved"
 """In the copy of a log that holds everything: it may become the log once that is gone. See `future_log`."""
 SYNCED: Final = " synced"
 """Follows a name in the mark of a clean end. See `clean_stop`."""
-CHECKPOINT_BYTES: Final = 64 * 1024 * 1024
-"""Appended bytes after which the indexes follow the logs: what a start after `kill -9` may have to scan."""
 RETRY_MS: Final = 1000
 """After which a checkpoint that found the disk full is tried again."""
-MANY_LOGS: Final = 64
-"""With more changed logs, checkpoints and a clean end write no files for those that are quick to recover."""
 _FILES_PER_JOB: Final = 256
 _MAX_NAME: Final = 255
 
@@ -90,14 +83,11 @@ class LogDir:
         post: Post,
         flusher: FlusherFactory,
         limits: StorageLimits,
-        schedule: Callable[[PartitionLog, int], None],
         on_failure: Callable[[LogDir, DiskError], None],
     ) -> None:
         self.disk = disk
         self.path = path
         self.limits = limits
-        self.schedule = schedule
-        """Asks for `upkeep.maintain` at a time (ms)."""
         self.flusher = flusher(path, post, self.fail)
         self.backlog = Backlog(self.flusher, NameSync(disk, path, is_directory=True))
         self.worker = disk.worker(path, post)
@@ -141,15 +131,16 @@ class LogDir:
         self.retention_check_interval_ms = 300_000
         self.producer_expiration_ms = 86_400_000
         self._lock: Lock | None = None
-        self._changed: dict[PartitionLog, None] = {}
-        self._changed_bytes = 0
-        self._remembered_bytes = 0
+        self.changed: dict[str, None] = {}
+        """The logs that have grown since their indexes were last written."""
+        self.changed_bytes = 0
+        self.checkpointed_bytes = 0
         """Of the changed ones, those that the recovery points cover."""
         self._start_offsets_due_ms: int | None = None
         self._stale_names: set[str] = set()
         """Logs that are gone, and still in the checkpoint files."""
-        self._checkpoint_due_ms = 0
-        self._moved_starts: dict[PartitionLog, int] = {}
+        self.checkpoint_due_ms = 0
+        self._moved_starts: dict[str, tuple[int, Callable[[], None]]] = {}
         """Logs whose start offset is not on disk yet."""
 
     def open(self, now_ms: int) -> None:
@@ -175,7 +166,7 @@ class LogDir:
         self.lost_names = {*self.recovery_points, *self.log_start_offsets, *self.high_watermarks} - known
         for gone in self.lost_names:
             self._forget_offsets(gone)
-        self._checkpoint_due_ms = now_ms + self.limits.checkpoint_interval_ms
+        self.checkpoint_due_ms = now_ms + self.limits.checkpoint_interval_ms
         marker = f"{self.path}/{CLEAN_SHUTDOWN}"
         is_marked = disk.exists(marker)
         if is_marked:
@@ -248,21 +239,16 @@ class LogDir:
 
     # what logs report
 
-    def on_appended(self, log: PartitionLog, size: int) -> None:
-        """`log` grew since its last checkpoint."""
-        self._changed[log] = None
-        self._changed_bytes += size
-
-    def on_log_start_offset(self, log: PartitionLog, offset: int) -> None:
+    def on_log_start_offset(self, name: str, offset: int, on_saved: Callable[[], None]) -> None:
         """The start of a log moved; on disk at the next maintenance, and then the log is looked after again."""
-        self.log_start_offsets[log.name] = offset
-        self._moved_starts[log] = offset
+        self.log_start_offsets[name] = offset
+        self._moved_starts[name] = offset, on_saved
         if self._start_offsets_due_ms is None:
             self._start_offsets_due_ms = 0
 
-    def may_drop_files(self, log: PartitionLog) -> bool:
+    def may_drop_files(self, name: str) -> bool:
         """Whether its start offset is on disk. Files that go before would look like lost ones after a crash."""
-        return log not in self._moved_starts
+        return name not in self._moved_starts
 
     def before_truncation(self, name: str, offset: int, end_min: int, *, fully: bool = False) -> None:
         """A log will be cut at `offset`, or at the batch that holds it: not below `end_min`. Raises DiskError.
@@ -285,11 +271,8 @@ class LogDir:
         except DiskError as error:
             self.on_error(error)
 
-    def forget(self, name: str, log: PartitionLog | None) -> None:
+    def forget(self, name: str) -> None:
         """The log of that name is deleted, or was another topic's; the checkpoint files follow soon."""
-        if log is not None:
-            self._changed.pop(log, None)
-            self._moved_starts.pop(log, None)
         self.names.discard(name)
         self.suspects.discard(name)
         self.clean_names.discard(name)
@@ -360,21 +343,23 @@ class LogDir:
         self.disk.rename(f"{self.path}/{name}", moved)
         return moved
 
-    def discard(self, name: str, unique: str, due_ms: int, log: PartitionLog | None = None) -> None:
+    def discard(self, name: str, unique: str, due_ms: int) -> None:
         """The log of that name is deleted: renamed now, if it has a directory, and removed at `due_ms`. DiskError."""
         try:
             if name in self.names and self.error is None:
                 self.remove_later(due_ms, self.move_away(name, unique, DELETE_SUFFIX))
         finally:
-            self.forget(name, log)
+            self.changed.pop(name, None)
+            self._moved_starts.pop(name, None)
+            self.forget(name)
 
     def next_deadline_ms(self, never: int) -> int:
         """When `chores` has something to do."""
         due = self.removals[0][0] if self.removals else never
         if self._start_offsets_due_ms is not None:
             due = min(due, self._start_offsets_due_ms)
-        if self._changed_bytes > self._remembered_bytes:
-            due = min(due, self._checkpoint_due_ms)
+        if self.changed_bytes > self.checkpointed_bytes:
+            due = min(due, self.checkpoint_due_ms)
         return due
 
     def chores(self, now_ms: int, budget: int) -> MaintenanceSteps:
@@ -395,9 +380,6 @@ class LogDir:
             yield from self.write_start_offsets()
         if self._stale_names:
             yield from self.write_checkpoints()
-        if self._changed_bytes > self._remembered_bytes and now_ms >= self._checkpoint_due_ms:
-            self._checkpoint_due_ms = now_ms + self.limits.checkpoint_interval_ms
-            yield from self.save_recovery_points(with_indexes=self._changed_bytes >= CHECKPOINT_BYTES)
 
     def _removing(self, paths: list[str]) -> Steps[None]:
         """The worker's job, a file a step. It ends at a directory with many files, and leaves the rest in `paths`."""
@@ -421,31 +403,6 @@ class LogDir:
         """Remove a file or directory that nothing uses any more."""
         insort(self.removals, (due_ms, path), key=itemgetter(0))
 
-    def save_recovery_points(self, *, with_indexes: bool = True) -> MaintenanceSteps:
-        """Recovery points and high watermarks of the logs that changed, and the files. Raises DiskError."""
-        changed, changed_bytes = list(self._changed), self._changed_bytes
-        for log in changed:
-            if log in self._changed:
-                self.remember(log, log.flushed_offset)
-                if with_indexes:
-                    if len(changed) <= MANY_LOGS or not log.is_quick_to_recover:
-                        log.checkpoint()
-                    self._changed.pop(log, None)
-            yield None
-        yield from self.recovery_points.write()
-        yield from self.high_watermarks.write()
-        self._remembered_bytes = 0 if with_indexes else changed_bytes
-        if with_indexes:
-            self._changed_bytes -= changed_bytes
-
-    def remember(self, log: PartitionLog, flushed_offset: int) -> None:
-        """Put the offsets of a log into the next checkpoints."""
-        self.recovery_points[log.name] = flushed_offset
-        if log.log_start_offset or log.name in self.log_start_offsets:  # no entry means 0
-            self.log_start_offsets[log.name] = log.log_start_offset
-        if log.high_watermark >= 0:
-            self.high_watermarks[log.name] = log.high_watermark
-
     def write_start_offsets(self) -> MaintenanceSteps:
         """Write the log start offsets, and let the logs drop the files below them. Raises DiskError."""
         moved, full = self._moved_starts.copy(), None
@@ -453,10 +410,10 @@ class LogDir:
             yield from self.log_start_offsets.write()
         except DiskFullError as error:  # what the logs drop makes room
             full = error
-        for log, offset in moved.items():
-            if self._moved_starts.get(log) == offset:
-                del self._moved_starts[log]
-                self.schedule(log, 0)
+        for name, (offset, on_saved) in moved.items():
+            if self._moved_starts.get(name) == (offset, on_saved):
+                del self._moved_starts[name]
+                on_saved()
             yield None
         if full is not None:
             raise full

@@ -13,16 +13,17 @@ Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Hashable, Iterable
+from dataclasses import dataclass, replace
 from typing import Final
 
 from odradek.common.slices import Steps, collect, finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, EndTxnMarker, build_end_txn_marker, parse_header
+from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import Buffer, DiskError
-from odradek.storage.log.append_result import UNAVAILABLE, AppendResult, refused
 from odradek.storage.log.epoch_checkpoint import StoredEpochs
-from odradek.storage.log.follower_append import append_fetched
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.log_dir import LogDir
@@ -31,23 +32,50 @@ from odradek.storage.log.producer_snapshots import StoredProducers
 from odradek.storage.log.purge_point import NOTHING_PURGED, PurgePoint
 from odradek.storage.log.recovery import load_log
 from odradek.storage.log.region import Region
-from odradek.storage.log.retention import NEVER
-from odradek.storage.log.truncation import truncate
-from odradek.storage.log.upkeep import roll, roll_jitter_ms
+from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producers.producer_entry import ProducerEntry
-from odradek.storage.producers.producer_state import ActiveProducer, GapJudge
+from odradek.storage.producers.producer_state import ActiveProducer, Duplicate, GapJudge
+from odradek.storage.segment.gaps import from_offset
 from odradek.storage.segment.segments import must_roll
-from odradek.storage.validation.batch_validator import Rejected, Validated, validate
+from odradek.storage.validation.batch_validator import (
+    RecordFault,
+    Rejected,
+    Validated,
+    validate,
+    validate_follower,
+)
 from odradek.storage.validation.single_record import accept_single_record
 
-__all__ = ["AppendResult", "PartitionLog"]
+logger = logging.getLogger(__name__)
 
 _NONE: Final = ErrorCode.NONE
 _STORAGE_ERROR: Final = ErrorCode.KAFKA_STORAGE_ERROR
 _QUICK_BYTES: Final = 128 * 1024
 _SMALL_LOAD_STEPS: Final = 24
+_FEW_SEGMENTS: Final = 4
 _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
+
+
+@dataclass(slots=True)
+class AppendResult:
+    """One produced batch, or what was replicated at once. Offsets are -1 unless `error` is NONE.
+
+    Never changed. It is not frozen, because that triples the cost of making one.
+    """
+
+    error: ErrorCode
+    base_offset: int = -1
+    last_offset: int = -1
+    log_append_time_ms: int = -1
+    log_start_offset: int = -1
+    duplicate: bool = False
+    record_errors: tuple[RecordFault, ...] = ()
+    error_message: str | None = None
+
+
+_UNAVAILABLE: Final = AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
+"""The log directory is offline."""
 
 
 class PartitionLog:
@@ -58,6 +86,7 @@ class PartitionLog:
         "_jitter_ms",
         "_loading",
         "_local",
+        "_scheduler",
         "_stored_high_watermark",
         "config",
         "epochs",
@@ -77,13 +106,21 @@ class PartitionLog:
     producers: StoredProducers
 
     def __init__(
-        self, log_dir: LogDir, topic: str, partition: int, topic_id: bytes, config: LogConfig
+        self,
+        log_dir: LogDir,
+        topic: str,
+        partition: int,
+        topic_id: bytes,
+        config: LogConfig,
+        scheduler: Callable[[PartitionLog, int], None],
     ) -> None:
         self.log_dir = log_dir
         self.topic = topic
         self.partition = partition
         self.topic_id = topic_id
         self.name = f"{topic}-{partition}"
+        self._scheduler = scheduler
+        """Asks for a call of `maintain` at a time (ms)."""
         self.flush_listener: Callable[[PartitionLog], None] | None = None
         self.offsets = PartitionOffsets()
         self._stored_high_watermark = log_dir.high_watermarks.get(self.name, -1)
@@ -96,7 +133,7 @@ class PartitionLog:
     def _configure(self, config: LogConfig) -> None:
         self.config = config
         self.offsets.waits_for_sync = config.flush_messages == 1
-        self._jitter_ms = roll_jitter_ms(self.topic, self.partition, config)
+        self._jitter_ms = _roll_jitter_ms(self.topic, self.partition, config)
 
     # state
 
@@ -245,7 +282,7 @@ class PartitionLog:
         if local is None or local.damaged_offset < 0:
             return False
         if local.damaged_offset < local.segments[0].base_offset:
-            return truncate(self, local, local.damaged_offset, fully=True) is _NONE
+            return self._truncate(local, local.damaged_offset, fully=True) is _NONE
         self.log_dir.before_mending(self.name, end := local.damaged_offset)
         self.log_dir.is_synced &= not local.needs_flush
         self.unload()
@@ -262,7 +299,7 @@ class PartitionLog:
         self._configure(config)
         if self._local is not None:
             if self.offsets.waits_for_sync and self._local.needs_flush:
-                self.log_dir.backlog.add(self.topic, self._local)
+                self.log_dir.backlog.add(self.topic, self._local.submit_pending)
             self._schedule(0)
 
     @property
@@ -286,6 +323,15 @@ class PartitionLog:
             local.active.write_indexes()
             if self.producers.is_due:
                 self.producers.save()
+
+    def record_offsets(self, recovery_point: int) -> None:
+        """Put the log's offsets into the next checkpoint files of its log directory."""
+        log_dir, name = self.log_dir, self.name
+        log_dir.recovery_points[name] = recovery_point
+        if self.log_start_offset or name in log_dir.log_start_offsets:  # no entry means 0
+            log_dir.log_start_offsets[name] = self.log_start_offset
+        if self.high_watermark >= 0:
+            log_dir.high_watermarks[name] = self.high_watermark
 
     def close(self, *, submit: bool = True, clean: bool = True) -> None:
         """Write what a `clean` start needs, and close the files. Durable after the next sync. Raises DiskError."""
@@ -330,7 +376,7 @@ class PartitionLog:
         """
         local = self._local if self._local and self.log_dir.error is None else self.load(now_ms)
         if local is None:
-            return UNAVAILABLE
+            return _UNAVAILABLE
         config, base_offset, data = self.config, self.offsets.log_end, records or bytearray()
         if checked is None:
             single = accept_single_record(data, config, base_offset, leader_epoch, now_ms)
@@ -344,7 +390,7 @@ class PartitionLog:
             is_v2 = header.attributes & TRANSACTIONAL and produce_version >= _FIRST_PRODUCE_OF_TRANSACTIONS_V2
             verdict = self.producers.state.check(header, first_sequence_is_zero=is_v2 != 0, gaps=gaps)
             if verdict is not None:
-                return refused(verdict, config, self.offsets.log_start)
+                return _not_appended(verdict, config, self.offsets.log_start)
         size, last_offset, newest = len(found.records), found.last_offset, found.max_timestamp
         try:
             self.make_room(local, size, last_offset, newest, now_ms)
@@ -357,7 +403,7 @@ class PartitionLog:
             self.producers.state.update(header, None, now_ms)
             if header.attributes & TRANSACTIONAL:
                 self.update_first_unstable()
-        self.after_append(local, size, now_ms, bulk)
+        self._after_append(local, size, now_ms, bulk)
         return AppendResult(_NONE, base_offset, last_offset, found.log_append_time_ms, self.offsets.log_start)
 
     def append_marker(
@@ -372,7 +418,7 @@ class PartitionLog:
     ) -> AppendResult:
         """End the producer's transaction in this partition, if `ProducerState.check_marker` permits."""
         if self.load(now_ms) is None:
-            return UNAVAILABLE
+            return _UNAVAILABLE
         batch = build_end_txn_marker(
             producer_id=producer_id, producer_epoch=producer_epoch, timestamp=now_ms, **marker._asdict()
         )
@@ -389,28 +435,86 @@ class PartitionLog:
     def append_as_follower(
         self, records: Buffer, now_ms: int, bulk: Hashable = None, crc: int | None = None
     ) -> AppendResult:
-        """Append whole batches fetched from the leader; `base_offset` is -1 if there was none."""
+        """Append whole batches fetched from the leader; `base_offset` is -1 if there was none.
+
+        Batches that are here already, or that would leave a hole, are refused with INVALID_RECORD. An empty log begins
+        where the first batch does, even if earlier: the leader's log may start inside the batch.
+        """
         local = self.load(now_ms)
-        return UNAVAILABLE if local is None else append_fetched(self, local, records, now_ms, bulk, crc)
+        if local is None:
+            return _UNAVAILABLE
+        if crc is None:
+            records = from_offset(records, local.end_offset)
+        found = validate_follower(records, crc)
+        if isinstance(found, Rejected):
+            return AppendResult(found.error, error_message=found.message)
+        if not found.headers:
+            return AppendResult(_NONE, log_start_offset=self.offsets.log_start)
+        headers = [header for _, header in found.headers]
+        first, last = headers[0], headers[-1]
+        if first.base_offset != local.end_offset:
+            if not first.base_offset < self.offsets.log_start == local.end_offset <= first.last_offset:
+                message = f"offset {first.base_offset} comes after {local.end_offset - 1}"
+                return AppendResult(ErrorCode.INVALID_RECORD, error_message=message)
+            if error := self.truncate_fully_to(first.base_offset):
+                return AppendResult(error)
+        newest = max(header.max_timestamp for header in headers)
+        try:
+            self.make_room(local, found.size, last.last_offset, newest, now_ms)
+            for header in headers:
+                if header.partition_leader_epoch > self.epochs.cache.latest_epoch:
+                    self.epochs.assign(local, header.partition_leader_epoch, header.base_offset)
+            whole = records if found.size == len(records) else memoryview(records)[: found.size]
+            local.append_all(whole, headers, self.config.index_interval_bytes)
+        except DiskError as error:
+            return AppendResult(self.log_dir.on_write_error(error), error_message=error.reason)
+        self.producers.take_in(records, found.headers, now_ms)
+        self.update_first_unstable()
+        self._after_append(local, found.size, now_ms, bulk)
+        return AppendResult(_NONE, first.base_offset, last.last_offset, -1, self.offsets.log_start)
+
+    def set_purge_point(self, point: PurgePoint) -> ErrorCode:
+        """Give the log the purge point under which it copies the next records. Waits for the disk."""
+        local = self.load()
+        if local is None:
+            return ErrorCode.KAFKA_STORAGE_ERROR
+        try:
+            local.create_directory()
+            # Segments that were cut off must not return under this purge point.
+            self.log_dir.disk.sync_dir(local.path)
+            local.write_purge_point(point, sync=True)
+        except DiskError as error:
+            return self.log_dir.on_write_error(error)
+        local.purge_point = point
+        return ErrorCode.NONE
 
     def make_room(self, local: LocalLog, size: int, last_offset: int, newest: int, now_ms: int) -> None:
         """An active segment with a file and room for the batch. Raises DiskError, nothing changed then."""
         if must_roll(local.active, self.config, size, last_offset, newest, now_ms, self._jitter_ms):
             self.epochs.save(local)
-            roll(local, self.producers, now_ms)
+            self.roll(local, now_ms)
         if local.active.file is None:
             local.open_active()
         if local.needs_purge_file:
             local.write_purge_point(local.purge_point)
 
-    def after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
+    def roll(self, local: LocalLog, now_ms: int, bulk: Hashable = None) -> None:
+        """Begin a new segment at the log end, unless the active one is empty. DiskFullError: nothing changed."""
+        if local.active.size:
+            local.finish_active()
+            self.producers.save()
+            local.begin_segment(now_ms, bulk)
+
+    def _after_append(self, local: LocalLog, size: int, now_ms: int, bulk: Hashable) -> None:
         self.producers.unsaved_bytes += size
-        self.log_dir.on_appended(self, size)
+        log_dir = self.log_dir
+        log_dir.changed[self.name] = None
+        log_dir.changed_bytes += size
         if self.offsets.waits_for_sync:
             if bulk is None:
                 local.submit()
             else:
-                self.log_dir.backlog.add(bulk, local)
+                log_dir.backlog.add(bulk, local.submit_pending)
         elif (due_ms := local.submit_if_due(self.config, now_ms)) < NEVER:
             self._schedule(due_ms)
         if not self.is_scheduled:
@@ -448,12 +552,58 @@ class PartitionLog:
         local = self.load()
         if local is None or offset >= local.end_offset:
             return _STORAGE_ERROR if local is None else _NONE
-        return truncate(self, local, offset, fully=offset <= self.offsets.log_start)
+        return self._truncate(local, offset, fully=offset <= self.offsets.log_start)
 
     def truncate_fully_to(self, offset: int) -> ErrorCode:
         """Drop everything and go on, empty, at `offset`: the leader's log starts after this one ends."""
         local = self.load()
-        return _STORAGE_ERROR if local is None else truncate(self, local, offset, fully=True)
+        return _STORAGE_ERROR if local is None else self._truncate(local, offset, fully=True)
+
+    def _truncate(self, local: LocalLog, offset: int, *, fully: bool = False) -> ErrorCode:
+        """Cut the log at `offset`. One that is cut `fully` goes on there, empty."""
+        try:
+            self.log_dir.before_truncation(self.name, offset, local.segments.base_of(offset), fully=fully)
+            if fully:
+                local.truncate_fully_to(offset)
+                self._set_start(local, offset)
+            else:
+                local.truncate_to(offset)
+            end = local.end_offset
+            if self.offsets.log_start > end:
+                self._set_start(local, end)
+            self.epochs.truncate_from_end(local, end)
+            self.producers.on_truncated(fully=fully)
+            self.update_first_unstable()
+            local.submit()
+        except DiskError as error:
+            # Half a truncation is what a crash leaves as well: the next use recovers from the files, and syncs them.
+            self.unload()
+            self.log_dir.is_synced = False
+            return self.log_dir.on_error(error)
+        return _NONE
+
+    def truncate_step(self, offset: int, *, fully: bool) -> bool:
+        """Remove one of many segments that a truncation to `offset` would remove. False if the rest is short work.
+
+        The log is whole after each call, so the caller may pause or give up there.
+        """
+        local = self.load()
+        if local is None or len(local.segments) <= _FEW_SEGMENTS or local.damaged_offset >= 0:
+            return False
+        segments, log_dir = local.segments, self.log_dir
+        try:
+            if max(offset, self.offsets.log_start) < segments[-_FEW_SEGMENTS].base_offset:
+                # Only the first call writes the checkpoint.
+                log_dir.before_truncation(self.name, offset, segments.base_of(offset))
+                return not self._truncate(local, segments[-2].base_offset)
+            if not fully or self.advance_log_start_offset(min(offset, local.active.base_offset)):
+                return False
+            if not log_dir.may_drop_files(self.name):
+                do_now(log_dir.write_start_offsets())
+            return self._drop_oldest(local, self.offsets.log_start, 0)
+        except DiskError as error:
+            log_dir.on_error(error)
+            return False
 
     def advance_log_start_offset(self, offset: int) -> ErrorCode:
         """Records below `offset` are gone; their segments go at the next maintenance. OFFSET_OUT_OF_RANGE."""
@@ -464,26 +614,30 @@ class PartitionLog:
             return ErrorCode.OFFSET_OUT_OF_RANGE
         if offset > self.offsets.log_start:
             try:
-                self.set_start(local, offset)
+                self._set_start(local, offset)
             except DiskError as error:
                 return self.log_dir.on_error(error)
             self._schedule(0)
         return _NONE
 
-    def set_start(self, local: LocalLog, offset: int) -> None:
+    def _set_start(self, local: LocalLog, offset: int) -> None:
         self.epochs.truncate_from_start(local, offset)  # this alone can fail; nothing is changed then
         if 0 <= local.damaged_offset < offset:
             local.damaged_offset = offset if offset < local.segments[0].base_offset else -1
         self.offsets.log_start = offset
         self.producers.state.advance_log_start_offset(offset)
         self.update_first_unstable()
-        self.log_dir.on_log_start_offset(self, offset)
+        self.log_dir.on_log_start_offset(self.name, offset, self.request_maintenance)
 
     # maintenance
 
     def _schedule(self, due_ms: int) -> None:
         self.is_scheduled = True
-        self.log_dir.schedule(self, due_ms)
+        self._scheduler(self, due_ms)
+
+    def request_maintenance(self) -> None:
+        """Have `maintain` called soon, because files that retention had to keep may go now."""
+        self._scheduler(self, 0)
 
     def _schedule_retention(self, now_ms: int) -> None:
         if self.offsets.log_end > self.offsets.log_start:
@@ -494,3 +648,82 @@ class PartitionLog:
         if self.load(now_ms) is not None:
             self.retention_checked_ms = 0
             self._schedule(now_ms)
+
+    def maintain(self, now_ms: int) -> Steps[int]:
+        """Do what is due: flush, retention, producers that expired. When to come again (ms)."""
+        self.is_scheduled = False
+        local, log_dir = self.load() if self.is_loaded else None, self.log_dir
+        if local is None:
+            return NEVER
+        if local.flush_due_ms <= now_ms:
+            local.flush_due_ms = NEVER
+            log_dir.backlog.add("flush.ms", local.submit_pending)
+        expiry_ms = self.producers.expire(now_ms, log_dir.producer_expiration_ms)
+        try:
+            due = yield from local.unless_changed(self._run_retention(local, now_ms), now_ms)
+        except DiskError as error:
+            log_dir.on_error(error)
+            due = now_ms + log_dir.retention_check_interval_ms
+        due = min(due, expiry_ms, local.flush_due_ms)
+        self.is_scheduled = due < NEVER
+        return due
+
+    def _run_retention(self, local: LocalLog, now_ms: int) -> Steps[int]:
+        """Delete what is no longer wanted; when to look again."""
+        interval = self.log_dir.retention_check_interval_ms
+        next_check_ms = self.retention_checked_ms + interval
+        if now_ms >= next_check_ms:
+            config = None
+        elif self.offsets.log_start <= local.segments[0].base_offset:
+            return next_check_ms
+        else:  # records were deleted by offset: only what lies below goes now, age and size have their own time
+            config = replace(self.config, retention_ms=-1, retention_bytes=-1)
+        summaries: list[SegmentSummary] = []
+        while len(summaries) < len(local.segments) - 1:  # the log may roll during a pause
+            summaries.append(local.summary(local.segments[len(summaries)]))
+            yield
+        summaries.append(local.summary(local.active))
+        limit = local.end_offset if self.high_watermark < 0 else min(self.high_watermark, local.end_offset)
+        plan = plan_retention(summaries, config or self.config, self.offsets.log_start, limit, now_ms)
+        if config is None:
+            self.retention_checked_ms = now_ms
+            next_check_ms = max(plan.next_check_ms, now_ms + interval)
+        if plan.delete_count == len(local.segments):
+            self.roll(local, now_ms, "retention")
+        start = local.segments[plan.delete_count].base_offset
+        if plan.delete_count and start > self.offsets.log_start:
+            logger.info("%s: records below offset %d are deleted", local.path, start)
+            self._set_start(local, start)
+        start = self.offsets.log_start
+        if self.log_dir.may_drop_files(self.name) and not local.is_compacting:
+            while self._drop_oldest(local, start, now_ms + self.config.file_delete_delay_ms):
+                yield
+        return NEVER if local.end_offset <= start else next_check_ms
+
+    def _drop_oldest(self, local: LocalLog, start: int, due_ms: int) -> bool:
+        """Take out the oldest segment if it ends at or below `start`; its files are removed at `due_ms`."""
+        if len(local.segments) < 2 or local.segments[1].base_offset > start:
+            return False
+        self.producers.on_removed(local.segments[0].base_offset, local.segments[1].base_offset)
+        local.drop_oldest(1, due_ms)
+        return True
+
+
+def _not_appended(verdict: Duplicate | ErrorCode, config: LogConfig, log_start_offset: int) -> AppendResult:
+    """The answer to a batch that the producer state does not want: a duplicate is a success with its old offsets."""
+    if isinstance(verdict, ErrorCode):
+        return AppendResult(verdict)
+    stamp_ms = verdict.timestamp if config.message_timestamp_type == "LogAppendTime" else -1
+    return AppendResult(
+        ErrorCode.NONE, verdict.base_offset, verdict.last_offset, stamp_ms, log_start_offset, duplicate=True
+    )
+
+
+def _roll_jitter_ms(topic: str, partition: int, config: LogConfig) -> int:
+    """What is added to the age of a segment, so that logs made together do not roll together.
+
+    Less than the age at which a segment is rolled: one that has just begun is never old enough.
+    """
+    jitter = min(config.segment_jitter_ms, config.max_segment_ms)
+    # Any fixed number per partition spreads the rolls; no random generator is needed.
+    return (partition * 0x9E3779B1 + len(topic)) % jitter if jitter > 0 else 0

@@ -145,7 +145,7 @@ def _list(log_dir: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]
     try:
         files = yield from collect(log_dir.disk.scandir(path))
     except MissingFileError:
-        log_dir.forget(name, None)
+        log_dir.forget(name)
         return None
     metadata = f"{path}/{PARTITION_METADATA}"
     found = decode_partition_metadata(log_dir.disk.read(metadata)) if PARTITION_METADATA in files else None
@@ -160,7 +160,7 @@ def _list(log_dir: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]
             found.hex(),
             moved,
         )
-        log_dir.forget(name, None)
+        log_dir.forget(name)
         return None
     for mark in [file for file in files if re.fullmatch(rf"[0-9]+\.[0-9]+\{SWAP_MARK}", file)]:
         files = _complete_swap(log_dir.disk, path, mark, files)

@@ -11,14 +11,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import closing, nullcontext
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from odradek.storage.disk.port import Buffer, DiskError, MissingFileError, NotCachedError
+from odradek.storage.log.log_dir import LogDir
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_places import PLACE_SIZE, measure
-
-if TYPE_CHECKING:
-    from odradek.storage.log.local_log import LocalLog
+from odradek.storage.segment.segments import Segments
 
 _WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
 _LOOKED_AT_BATCHES_MAX: Final = 256
@@ -35,18 +34,22 @@ class Region:
         "_end",
         "_generation",
         "_has_waited",
-        "_log",
+        "_log_dir",
         "_order",
         "_position",
         "_segment",
+        "_segments",
         "_skips_empty",
         "_stop",
     )
 
-    def __init__(self, log: LocalLog, offset: int, positions: range, skips_empty: bool) -> None:
-        self._log = log
-        self._generation = log.generation
-        self._segment = segment = log.segments[log.segments.number_of(offset)]
+    def __init__(
+        self, log_dir: LogDir, segments: Segments, offset: int, positions: range, skips_empty: bool
+    ) -> None:
+        self._log_dir = log_dir
+        self._segments = segments
+        self._generation = segments.generation
+        self._segment = segment = segments[segments.number_of(offset)]
         self._position, self._stop = positions.start, positions.stop
         self._end = segment.size  # of the bytes to which `_order` applies: the segment may grow
         self._order = BatchOrder(len(positions), segment.next_offset)
@@ -103,7 +106,7 @@ class Region:
             assert on_ready is not None
             self._has_waited = True
             miss.length = min(len(self), _WARMED_BYTES_MAX) + PLACE_SIZE
-            self._log.log_dir.warm(miss, on_ready)
+            self._log_dir.warm(miss, on_ready)
             return b""
         if not self._order.take(data, size) or (self._order.empty and self._skips_empty):
             self._segment.is_irregular = True
@@ -113,17 +116,17 @@ class Region:
         return memoryview(data)[:size]
 
     def _read(self, position: int, size: int, may_block: bool) -> bytes:
-        log, segment = self._log, self._segment
-        if log.generation != self._generation or segment.base_offset < log.segments[0].base_offset:
+        segments, segment = self._segments, self._segment
+        if segments.generation != self._generation or segment.base_offset < segments[0].base_offset:
             raise RegionGoneError(f"{segment.log_path} was truncated, moved or deleted")
         try:
             # A segment that was unloaded stays so, or slow readers would displace the segments of others.
             own = segment.file
-            with nullcontext(own) if own else closing(log.log_dir.disk.open(segment.log_path)) as file:
+            with nullcontext(own) if own else closing(self._log_dir.disk.open(segment.log_path)) as file:
                 data = (file.pread if may_block else file.pread_cached)(position, size)
         except DiskError as error:
             if not isinstance(error, MissingFileError):
-                log.log_dir.on_error(error)
+                self._log_dir.on_error(error)
             raise RegionGoneError(str(error)) from None
         if len(data) < size:
             raise RegionGoneError(f"{segment.log_path} ends before byte {position + size}")

@@ -14,8 +14,9 @@ from odradek.storage.disk.failed_sync import lift_warning
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskFullError, replace_file
 from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN
-from odradek.storage.log.log_dir import MANY_LOGS, SYNCED, LogDir
+from odradek.storage.log.log_dir import SYNCED, LogDir
 from odradek.storage.log.partition_log import PartitionLog
+from odradek.storage.manager.log_schedule import MANY_LOGS
 
 _CLEAN_LOGS_MAX: Final = 400
 
@@ -51,7 +52,7 @@ def close_directory(log_dir: LogDir, logs: Sequence[PartitionLog]) -> None:
         raise full
     for log, local in loaded.items():
         if local.has_directory or log.name in log_dir.lost_names:
-            log_dir.remember(log, local.end_offset)
+            log.record_offsets(local.end_offset)
     do_now(log_dir.write_checkpoints())
     if not log_dir.suspects:
         lift_warning(log_dir.disk, log_dir.path)

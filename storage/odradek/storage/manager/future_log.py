@@ -256,8 +256,7 @@ class FutureLog:
         """
         assert self.is_ready(), f"{self.path}: {self._total - self._synced} bytes may be lost"
         self._is_completing = True
-        if self._local().unsubmitted_syncs:  # the backlog cannot submit a closed file
-            self._local().submit()
+        self._local().submit_pending()  # the backlog cannot submit a closed file
         self.source.close(submit=False)
         self.step(self.lag_bytes() + 1)
         assert self.lag_bytes() == 0, f"{self.path}: {self.lag_bytes()} bytes behind"

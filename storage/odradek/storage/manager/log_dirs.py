@@ -77,9 +77,8 @@ class LogDirs:
         self.dirs: list[LogDir] = []
         self.deleted_topics = DeletedTopics(self.dirs)
         self.schedule = LogSchedule(self.dirs, self._find_by_name)
-        self.dirs += [
-            LogDir(disk, path, post, flusher, limits, self.schedule.add, self._failed) for path in paths
-        ]
+        self._scheduler = self.schedule.add  # one bound method for all logs
+        self.dirs += [LogDir(disk, path, post, flusher, limits, self._failed) for path in paths]
         for log_dir in self.dirs:
             log_dir.retention_check_interval_ms = retention_check_interval_ms
             log_dir.producer_expiration_ms = producer_expiration_ms
@@ -200,7 +199,7 @@ class LogDirs:
         if log_dir is None:
             unknown = None if is_new else next((log_dir for log_dir in self.dirs if log_dir.is_unknown), None)
             log_dir = unknown or self._choose(path)
-        opened = PartitionLog(log_dir, topic, partition, topic_id, config)
+        opened = PartitionLog(log_dir, topic, partition, topic_id, config, self._scheduler)
         log_dir.log_count += 1
         self._logs[key] = opened
         return opened
@@ -288,7 +287,7 @@ class LogDirs:
             unique = found.topic_id.hex()
             delay_ms = found.config.file_delete_delay_ms
         try:
-            log_dir.discard(name, unique, now_ms + delay_ms, found)
+            log_dir.discard(name, unique, now_ms + delay_ms)
         except DiskError as error:
             log_dir.fail(error)
 
@@ -362,7 +361,9 @@ class LogDirs:
         self.schedule.forget(source)
         source.log_dir.log_count -= 1
         target.log_count += 1
-        placed = PartitionLog(target, source.topic, source.partition, source.topic_id, source.config)
+        placed = PartitionLog(
+            target, source.topic, source.partition, source.topic_id, source.config, self._scheduler
+        )
         self._logs[source.topic, source.partition] = placed
         return placed
 
@@ -391,7 +392,7 @@ class LogDirs:
         source.release()
         try:
             delay_ms = source.config.file_delete_delay_ms
-            log_dir.discard(name, source.topic_id.hex(), now_ms + delay_ms, source)
+            log_dir.discard(name, source.topic_id.hex(), now_ms + delay_ms)
             self._disk.sync_dir(log_dir.path)
         except DiskError as error:
             log_dir.fail(error)  # which of the two is the log is seen at the next start

@@ -18,8 +18,11 @@ from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.log_dir import LogDir
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
-from odradek.storage.log.upkeep import maintain
 
+CHECKPOINT_BYTES: Final = 64 * 1024 * 1024
+"""Appended bytes after which the indexes follow the logs: what a start after `kill -9` may have to scan."""
+MANY_LOGS: Final = 64
+"""With more changed logs, checkpoints and a clean end write no files for those that are quick to recover."""
 _REMOVALS_PER_CALL: Final = 64
 _VISIT_INTERVAL_MS: Final = 1000
 _VISITS_PER_CYCLE: Final = 300
@@ -55,6 +58,8 @@ class LogSchedule:
         self._due.clear()
         self._due_ms.clear()
         self.compacted.clear()
+        for log_dir in self.dirs:
+            log_dir.changed.clear()
 
     def add(self, log: PartitionLog, due_ms: int) -> None:
         """Look after the log at that time or earlier."""
@@ -91,7 +96,7 @@ class LogSchedule:
             yield from self._visit_some(now_ms)
         for log_dir in self.dirs:
             try:
-                for chore in log_dir.chores(now_ms, _REMOVALS_PER_CALL) if log_dir.responds else ():
+                for chore in self.maintain_directory(log_dir, now_ms) if log_dir.responds else ():
                     yield chore
                     if not log_dir.responds:
                         break
@@ -102,6 +107,32 @@ class LogSchedule:
             except DiskError as error:
                 log_dir.fail(error)
         yield from self._maintain_logs(now_ms)  # files may go once the checkpoints tell of it
+
+    def maintain_directory(self, log_dir: LogDir, now_ms: int) -> MaintenanceSteps:
+        """Remove deleted files, and write the checkpoint files that are due. Raises DiskError."""
+        yield from log_dir.chores(now_ms, _REMOVALS_PER_CALL)
+        if log_dir.changed_bytes > log_dir.checkpointed_bytes and now_ms >= log_dir.checkpoint_due_ms:
+            log_dir.checkpoint_due_ms = now_ms + log_dir.limits.checkpoint_interval_ms
+            yield from self.save_recovery_points(
+                log_dir, with_indexes=log_dir.changed_bytes >= CHECKPOINT_BYTES
+            )
+
+    def save_recovery_points(self, log_dir: LogDir, *, with_indexes: bool = True) -> MaintenanceSteps:
+        """Checkpoint the recovery points and high watermarks of the logs that have grown. Raises DiskError."""
+        changed, changed_bytes = list(log_dir.changed), log_dir.changed_bytes
+        for name in changed:
+            if name in log_dir.changed and (log := self._find(name)) is not None:
+                log.record_offsets(log.flushed_offset)
+                if with_indexes:
+                    if len(changed) <= MANY_LOGS or not log.is_quick_to_recover:
+                        log.checkpoint()
+                    log_dir.changed.pop(name, None)
+            yield None
+        yield from log_dir.recovery_points.write()
+        yield from log_dir.high_watermarks.write()
+        log_dir.checkpointed_bytes = 0 if with_indexes else changed_bytes
+        if with_indexes:
+            log_dir.changed_bytes -= changed_bytes
 
     def _maintain_logs(self, now_ms: int) -> Steps[None]:
         due = self._due
@@ -115,7 +146,7 @@ class LogSchedule:
                 if not times:
                     del self._due_ms[log]
                 hangs = log.log_dir.error is None and not log.log_dir.responds
-                again_ms = now_ms + _VISIT_INTERVAL_MS if hangs else (yield from maintain(log, now_ms))
+                again_ms = now_ms + _VISIT_INTERVAL_MS if hangs else (yield from log.maintain(now_ms))
                 if again_ms < NEVER and not log.is_offline:
                     self.add(log, max(again_ms, now_ms + 1))
             yield

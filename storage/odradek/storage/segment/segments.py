@@ -66,7 +66,7 @@ def _has_full_index(segment: Segment, index_bytes: int) -> bool:
 class Segments:
     """See the module."""
 
-    __slots__ = ("_list", "_loaded", "active", "directory", "disk")
+    __slots__ = ("_list", "_loaded", "active", "directory", "disk", "generation")
 
     def __init__(self, disk: Disk, directory: str, segments: list[Segment]) -> None:
         assert segments, f"{directory}: a log without a segment"
@@ -75,6 +75,8 @@ class Segments:
         self._list = segments
         self._loaded: list[Segment] = []
         self.active = segments[-1]
+        self.generation = 0
+        """Grows when `LocalLog` truncates or abandons the log: what was read before may have been replaced since."""
 
     def __len__(self) -> int:
         return len(self._list)

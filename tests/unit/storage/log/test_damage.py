@@ -102,7 +102,7 @@ def _end(storage, how, lose):
     if how == "stop":
         storage.dirs.close()
     else:
-        do_now(storage.dirs.dirs[0].save_recovery_points())
+        do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
         if how == "cut":
             storage.memory.crash()
     lose(storage.memory)
@@ -137,7 +137,7 @@ def test_what_retention_deletes_is_no_loss_however_the_process_ends():
         call += 1
         for end in (Storage.kill, Storage.crash):
             storage = _filled()
-            do_now(storage.dirs.dirs[0].save_recovery_points())
+            do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
             log = storage.open()
             storage.memory.fail_call(call, sticky=True)
             log.advance_log_start_offset(40)

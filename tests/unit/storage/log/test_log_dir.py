@@ -10,8 +10,9 @@ from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
 from odradek.storage.limits import DEFAULT_LIMITS
 from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN, LOG_START_OFFSETS, RECOVERY_POINTS
-from odradek.storage.log.log_dir import MANY_LOGS, RETRY_MS
+from odradek.storage.log.log_dir import RETRY_MS
 from odradek.storage.log.retention import NEVER
+from odradek.storage.manager.log_schedule import MANY_LOGS
 
 MARK = f"data/{CLEAN_SHUTDOWN}"
 
@@ -39,14 +40,14 @@ def test_recovery_points_follow_what_was_appended():
     append(log, 2)
     now_ms = NOW_MS + DEFAULT_LIMITS.checkpoint_interval_ms
     assert log_dir.next_deadline_ms(NEVER) == now_ms
-    do_now(log_dir.chores(now_ms, 1))
+    do_now(storage.dirs.schedule.maintain_directory(log_dir, now_ms))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 3\n", "only what is flushed"
     assert log_dir.next_deadline_ms(NEVER) == NEVER
-    log_dir.on_appended(log, 64 << 20)
+    log_dir.changed_bytes += 64 << 20
     now_ms += DEFAULT_LIMITS.checkpoint_interval_ms
     assert log_dir.next_deadline_ms(NEVER) == now_ms
     storage.flush()
-    do_now(log_dir.chores(now_ms, 1))
+    do_now(storage.dirs.schedule.maintain_directory(log_dir, now_ms))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 5\n"
 
 
@@ -220,16 +221,16 @@ def test_what_a_full_disk_refused_is_written_later():
     append(storage.open(), 4)
     storage.flush()
     storage.open().advance_log_start_offset(3)
-    log_dir.on_appended(storage.open(), 64 << 20)
+    log_dir.changed_bytes += 64 << 20
     storage.memory.capacity = storage.memory.used_bytes
     now = NOW_MS + DEFAULT_LIMITS.checkpoint_interval_ms
     with pytest.raises(DiskFullError):
-        do_now(log_dir.chores(now, 1))
+        do_now(storage.dirs.schedule.maintain_directory(log_dir, now))
     assert log_dir.next_deadline_ms(NEVER) > NOW_MS, "no spinning"
     storage.memory.capacity = None
-    do_now(log_dir.chores(now + RETRY_MS, 1))
+    do_now(storage.dirs.schedule.maintain_directory(log_dir, now + RETRY_MS))
     assert storage.disk.read(f"data/{LOG_START_OFFSETS}") == b"0\n1\nt 0 3\n"
-    do_now(log_dir.chores(now + DEFAULT_LIMITS.checkpoint_interval_ms, 1))
+    do_now(storage.dirs.schedule.maintain_directory(log_dir, now + DEFAULT_LIMITS.checkpoint_interval_ms))
     assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nt 0 4\n"
 
 
@@ -265,7 +266,7 @@ def test_a_paused_checkpoint_does_not_bring_back_the_recovery_point_of_a_truncat
     for _ in range(3):
         append(log)
     storage.flush()
-    chores = log.log_dir.save_recovery_points()
+    chores = storage.dirs.schedule.save_recovery_points(log.log_dir)
     sync = next(filter(None, chores))
     log.truncate_to(1)
     do_now(chain([sync], chores))
@@ -281,4 +282,4 @@ def test_a_start_offset_that_moves_during_its_checkpoint_is_written_again(storag
     sync = next(chores)
     log.advance_log_start_offset(2)
     do_now(chain([sync], chores))
-    assert not log.log_dir.may_drop_files(log) and log.log_dir.next_deadline_ms(NOW_MS) == 0
+    assert not log.log_dir.may_drop_files(log.name) and log.log_dir.next_deadline_ms(NOW_MS) == 0

@@ -9,7 +9,6 @@ from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.log.timestamps import search_timestamp
-from odradek.storage.log.truncation import truncate_step
 from odradek.storage.log_config import LogConfig
 
 COUNT = 30
@@ -76,7 +75,7 @@ def test_a_search_does_not_find_what_was_deleted_meanwhile(log):
 )
 def test_a_log_is_whole_after_it_has_shed_segments(storage, log, offset, fully, left):
     count = len(log.load().segments)
-    while truncate_step(log, offset, fully=fully):
+    while log.truncate_step(offset, fully=fully):
         count -= 1
         assert len(log.load().segments) == count
     storage.kill()

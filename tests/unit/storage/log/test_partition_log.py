@@ -10,7 +10,6 @@ from odradek.proto.kafka.record_batch import parse_header
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.log.retention import NEVER
 from odradek.storage.log.timestamps import search_newest, search_timestamp
-from odradek.storage.log.upkeep import maintain
 from odradek.storage.log_config import LogConfig
 
 
@@ -292,7 +291,7 @@ def test_a_broken_disk_takes_the_directory_offline_for_good(storage):
         assert each.truncate_to(0) == ErrorCode.KAFKA_STORAGE_ERROR
         assert each.advance_log_start_offset(1) == ErrorCode.KAFKA_STORAGE_ERROR
         assert finish(search_timestamp(each, 0)) == ErrorCode.KAFKA_STORAGE_ERROR
-        assert finish(maintain(each, NOW_MS)) == NEVER
+        assert finish(each.maintain(NOW_MS)) == NEVER
 
 
 def test_a_failed_sync_acknowledges_nothing(storage, log):
@@ -333,3 +332,56 @@ def test_records_are_deleted_from_a_full_disk(storage, log):
     storage.kill()
     log = storage.open()
     assert (log.epoch_at(3), log.end_offset_for_epoch(0), log.log_end_offset) == (0, (0, 4), 6)
+
+
+# roll and retention
+
+
+def _log_of(storage, count):
+    log = storage.open()
+    for _ in range(count):
+        append(log, value=b"v" * 100)
+    return log
+
+
+def test_roll(storage):
+    log = _log_of(storage, 2)
+    local = log.load(NOW_MS)
+    assert local is not None
+    for _ in range(2):  # the second finds an empty segment and does nothing
+        log.roll(local, NOW_MS)
+        assert [segment.base_offset for segment in local.segments] == [0, 2]
+    assert storage.disk.exists("data/t-0/00000000000000000000.timeindex")
+    assert storage.disk.exists("data/t-0/00000000000000000002.log")
+    assert append(log).base_offset == 2
+
+
+def test_everything_old_goes_and_the_end_stays(storage):
+    log = _log_of(storage, 20)
+    local = log.load(NOW_MS)
+    assert local is not None
+    config = LogConfig(retention_ms=10, file_delete_delay_ms=5)
+    log.update_config(config)
+    storage.dirs.run_maintenance(NOW_MS + 600_000)
+    assert (len(local.segments), local.active.base_offset) == (1, 20)
+    storage.kill()
+    log = storage.open()
+    assert (log.log_start_offset, log.log_end_offset) == (20, 20)
+
+
+def test_a_crash_between_any_two_steps_leaves_a_whole_log():
+    for n in range(1, 200):
+        storage = Storage()
+        log = _log_of(storage, 12)
+        storage.flush()
+        log.update_config(LogConfig(retention_ms=10))
+        storage.memory.fail_call(n)
+        storage.dirs.run_maintenance(NOW_MS + 600_000)
+        if not storage.failures:
+            break
+        for crash in (storage.kill, storage.crash):
+            storage.memory.heal()
+            crash()
+            log = storage.open(SMALL)
+            assert log.log_end_offset == 12, f"call {n}"
+    assert n > 20

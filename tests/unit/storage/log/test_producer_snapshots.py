@@ -48,7 +48,7 @@ def test_a_replay_begins_at_the_newest(monkeypatch):
     storage = Storage()
     _append(storage.open(), 20)
     storage.flush()
-    do_now(storage.dirs.dirs[0].save_recovery_points())
+    do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
     storage.kill()
     log = storage.open()
     storage.memory.log = []

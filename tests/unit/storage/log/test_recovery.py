@@ -74,7 +74,7 @@ def _rotten(batch_number, byte=80):
     storage = Storage()
     _fill(storage)
     storage.flush()
-    do_now(storage.dirs.dirs[0].save_recovery_points())
+    do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
     segments = sorted(name for name in storage.disk.listdir("data/t-0") if name.endswith(".log"))
     assert len(segments) > 2
     position = batch_number * _size() + byte
@@ -227,7 +227,7 @@ def test_an_old_epoch_file_is_not_believed(storage):
     log = _fill(storage, 5, epoch=1)
     log = _fill(storage, 5, epoch=2)
     storage.flush()
-    do_now(storage.dirs.dirs[0].save_recovery_points())
+    do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
     assert log.end_offset_for_epoch(1) == (1, 16)
     file = storage.memory.open("data/t-0/leader-epoch-checkpoint")
     file.truncate(0)
@@ -247,7 +247,7 @@ def test_an_epoch_file_that_contradicts_the_batches_is_not_believed(storage, ent
     _fill(storage, 5, epoch=1)
     _fill(storage, 5, epoch=2)
     storage.flush()
-    do_now(storage.dirs.dirs[0].save_recovery_points())
+    do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
     file = storage.memory.open("data/t-0/leader-epoch-checkpoint")
     file.truncate(0)
     file.append([entries])
@@ -263,7 +263,7 @@ def test_a_batch_whose_epoch_has_changed_at_the_border_of_two_is_damage(storage,
     for count, written in ((3, 0), (5, 1), (5, 2)):
         log = _fill(storage, count, epoch=written)
     storage.flush()
-    do_now(storage.dirs.dirs[0].save_recovery_points())
+    do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
     segment = next(one for one in reversed(list(log.load().segments)) if one.base_offset <= 2 * number)
     storage.memory.open(segment.log_path).pwrite(segment.locate(2 * number) + 12, epoch.to_bytes(4))
     storage.kill()

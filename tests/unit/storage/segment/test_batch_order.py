@@ -42,7 +42,7 @@ def _damaged(number, change, how):
     if how == "stop":
         storage.dirs.close()
     elif how == "kill":
-        do_now(storage.dirs.dirs[0].save_recovery_points())
+        do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
     file = storage.memory.open(f"data/t-0/{number // 8 * 24:020}.log")
     at, size, added = change
     at += number % 8 * SIZE

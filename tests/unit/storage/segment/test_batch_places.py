@@ -110,7 +110,7 @@ def test_a_process_that_ends_during_a_truncation_leaves_no_damage():
         for _ in range(COUNT):
             append(log, 2, value=b"v" * 20)
         storage.flush()
-        do_now(storage.dirs.dirs[0].save_recovery_points())
+        do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
         storage.memory.fail_call(call, sticky=True)
         is_over = log.truncate_to(35) is ErrorCode.NONE
         storage.memory.heal()

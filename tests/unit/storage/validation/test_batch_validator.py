@@ -15,7 +15,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, build_batch, build_new_batch, iter_records, parse_header
 from odradek.proto.kafka.records import encode_records
 from odradek.storage.log_config import LogConfig
-from odradek.storage.validation import batch_validator, record_checks
+from odradek.storage.validation import batch_validator
 from odradek.storage.validation.batch_validator import Rejected, Validated, validate, validate_follower
 
 NOW = 1_700_000_100_000
@@ -66,11 +66,11 @@ def with_area(count, codec, area):
 
 def audited(make):
     """The first of the batches made from 0, 1, 2, ... that the validator picks for a closer look."""
-    return next(b for b in map(make, range(10_000)) if not parse_header(b).crc & record_checks.AUDIT_MASK)
+    return next(b for b in map(make, range(10_000)) if not parse_header(b).crc & batch_validator.AUDIT_MASK)
 
 
 def not_audited(make):
-    return next(b for b in map(make, range(10_000)) if parse_header(b).crc & record_checks.AUDIT_MASK)
+    return next(b for b in map(make, range(10_000)) if parse_header(b).crc & batch_validator.AUDIT_MASK)
 
 
 # ---- accepted
@@ -158,7 +158,7 @@ def test_a_bomb_is_not_decompressed_further_than_its_records_may_reach(monkeypat
         limits.append(limit)
         return decompress_steps(codec, data, limit)
 
-    monkeypatch.setattr("odradek.storage.validation.record_checks.decompress_steps", spy)
+    monkeypatch.setattr("odradek.storage.validation.batch_validator.decompress_steps", spy)
     batch = build_batch([Record(0, TIME, None, bytes(5_000_000))], codec=1)
     reject(batch, LogConfig(max_decompressed_message_bytes=512))
     assert limits == [517]
@@ -310,7 +310,7 @@ def test_a_maximum_that_cannot_be_true_is_put_right_in_a_large_batch():
 
 
 def test_the_maximum_of_one_large_record_is_put_right():
-    batch = build_batch([Record(0, TIME, None, bytes(2 * record_checks.PROBE_BYTES))])
+    batch = build_batch([Record(0, TIME, None, bytes(2 * batch_validator.PROBE_BYTES))])
     assert accept(edited(batch, 35, ">q", TIME + 7)).max_timestamp == TIME
 
 

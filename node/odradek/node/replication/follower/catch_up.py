@@ -26,10 +26,8 @@ from odradek.proto.kafka.record_batch import LOG_OVERHEAD, InvalidBatchError, pa
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log import large_batches
 from odradek.storage.log.damage import EXAMINED_BATCHES_MAX, EXAMINED_BYTES_MAX
-from odradek.storage.log.follower_append import set_purge_point
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
-from odradek.storage.log.truncation import truncate_step
 from odradek.storage.validation.batch_validator import LARGE_BYTES
 
 log = logging.getLogger(__name__)
@@ -123,7 +121,7 @@ class CatchUp:
             partition.replica.on_log_start_moved()
             self._replicas.note_change(partition, STARTED)
             step = Step.MOVED
-        if set_purge_point(store, point) is not ErrorCode.NONE:
+        if store.set_purge_point(point) is not ErrorCode.NONE:
             return self._failure(partition, has_moved=store.log_end_offset != end)
         return step
 
@@ -212,7 +210,7 @@ class CatchUp:
 
 
 def _truncate(partition: Partition, offset: int, *, fully: bool) -> Steps[None]:
-    while truncate_step(partition.log, offset, fully=fully):
+    while partition.log.truncate_step(offset, fully=fully):
         partition.replica.on_truncated(partition.log.log_end_offset)
         partition.replica.on_log_start_moved()
         yield

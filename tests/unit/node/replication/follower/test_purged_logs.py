@@ -11,7 +11,6 @@ from odradek.node.partition.waiters import APPENDED
 from odradek.node.replication.config import ReplicationConfig
 from odradek.storage.disk.port import DiskFullError
 from odradek.storage.log.purge_point import PURGE_POINT
-from odradek.storage.log.upkeep import roll
 from odradek.storage.segment.segment import Segment
 
 FILLERS = [(b"filler %d" % number, b"v" * 100) for number in range(30)]
@@ -44,7 +43,7 @@ class Table(ClusterWorld):
 
     async def clean(self, node_id, *, purges=True):
         log = self.log(node_id)
-        roll(log.load(), log.producers, NOW_MS)
+        log.roll(log.load(), NOW_MS)
         await self.settle()
         for number in range(3):
             compact(log, NOW_MS + number * RETENTION_MS, may_forget=purges)
