@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from odradek.client.cli.main import CommandParser, mount
 
 if TYPE_CHECKING:
-    from odradek.node.config import Loaded, NodeConfig
+    from odradek.node.config import LoadedConfig, NodeConfig
     from odradek.node.runtime.signals import StopSignals
 
 _EVERYWHERE: Final = ("", "0.0.0.0", "[::]", "::")
@@ -304,7 +304,7 @@ def announcement(config: NodeConfig, addresses: Sequence[str], grpc: str | None 
     )
 
 
-def _log_notes(loaded: Loaded) -> None:
+def _log_notes(loaded: LoadedConfig) -> None:
     import logging
 
     log = logging.getLogger("odradek.node.config")

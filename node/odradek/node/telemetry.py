@@ -27,7 +27,7 @@ BYTES_MAX: Final = 64 << 20
 """Of memory, for the samples of one client and of all. The client that pushed longest ago is dropped first."""
 
 
-class Subscription(NamedTuple):
+class MetricsSubscription(NamedTuple):
     subscription_id: int
     prefixes: list[str]
     interval_ms: int
@@ -44,7 +44,7 @@ class Sample(NamedTuple):
 
 class _Push(NamedTuple):
     at_ms: int
-    subscription: Subscription
+    subscription: MetricsSubscription
     samples: list[Sample]
     size: int
 
@@ -64,7 +64,9 @@ class ClientMetrics:
         if len(self._software) > CLIENTS_MAX:
             self._software.popitem(last=False)
 
-    def subscription(self, image: MetadataImage, context: RequestContext, instance: str) -> Subscription:
+    def subscription(
+        self, image: MetadataImage, context: RequestContext, instance: str
+    ) -> MetricsSubscription:
         """The metrics of all subscriptions that match the client, at the shortest of their intervals."""
         if image.configs is not self._configs:
             self._configs = image.configs
@@ -86,11 +88,11 @@ class ClientMetrics:
         prefixes = ["*"] if "*" in wanted else sorted(wanted)
         intervals = (int(one.get("interval.ms", DEFAULT_INTERVAL_MS)) for one in matching)
         interval_ms = min(intervals, default=DEFAULT_INTERVAL_MS)
-        return Subscription(
+        return MetricsSubscription(
             zlib.crc32(f"{instance}{prefixes}{interval_ms}".encode()) >> 1, prefixes, interval_ms
         )
 
-    def is_early(self, instance: str, subscription: Subscription, now_ms: int) -> bool:
+    def is_early(self, instance: str, subscription: MetricsSubscription, now_ms: int) -> bool:
         """A client may push after half its interval: it draws the first pause between 0.5 and 1.5 intervals."""
         last = self._pushes.get(instance)
         return (
@@ -100,7 +102,7 @@ class ClientMetrics:
         )
 
     def store(
-        self, client_id: str, instance: str, subscription: Subscription, payload: bytes, now_ms: int
+        self, client_id: str, instance: str, subscription: MetricsSubscription, payload: bytes, now_ms: int
     ) -> Steps[None]:
         """Replace the samples of a client. Raises ValueError for a payload that cannot be decoded."""
         samples, size = [], 0

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, Unpack
 from odradek.client.errors import from_reason
 from odradek.client.records import ConsumerRecord, K, V
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.names import note_on_unknown
+from odradek.node.config.ignored import note_on_unknown
 from odradek.node.ports import NodePorts
 from odradek.node.requests.api import Route, settled
 from odradek.node.requests.context import RequestContext

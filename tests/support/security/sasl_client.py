@@ -58,7 +58,7 @@ class Client:
         return await self.send(message)
 
     async def scram(self, user, password, mechanism=SHA256, more=""):
-        client = scram.Client(mechanism, user, f"nonce{more}")
+        client = scram.ScramClient(mechanism, user, f"nonce{more}")
         client._nonce = "nonce"
         if (first := await self.begin(mechanism.name, client.first)).error_code:
             return first

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.node.config import Listener, listeners
+from odradek.node.config import ListenerConfig, listeners
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
 
@@ -32,7 +32,7 @@ class BrokerAddress:
 
 class ClusterService:
     def __init__(
-        self, node_id: int, advertised: Mapping[str, Listener], image: Callable[[], MetadataImage]
+        self, node_id: int, advertised: Mapping[str, ListenerConfig], image: Callable[[], MetadataImage]
     ) -> None:
         self._node_id = node_id
         self._advertised = advertised

@@ -3,9 +3,9 @@
 The front of the package is here; the tables behind it are imported when a definition is first asked for.
 """
 
-from odradek.node.config.listeners import Listener, Voter
-from odradek.node.config.load import Loaded, load_config
-from odradek.node.config.names import Note
+from odradek.node.config.ignored import StartupNote
+from odradek.node.config.listeners import ListenerConfig, Voter
+from odradek.node.config.load import LoadedConfig, load_config
 from odradek.node.config.node_config import ConfigSource, ListenerSecurity, NodeConfig, check_dynamic
 from odradek.proto.kafka.config_types import ConfigError, InvalidValueError
 
@@ -13,11 +13,11 @@ __all__ = [
     "ConfigError",
     "ConfigSource",
     "InvalidValueError",
-    "Listener",
+    "ListenerConfig",
     "ListenerSecurity",
-    "Loaded",
+    "LoadedConfig",
     "NodeConfig",
-    "Note",
+    "StartupNote",
     "Voter",
     "check_dynamic",
     "load_config",

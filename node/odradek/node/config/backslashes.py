@@ -12,7 +12,7 @@ from typing import Final
 
 from odradek.node.config import jaas_syntax
 from odradek.node.config.definitions import is_password, plain_name
-from odradek.node.config.names import Note
+from odradek.node.config.ignored import StartupNote
 from odradek.node.config.properties import unescape
 from odradek.node.config.providers import REFERENCE
 from odradek.proto.kafka.config_types import ConfigError
@@ -36,7 +36,7 @@ _ONLY_WRITTEN: Final = {
 _BETWEEN_ELEMENTS: Final = r"[,;] *\\n"
 
 
-def read_value(name: str, text: str, variable: str) -> tuple[str, Note | None]:
+def read_value(name: str, text: str, variable: str) -> tuple[str, StartupNote | None]:
     """The value of a setting, and a note if the other reading may be meant. Raises `ConfigError`."""
     escapes = re.findall(_ESCAPE, text)
     is_continued = any("\n" in one for one in escapes)
@@ -88,16 +88,16 @@ def _is_only_written(setting: str, text: str, escaped: str) -> bool:
     return setting in _ONLY_WRITTEN and re.search(_ONLY_WRITTEN[setting], text) is not None
 
 
-def _as_written(variable: str) -> Note:
-    return Note(
+def _as_written(variable: str) -> StartupNote:
+    return StartupNote(
         True,
         f"the backslashes of {variable} count as written; Kafka's images would read them as escapes."
         " Write \\u005c for each backslash that the value has",
     )
 
 
-def _as_escapes(variable: str) -> Note:
-    return Note(
+def _as_escapes(variable: str) -> StartupNote:
+    return StartupNote(
         True,
         f"the backslashes of {variable} are read as escapes, as by Kafka's images: two are one, and a single one"
         " is dropped. Write \\u005c for each backslash that the value has",

@@ -19,10 +19,10 @@ from typing import Final
 
 from odradek.node.config import jvm
 from odradek.node.config.backslashes import read_value
-from odradek.node.config.names import Note
-from odradek.node.config.origins import Given
+from odradek.node.config.ignored import StartupNote
+from odradek.node.config.locations import GivenSetting
 from odradek.node.config.properties import unescape
-from odradek.node.config.providers import Provided, read_secret
+from odradek.node.config.providers import ProvidedSecret, read_secret
 from odradek.proto.kafka.config_types import ConfigError, Secret
 
 CLUSTER_ID: Final = "odradek.cluster.id"
@@ -83,19 +83,19 @@ def variables_by_setting(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def add_environment(
-    given: dict[str, Given], environ: Mapping[str, str], other_readings: dict[str, str]
-) -> list[Note]:
+    given: dict[str, GivenSetting], environ: Mapping[str, str], alternative_passwords: dict[str, str]
+) -> list[StartupNote]:
     """Puts the settings of the environment over those of a file. Raises `ConfigError`.
 
-    `other_readings` gets what else the password of a store may mean, because the store can tell.
+    `alternative_passwords` gets what else the password of a store may mean, because the store can tell.
     """
-    notes = [Note(True, text) for text in jvm.warnings(environ)]
+    notes = [StartupNote(True, text) for text in jvm.warnings(environ)]
 
     def value_of(name: str, text: str, variable: str) -> str:
         value, note = read_value(name, text, variable)
         if name.endswith(_STORE_PASSWORDS) and "\\" in text:
             with suppress(ConfigError):  # it has only one reading
-                other_readings[Secret(value.strip())] = Secret(
+                alternative_passwords[Secret(value.strip())] = Secret(
                     (unescape(text) if value == text else text).strip()
                 )
         elif note is not None:
@@ -103,15 +103,17 @@ def add_environment(
         return value
 
     for name, variable in variables_by_setting(environ).items():
-        given[name] = Given(value_of(name, environ[variable], variable), variable)
+        given[name] = GivenSetting(value_of(name, environ[variable], variable), variable)
     _add_secret_files(given, environ, value_of)
     for voters in re.findall(r"--initial-controllers[=\s]+(\S+)", environ.get("STORAGE_FORMAT_ARGS", "")):
         without_directories = re.sub(r":[\w-]{22}(?=,|$)", "", voters.strip("\"'"))
-        given.setdefault("controller.quorum.voters", Given(without_directories, "STORAGE_FORMAT_ARGS"))
+        given.setdefault("controller.quorum.voters", GivenSetting(without_directories, "STORAGE_FORMAT_ARGS"))
     return notes
 
 
-def add_jaas_file(given: dict[str, Given], properties: Mapping[str, Given]) -> list[Note]:
+def add_jaas_file(
+    given: dict[str, GivenSetting], properties: Mapping[str, GivenSetting]
+) -> list[StartupNote]:
     """Takes the JAAS file from the JVM's properties, unless a setting names one."""
     if (argument := properties.get(jvm.JAAS_FILE)) is None:
         return []
@@ -122,13 +124,13 @@ def add_jaas_file(given: dict[str, Given], properties: Mapping[str, Given]) -> l
         from urllib.parse import unquote
 
         path = unquote(re.sub(r"^file:(//(localhost)?(?=/))?", "", path))
-    if given.setdefault(_JAAS_FILE, Given(path, argument.source)).text.strip() == path:
+    if given.setdefault(_JAAS_FILE, GivenSetting(path, argument.source)).text.strip() == path:
         return []
-    return [Note(True, f"-D{jvm.JAAS_FILE} in {argument.source} has no effect beside {_JAAS_FILE}")]
+    return [StartupNote(True, f"-D{jvm.JAAS_FILE} in {argument.source} has no effect beside {_JAAS_FILE}")]
 
 
 def _add_secret_files(
-    given: dict[str, Given], environ: Mapping[str, str], value_of: Callable[[str, str, str], str]
+    given: dict[str, GivenSetting], environ: Mapping[str, str], value_of: Callable[[str, str, str], str]
 ) -> None:
     # The images look at these variables only for such a listener name. For others they count where nothing else does.
     is_needed = "SSL://" in environ.get("KAFKA_ADVERTISED_LISTENERS", "")
@@ -139,8 +141,8 @@ def _add_secret_files(
         if environ.get(variable) and (wins or (name not in given and os.path.exists(path))):
             try:
                 is_store = name.endswith("location")  # the images make variables of the passwords
-                text = path if is_store else Provided(value_of(name, read_secret(path), path))
-                given[name] = Given(text, variable)
+                text = path if is_store else ProvidedSecret(value_of(name, read_secret(path), path))
+                given[name] = GivenSetting(text, variable)
             except ConfigError as error:
                 raise ConfigError(f"{variable}: {error}") from None
 

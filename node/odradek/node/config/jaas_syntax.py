@@ -21,18 +21,18 @@ _ESCAPES: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class JaasEntry:
     module: str
     """The class, as it is written."""
     options: dict[str, str] = field(repr=False)
 
 
-def sections(text: str, source: str) -> dict[str, list[Entry]]:
+def sections(text: str, source: str) -> dict[str, list[JaasEntry]]:
     """Those of a file, by name. `source` begins each message. Raises ConfigError."""
     return _Reader(text, source).sections()
 
 
-def sole_entry(text: str, source: str) -> Entry:
+def sole_entry(text: str, source: str) -> JaasEntry:
     """That of a setting. Raises ConfigError."""
     return _Reader(text, source).sole_entry()
 
@@ -43,8 +43,8 @@ class _Reader:
         self._source = source
         self._tokens = [token for token in re.finditer(_TOKEN, text) if token.lastgroup][::-1]
 
-    def sections(self) -> dict[str, list[Entry]]:
-        sections: dict[str, list[Entry]] = {}
+    def sections(self) -> dict[str, list[JaasEntry]]:
+        sections: dict[str, list[JaasEntry]] = {}
         while self._tokens:
             entries = sections[self._value("the name of a section")] = []
             self._expect("{")
@@ -53,14 +53,14 @@ class _Reader:
             self._expect(";")
         return sections
 
-    def sole_entry(self) -> Entry:
+    def sole_entry(self) -> JaasEntry:
         entry = self._entry()
         if self._tokens:
             raise self._error("the end after one login module")
         return entry
 
-    def _entry(self) -> Entry:
-        entry = Entry(self._value("the class of a login module"), {})
+    def _entry(self) -> JaasEntry:
+        entry = JaasEntry(self._value("the class of a login module"), {})
         if not any(map(self._skip, _FLAGS)):
             raise self._error(f"one of {', '.join(_FLAGS)}")
         while not self._skip(";"):

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from odradek.node.config.origins import Given
+from odradek.node.config.locations import GivenSetting
 from odradek.proto.kafka.config_types import ConfigError, Secret
 
 JAAS_FILE: Final = "java.security.auth.login.config"
@@ -57,10 +57,10 @@ _INSTEAD: Final = (
 _PLACEHOLDER: Final = r"(?s)\$\{\{.*?(?:\}\}|\Z)|\$\{([^}]*)\}"
 
 
-def read_arguments(environ: Mapping[str, str]) -> dict[str, Given]:
+def read_arguments(environ: Mapping[str, str]) -> dict[str, GivenSetting]:
     """The value of each system property, with its variable."""
     return {
-        found[1]: Given(Secret(found[2]), variable)
+        found[1]: GivenSetting(Secret(found[2]), variable)
         for variable, argument in _arguments(environ)
         if (found := re.fullmatch(r"(?s)-D([^=]+)=?(.*)", argument))
     }
@@ -88,7 +88,7 @@ def warnings(environ: Mapping[str, str]) -> Iterator[str]:
             yield f"{variable} names a file of arguments, which is not read: put its -D arguments into the variable"
 
 
-def refuse_revocation(properties: Mapping[str, Given]) -> None:
+def refuse_revocation(properties: Mapping[str, GivenSetting]) -> None:
     """For a node with TLS. Raises `ConfigError` if Kafka would keep revoked certificates out."""
     if (given := properties.get(_REVOCATION)) and given.text.lower() == "true":
         raise ConfigError(
@@ -116,5 +116,5 @@ def _built_in(name: str) -> str:
         from getpass import getuser
 
         return getuser()
-    log_dir = os.path.expanduser("~")
-    return {"/": os.sep, "file.separator": os.sep, "path.separator": os.pathsep, "user.home": log_dir}[name]
+    home = os.path.expanduser("~")
+    return {"/": os.sep, "file.separator": os.sep, "path.separator": os.pathsep, "user.home": home}[name]

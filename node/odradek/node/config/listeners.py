@@ -21,7 +21,7 @@ SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 """By their numbers in BrokerRegistration."""
 GRPC_LISTENER: Final = "GRPC"
 HTTP_LISTENER: Final = "HTTP"
-OWN_LISTENERS: Final = (GRPC_LISTENER, HTTP_LISTENER)
+NON_KAFKA_LISTENERS: Final = (GRPC_LISTENER, HTTP_LISTENER)
 
 # Compiled when first used, by `re` itself: a node without controllers never needs two of them.
 _IPV6: Final = r"\[[0-9a-fA-F:.]*(?:%[\w.-]+)?\]"
@@ -32,7 +32,7 @@ _IPV4: Final = r"[0-9]{1,3}(\.[0-9]{1,3}){3}"
 _LISTENER_FORM: Final = "expected a list of NAME://host:port, with each name and each port once"
 
 
-class Listener(NamedTuple):
+class ListenerConfig(NamedTuple):
     """One address to listen on or to advertise. An empty host is every address; port 0 is any free port.
 
     `protocol` is one of `SECURITY_PROTOCOLS`.
@@ -94,13 +94,13 @@ def parse_security_map(text: str) -> dict[str, str]:
 
 def parse_listeners(
     name: str, elements: Sequence[str], security_map: Mapping[str, str]
-) -> tuple[Listener, ...]:
+) -> tuple[ListenerConfig, ...]:
     """The listeners of a setting called `name`. Names are in upper case.
 
     A name may be there once; a port too, except 0 (any free port), and one IPv4 and one IPv6 address may
     share one. Raises `InvalidValueError`."""
     shown = ",".join(elements)
-    listeners: list[Listener] = []
+    listeners: list[ListenerConfig] = []
     for element in elements:
         match = re.fullmatch(_LISTENER, element)
         if match is None or int(match[3]) > 65535:
@@ -116,7 +116,7 @@ def parse_listeners(
                 )
                 allowed += f": add {listener_name}:PLAINTEXT there, {also}"
             raise InvalidValueError(name, shown, allowed)
-        listeners.append(Listener(listener_name, match[2].strip("[]"), int(match[3]), protocol))
+        listeners.append(ListenerConfig(listener_name, match[2].strip("[]"), int(match[3]), protocol))
     _check_distinct(name, shown, listeners)
     return tuple(listeners)
 
@@ -147,13 +147,13 @@ def parse_ip_limits(text: str) -> dict[str, int]:
     return limits
 
 
-def _check_distinct(name: str, shown: str, listeners: Sequence[Listener]) -> None:
+def _check_distinct(name: str, shown: str, listeners: Sequence[ListenerConfig]) -> None:
     names = [listener.name for listener in listeners]
     if len(set(names)) != len(names):
         raise InvalidValueError(name, shown, f"a listener name appears twice; {_LISTENER_FORM}")
     if name != "listeners":
         return
-    by_port: dict[int, list[Listener]] = {}
+    by_port: dict[int, list[ListenerConfig]] = {}
     for listener in listeners:
         if listener.port > 0:
             by_port.setdefault(listener.port, []).append(listener)
@@ -162,7 +162,7 @@ def _check_distinct(name: str, shown: str, listeners: Sequence[Listener]) -> Non
             raise InvalidValueError(name, shown, f"port {port} appears twice; {_LISTENER_FORM}")
 
 
-def _is_one_of_each_family(pair: Sequence[Listener]) -> bool:
+def _is_one_of_each_family(pair: Sequence[ListenerConfig]) -> bool:
     """True for an IPv4 address and an IPv6 address, which can listen on one port side by side."""
     return sorted(_family(listener.host) for listener in pair) == [4, 6]
 

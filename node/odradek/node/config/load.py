@@ -14,32 +14,32 @@ from odradek.common import text_files
 from odradek.node.config import jvm
 from odradek.node.config.definitions import definition_of, is_password
 from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
-from odradek.node.config.intent import doubts_about_super_users
-from odradek.node.config.listeners import OWN_LISTENERS, Listener, format_address, parse_address
-from odradek.node.config.names import Note, notes_on_names
+from odradek.node.config.ignored import StartupNote, notes_on_ignored
+from odradek.node.config.listeners import NON_KAFKA_LISTENERS, ListenerConfig, format_address, parse_address
+from odradek.node.config.locations import GivenSetting, hints, with_locations
+from odradek.node.config.mistakes import super_user_warnings
 from odradek.node.config.node_config import NodeConfig
-from odradek.node.config.origins import Given, hints, with_places
 from odradek.node.config.properties import is_damaged, read_properties
-from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided, fill_in
+from odradek.node.config.providers import PROVIDERS, REFERENCE, ProvidedSecret, fill_in
 from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
 
-GRPC_LISTENER: Final = "odradek.grpc.listener"
+_GRPC_SETTING: Final = "odradek.grpc.listener"
 GRPC_PORT: Final = 50051
 _DOTTED_NAME: Final = r"[\w-]+(\.[\w-]+)+|listeners"
 #: Copied along with a value from a page or a dialogue; without meaning in any setting.
 _INVISIBLE: Final = "[\xad\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069\ufeff]"
 
 
-class Loaded(NamedTuple):
+class LoadedConfig(NamedTuple):
     """A configuration, and what the operator should know about its names. `given`: where each setting comes from."""
 
     config: NodeConfig
-    notes: tuple[Note, ...]
-    given: Mapping[str, Given]
+    notes: tuple[StartupNote, ...]
+    given: Mapping[str, GivenSetting]
 
     def explain(self, message: str) -> str:
         """The message, followed by the place of each setting that it names."""
-        return with_places(message, self.given)
+        return with_locations(message, self.given)
 
 
 def load_config(
@@ -50,21 +50,21 @@ def load_config(
     data: str | None = None,
     listen: str | None = None,
     grpc: str | None = None,
-) -> Loaded:
+) -> LoadedConfig:
     """The configuration of a node. Raises `ConfigError` with a sentence for the operator.
 
     `file`: path of a server.properties. `assignments`: name=value, the last of a name counts. `data`: the
     data directory, instead of log.dirs. `listen`: host:port for clients, instead of the client listeners. `grpc`:
     host:port for gRPC, instead of odradek.grpc.listener; a node without process.roles has one beside its clients'.
     """
-    notes: list[Note] = []
+    notes: list[StartupNote] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
-    other_readings: dict[str, str] = {}
-    notes += add_environment(given, environ, other_readings)
+    alternative_passwords: dict[str, str] = {}
+    notes += add_environment(given, environ, alternative_passwords)
     properties = jvm.read_arguments(environ)
     assigned = parse_assignments(assignments)
-    given |= {name: Given(text, "--set") for name, text in assigned.items()}
+    given |= {name: GivenSetting(text, "--set") for name, text in assigned.items()}
     notes += add_jaas_file(given, properties)
     try:
         notes += _fill_in(given, environ)
@@ -73,62 +73,64 @@ def load_config(
             if not data.strip() or "," in data:
                 raise ConfigError(f"--data {data}: expected one directory, without a comma in its name")
             given.pop("log.dir", None)
-            given["log.dirs"] = Given(data, "--data")
+            given["log.dirs"] = GivenSetting(data, "--data")
         if listen is not None:
             _refuse_both("--listen", "listeners", assigned)
-            given["listeners"] = Given(_listeners(listen, given), "--listen")
+            given["listeners"] = GivenSetting(_listeners(listen, given), "--listen")
         if grpc is not None:
-            _refuse_both("--grpc", GRPC_LISTENER, assigned)
-            given[GRPC_LISTENER] = Given(grpc, "--grpc")
+            _refuse_both("--grpc", _GRPC_SETTING, assigned)
+            given[_GRPC_SETTING] = GivenSetting(grpc, "--grpc")
         for name, one in given.items():
             _check_text(name, one)
         settings = {name: one.text for name, one in given.items()}
-        if "process.roles" not in settings and GRPC_LISTENER not in settings:
-            settings[GRPC_LISTENER] = _beside(NodeConfig(settings).client_listeners)
+        if "process.roles" not in settings and _GRPC_SETTING not in settings:
+            settings[_GRPC_SETTING] = _default_grpc_address(NodeConfig(settings).client_listeners)
             # The default port may be taken: a second node on this machine starts all the same.
             settings.setdefault("odradek.grpc.required", "false")
         of_jvm = {name: one.text for name, one in properties.items()}
-        config = NodeConfig(settings, jvm=of_jvm, other_readings=other_readings)
+        config = NodeConfig(settings, jvm=of_jvm, alternative_passwords=alternative_passwords)
         if any(protocol.endswith("SSL") for protocol in _protocols_in_use(config)):
             jvm.refuse_revocation(properties)
         _check_locale(config)
         refuse_bitnami_security([one.protocol for one in config.listeners], environ)
     except ConfigError as error:
-        raise ConfigError(with_places(str(error), given)) from error
-    on_names = notes_on_names(settings, [*config.security_map, *OWN_LISTENERS])
-    notes += (Note(is_warning, with_places(text, given)) for is_warning, text in on_names)
+        raise ConfigError(with_locations(str(error), given)) from error
+    on_names = notes_on_ignored(settings, [*config.security_map, *NON_KAFKA_LISTENERS])
+    notes += (StartupNote(is_warning, with_locations(text, given)) for is_warning, text in on_names)
     for name in ("broker.rack", "odradek.cluster.id"):
         # Not refused: as in Kafka, nodes that all have the same text share a rack or a cluster.
         if (text := settings.get(name, "").strip()) and hints(text):
-            notes.append(Note(True, with_places(f"{name}={text} is used exactly as written", given)))
-    notes.extend(Note(True, with_places(text, given)) for text in _unreachable(config))
-    notes.extend(Note(True, with_places(text, given)) for text in _unusual_spaces(settings))
-    notes.extend(_followed(config))
-    doubts = doubts_about_super_users(settings.get("super.users", ""))
-    notes.extend(Note(True, with_places(text, given)) for text in doubts)
-    return Loaded(config, tuple(notes), given | {f"-D{name}": one for name, one in properties.items()})
+            notes.append(
+                StartupNote(True, with_locations(f"{name}={text} is used exactly as written", given))
+            )
+    notes.extend(StartupNote(True, with_locations(text, given)) for text in _unreachable(config))
+    notes.extend(StartupNote(True, with_locations(text, given)) for text in _unusual_spaces(settings))
+    notes.extend(_inherited_security(config))
+    doubts = super_user_warnings(settings.get("super.users", ""))
+    notes.extend(StartupNote(True, with_locations(text, given)) for text in doubts)
+    return LoadedConfig(config, tuple(notes), given | {f"-D{name}": one for name, one in properties.items()})
 
 
 def _protocols_in_use(config: NodeConfig) -> list[str]:
-    names = [*(one.name for one in config.listeners), *config.controller_listener_names, *OWN_LISTENERS]
+    names = [*(one.name for one in config.listeners), *config.controller_listener_names, *NON_KAFKA_LISTENERS]
     return [config.security_of(name).protocol for name in names]
 
 
-def _fill_in(given: dict[str, Given], environ: Mapping[str, str]) -> Iterator[Note]:
+def _fill_in(given: dict[str, GivenSetting], environ: Mapping[str, str]) -> Iterator[StartupNote]:
     """Replaces references to config providers by their values, and warns of those that stay in a known setting."""
     settings = {name: one.text for name, one in given.items()}
     for name in filter(definition_of, settings):
         text = fill_in(name, settings, environ)
         given[name] = given[name]._replace(text=text)
         has_placeholder = is_password(name) and re.search(r"\$\{[\w.-]+\}", settings[name])
-        if has_placeholder or (re.search(REFERENCE, text) and not isinstance(text, Provided)):
+        if has_placeholder or (re.search(REFERENCE, text) and not isinstance(text, ProvidedSecret)):
             warning = f"{name} is used as written: its ${{...}} names no provider of {PROVIDERS}"
-            yield Note(True, with_places(warning, given))
+            yield StartupNote(True, with_locations(warning, given))
 
 
-def _followed(config: NodeConfig) -> Iterator[Note]:
+def _inherited_security(config: NodeConfig) -> Iterator[StartupNote]:
     """Which of several listeners gRPC and HTTP take after."""
-    for name, address in zip(OWN_LISTENERS, (config.grpc_listener, config.http_listener), strict=True):
+    for name, address in zip(NON_KAFKA_LISTENERS, (config.grpc_listener, config.http_listener), strict=True):
         followed = config.security_of(config.security_of(name).names[-1])
         if (
             address
@@ -137,12 +139,12 @@ def _followed(config: NodeConfig) -> Iterator[Note]:
             and followed.protocol != "PLAINTEXT"
         ):
             text = f"the {name} listener is secured like the listener {followed.name} ({followed.protocol})"
-            if followed.is_for_nodes:
+            if followed.is_inter_broker:
                 text += (
                     ", which is the inter-broker listener, because the others ask for neither a login nor a"
                     f" certificate: name {name} in listener.security.protocol.map to give it settings of its own"
                 )
-            yield Note(followed.is_for_nodes, text)
+            yield StartupNote(followed.is_inter_broker, text)
 
 
 def _unusual_spaces(settings: Mapping[str, str]) -> Iterator[str]:
@@ -174,7 +176,7 @@ def parse_assignments(assignments: Sequence[str]) -> dict[str, str]:
     return settings
 
 
-def _listeners(listen: str, given: Mapping[str, Given]) -> str:
+def _listeners(listen: str, given: Mapping[str, GivenSetting]) -> str:
     """One client listener at `listen`, beside the controller listeners that the settings already have."""
     host, port = parse_address("--listen", listen)
     names, listeners = (
@@ -188,7 +190,7 @@ def _listeners(listen: str, given: Mapping[str, Given]) -> str:
     return ",".join([f"{client}://{format_address(host, port)}", *kept])
 
 
-def _beside(clients: Sequence[Listener]) -> str:
+def _default_grpc_address(clients: Sequence[ListenerConfig]) -> str:
     """Where gRPC is spoken unless somebody says: at the address of the first client listener."""
     if not clients:
         return ""
@@ -201,7 +203,7 @@ def _refuse_both(option: str, name: str, given: Mapping[str, str]) -> None:
         raise ConfigError(f"{option} and --set {name} cannot be used together")
 
 
-def _check_text(name: str, given: Given) -> None:
+def _check_text(name: str, given: GivenSetting) -> None:
     """Raises `ConfigError` for text in another encoding, and for characters that the operator does not see."""
     if is_damaged(name + given.text):
         if given.line is None:
@@ -209,7 +211,7 @@ def _check_text(name: str, given: Given) -> None:
                 f"the value of {name} is not text in UTF-8, or the locale is not: set LC_ALL=C.UTF-8"
             )
         raise ConfigError(
-            f"{given.place} is not text in UTF-8: save it as UTF-8, or write \\uXXXX for a character"
+            f"{given.location} is not text in UTF-8: save it as UTF-8, or write \\uXXXX for a character"
         )
     if (hidden := re.search(_INVISIBLE, given.text)) is not None:
         raise ConfigError(
@@ -232,28 +234,30 @@ def _check_locale(config: NodeConfig) -> None:
                 ) from None
 
 
-def _read(file: str, notes: list[Note]) -> dict[str, Given]:
+def _read(file: str, notes: list[StartupNote]) -> dict[str, GivenSetting]:
     """The settings of a file; `notes` is told of names that are there twice."""
     try:
         text = text_files.read(file)
     except OSError as error:
         raise ConfigError(f"--config {file}: {error.strerror}") from None
-    given: dict[str, Given] = {}
+    given: dict[str, GivenSetting] = {}
     last = ""
     try:
         for name, value, line in read_properties(text):
             if is_password(last) and not re.fullmatch(_DOTTED_NAME, name):
                 # A line of a key or of a JAAS entry. As an unknown name it would be logged and described.
                 advice = f"if it belongs to {last}, end the line before it with a backslash"
-                notes.append(Note(True, f"line {line} of {file} is not a setting and is ignored: {advice}"))
+                notes.append(
+                    StartupNote(True, f"line {line} of {file} is not a setting and is ignored: {advice}")
+                )
                 continue
             last = name
             if name in given and given[name].text != value:
                 lines = f"lines {given[name].line} and {line} of {file}"
-                notes.append(Note(True, f"{name} is set in {lines}: the last value counts"))
-            given[name] = Given(value, file, line)
+                notes.append(StartupNote(True, f"{name} is set in {lines}: the last value counts"))
+            given[name] = GivenSetting(value, file, line)
     except ConfigError as error:
         raise ConfigError(f"--config {file}: {error}") from None
     if not given:
-        notes.append(Note(True, f"--config {file}: the file has no settings"))
+        notes.append(StartupNote(True, f"--config {file}: the file has no settings"))
     return given

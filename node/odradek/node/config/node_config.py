@@ -26,10 +26,9 @@ from odradek.node.config.definitions import (
     definition_of,
     synonyms_of,
 )
-from odradek.node.config.intent import check_intent
 from odradek.node.config.jvm import TRUST_STORE
 from odradek.node.config.listeners import (
-    Listener,
+    ListenerConfig,
     Voter,
     parse_address,
     parse_ip_limits,
@@ -37,7 +36,8 @@ from odradek.node.config.listeners import (
     parse_security_map,
     parse_voters,
 )
-from odradek.node.config.providers import PROVIDERS, REFERENCE, Provided
+from odradek.node.config.mistakes import refuse_mistake
+from odradek.node.config.providers import PROVIDERS, REFERENCE, ProvidedSecret
 from odradek.node.config.row import UpdateMode
 from odradek.proto.kafka.config_types import ConfigError, ConfigValue, InvalidValueError, format_value
 from odradek.storage.log_config import (
@@ -191,16 +191,16 @@ class NodeConfig:
         cluster_wide: Mapping[str, str] = _NOTHING,
         per_broker: Mapping[str, str] = _NOTHING,
         jvm: Mapping[str, str] = _NOTHING,
-        other_readings: Mapping[str, str] = _NOTHING,
+        alternative_passwords: Mapping[str, str] = _NOTHING,
     ) -> None:
         """`static`: text by name, from file, environment and the command line; unknown ones are ignored.
         `cluster_wide`, `per_broker`: what was changed while running, the last the strongest.
         `jvm`: the system properties that Kafka's JVM would have.
-        `other_readings`: what else a store's password with backslashes may mean, by the password.
+        `alternative_passwords`: what else a store's password with backslashes may mean, by the password.
 
         Raises `ConfigError` for a value or a combination that is not allowed.
         """
-        self.jvm, self.other_readings = jvm, other_readings
+        self.jvm, self.alternative_passwords = jvm, alternative_passwords
         self._layers = (
             (ConfigSource.DYNAMIC_BROKER_CONFIG, per_broker),
             (ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG, cluster_wide),
@@ -210,7 +210,7 @@ class NodeConfig:
         self.is_standalone = "process.roles" not in settings
         self._values: dict[str, ConfigValue] = {}
         for name, text in static.items():
-            check_intent(name, text)
+            refuse_mistake(name, text)
         self._standalone_defaults: dict[str, str] = {}
         if self.is_standalone:
             _check_standalone(settings)
@@ -277,7 +277,7 @@ class NodeConfig:
         )
         #: By listener name; empty without `advertised.listeners`. A host may be empty: only the port is
         #: advertised.
-        self.advertised_listeners: Mapping[str, Listener] = {
+        self.advertised_listeners: Mapping[str, ListenerConfig] = {
             listener.name: listener for listener in advertised
         }
         self.inter_broker_listener_name = self._inter_broker_listener_name()
@@ -312,12 +312,12 @@ class NodeConfig:
         return "controller" in self.roles
 
     @property
-    def client_listeners(self) -> tuple[Listener, ...]:
+    def client_listeners(self) -> tuple[ListenerConfig, ...]:
         """Listeners of the broker role."""
         return tuple(one for one in self.listeners if one.name not in self.controller_listener_names)
 
     @property
-    def controller_listeners(self) -> tuple[Listener, ...]:
+    def controller_listeners(self) -> tuple[ListenerConfig, ...]:
         """Listeners of the controller role."""
         return tuple(one for one in self.listeners if one.name in self.controller_listener_names)
 
@@ -378,7 +378,9 @@ class NodeConfig:
 
     def written(self) -> dict[str, str]:
         """The settings of the start, but for those whose value comes from a config provider."""
-        return {name: text for name, text in self._layers[2][1].items() if not isinstance(text, Provided)}
+        return {
+            name: text for name, text in self._layers[2][1].items() if not isinstance(text, ProvidedSecret)
+        }
 
     def with_dynamic(self, cluster_wide: Mapping[str, str], per_broker: Mapping[str, str]) -> NodeConfig:
         """The same node with other values changed while running. Raises `ConfigError`."""
@@ -387,7 +389,7 @@ class NodeConfig:
             cluster_wide=cluster_wide,
             per_broker=per_broker,
             jvm=self.jvm,
-            other_readings=self.other_readings,
+            alternative_passwords=self.alternative_passwords,
         )
 
     def _directories(self, name: str) -> tuple[str, ...]:
@@ -423,12 +425,12 @@ class ListenerSecurity:
         self.uses_sasl = self.protocol in ("SASL_PLAINTEXT", "SASL_SSL")
 
     @property
-    def knows_clients(self) -> bool:
+    def authenticates_clients(self) -> bool:
         """True if every client has to say who it is, by a login or by a certificate."""
         return self.uses_sasl or (self.uses_tls and self.value("ssl.client.auth") == "required")
 
     @property
-    def is_for_nodes(self) -> bool:
+    def is_inter_broker(self) -> bool:
         """True for the inter-broker listener. A node that was told of none has no other nodes."""
         config = self._config
         is_named = config.is_set("inter.broker.listener.name") or config.is_set(
@@ -437,7 +439,7 @@ class ListenerSecurity:
         return self.name == config.inter_broker_listener_name and (is_named or not config.is_standalone)
 
     def _rank(self) -> tuple[bool, ...]:
-        knows, is_for_clients = self.knows_clients, not self.is_for_nodes
+        knows, is_for_clients = self.authenticates_clients, not self.is_inter_broker
         return knows, knows and is_for_clients, self.uses_tls, self.uses_sasl, is_for_clients
 
     def name_of(self, setting: str, mechanism: str = "") -> str:
@@ -462,10 +464,10 @@ class ListenerSecurity:
             return self._config.jvm.get(name[2:]) or self._config.default_text(setting)
         return self._config.value(name)
 
-    def readings(self, setting: str) -> list[str]:
+    def possible_passwords(self, setting: str) -> list[str]:
         """The password of a store, then the other reading of its backslashes if it comes from a variable."""
         text = self.text(setting)
-        return [text, *filter(None, [self._config.other_readings.get(text)])]
+        return [text, *filter(None, [self._config.alternative_passwords.get(text)])]
 
     def text(self, setting: str, mechanism: str = "") -> str:
         """Empty if it has no value. A password stays a `Secret`."""

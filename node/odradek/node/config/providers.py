@@ -23,7 +23,7 @@ _PACKAGE: Final = "org.apache.kafka.common.config.provider."
 _FILE, _DIRECTORY, _VARIABLE = "FileConfigProvider", "DirectoryConfigProvider", "EnvVarConfigProvider"
 
 
-class Provided(Secret):
+class ProvidedSecret(Secret):
     """The text of a setting whose secret is kept outside the settings."""
 
     __slots__ = ()
@@ -43,7 +43,7 @@ def fill_in(name: str, settings: Mapping[str, str], environ: Mapping[str, str]) 
             raise ConfigError(f"{reference[0]} in {name} has no value: {error}") from None
 
     text = re.sub(REFERENCE, value, settings[name])
-    return settings[name] if text == settings[name] else Provided(text)
+    return settings[name] if text == settings[name] else ProvidedSecret(text)
 
 
 def read_secret(path: str) -> str:

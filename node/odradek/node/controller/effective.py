@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from odradek.node.config import ConfigError, NodeConfig, check_dynamic
 from odradek.node.config.definitions import broker_definition
-from odradek.node.config.intent import check_intent
-from odradek.node.config.names import notes_on_names
+from odradek.node.config.ignored import notes_on_ignored
+from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.controller.elections import TopicRules
 from odradek.node.controller.resource_definitions import (
     GroupConfig,
@@ -156,9 +156,9 @@ class EffectiveConfigs:
     ) -> None:
         given = {config: configs[config] for config in changed if config in configs}
         for config, text in given.items():
-            check_intent(config, text)
+            refuse_mistake(config, text)
             check_dynamic(config, text, per_broker=bool(name))
-        for note in notes_on_names(given):
+        for note in notes_on_ignored(given):
             if note.is_warning:
                 _log.warning("broker settings changed at runtime: %s", note.text)
         own = image.config(ResourceType.BROKER, str(self._static.node_id))

@@ -29,7 +29,7 @@ from collections.abc import Callable, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from odradek.common import text_files
-from odradek.node.config.intent import check_new_directory
+from odradek.node.config.mistakes import check_new_directory
 from odradek.node.config.properties import format_properties, parse_properties
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.raft.host import has_history

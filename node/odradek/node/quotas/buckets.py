@@ -18,8 +18,8 @@ from odradek.common import slices
 from odradek.node.config import NodeConfig
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.node.metadata.tables import QuotaEntity
-from odradek.node.quotas.rules import IP, Table, address_limits, client_limits
-from odradek.node.quotas.rules import Quota as Quota
+from odradek.node.quotas.rules import IP, QuotaTable, address_limits, client_limits
+from odradek.node.quotas.rules import QuotaType as QuotaType
 from odradek.node.requests.api import Api
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.token_bucket import TokenBucket
@@ -29,14 +29,14 @@ CLIENTS_MAX = 50_000
 """Of so many clients and addresses the node keeps the buckets. It forgets the one that was silent longest."""
 THROTTLE_MS_MAX: Final = 600_000
 """The node does not notice that the peer of a throttled connection is gone."""
-ENTRY_WAIT_MS_MAX: Final = 10_000
+FIRST_REQUEST_WAIT_MS_MAX: Final = 10_000
 """Well below the request timeout of clients."""
-_FREE_ENTRIES: Final = 8
+_FREE_FIRST_REQUESTS: Final = 8
 
-_Limits = Iterable[tuple[Quota, float, QuotaEntity]]
+_Limits = Iterable[tuple[QuotaType, float, QuotaEntity]]
 
 
-class Bucket(TokenBucket):
+class QuotaBucket(TokenBucket):
     """Of all clients that share a quota."""
 
     __slots__ = ("__weakref__", "_entries", "_next_entry_ms")
@@ -48,18 +48,18 @@ class Bucket(TokenBucket):
     def throttle_ms(self, now_ms: int) -> int:
         return min(self.wait_ms(now_ms), THROTTLE_MS_MAX)
 
-    def entry_wait_ms(self, now_ms: int, cost_ms: int) -> int:
+    def first_request_wait_ms(self, now_ms: int, cost_ms: int) -> int:
         """How long the first request of a connection waits. Above ENTRY_WAIT_MS_MAX it is not served.
 
         A throttle follows its request, so a client could leave each one behind with its connection. While there is a
         debt, first requests therefore enter at the rate of the quota, except for a few.
         """
         self._entries = self._entries + 1 if self.wait_ms(now_ms) else 0
-        if self._entries <= _FREE_ENTRIES:
+        if self._entries <= _FREE_FIRST_REQUESTS:
             self._next_entry_ms = now_ms + cost_ms
             return 0
         wait_ms = max(0, self._next_entry_ms - now_ms)
-        if wait_ms <= ENTRY_WAIT_MS_MAX:
+        if wait_ms <= FIRST_REQUEST_WAIT_MS_MAX:
             self._next_entry_ms = now_ms + wait_ms + cost_ms
         return wait_ms
 
@@ -77,16 +77,16 @@ class Quotas:
         self._image = image
         self.now_ms = monotonic_ms
         self.is_node = is_node
-        self.throttled_ms: Counter[Quota] = Counter()
+        self.throttled_ms: Counter[QuotaType] = Counter()
         self.is_used = False
         """Whether any quota is set."""
         self.on_change: dict[Callable[[], None], None] = {}
         """Called after each change of the quotas, for connections that are throttled."""
-        self._table: Table = EMPTY_IMAGE.quotas
+        self._table: QuotaTable = EMPTY_IMAGE.quotas
         self._version = 0
         # Keys are hashes, because a client id may have 32 KB.
-        self._clients: OrderedDict[int, tuple[int, dict[Quota, Bucket]]] = OrderedDict()
-        self._shared: WeakValueDictionary[int, Bucket] = WeakValueDictionary()
+        self._clients: OrderedDict[int, tuple[int, dict[QuotaType, QuotaBucket]]] = OrderedDict()
+        self._shared: WeakValueDictionary[int, QuotaBucket] = WeakValueDictionary()
         self._host_names: dict[str, str] = {}  # by address, where the table does not have the address itself
         self._resolving: asyncio.Task[None] | None = None
 
@@ -123,7 +123,7 @@ class Quotas:
             or context.listener in self._config().controller_listener_names
         ) and self.is_node(context)
 
-    def buckets_of(self, context: RequestContext) -> Mapping[Quota, Bucket]:
+    def buckets_of(self, context: RequestContext) -> Mapping[QuotaType, QuotaBucket]:
         if not self.is_used or context.is_node:
             return {}
         key = hash((context.principal, context.client_id))
@@ -133,25 +133,25 @@ class Quotas:
         user = context.principal.partition(":")[2]
         return self._remember(key, client_limits(self._table, user, context.client_id or ""))
 
-    def charge(self, context: RequestContext, quota: Quota, amount: float) -> int:
+    def charge(self, context: RequestContext, quota: QuotaType, amount: float) -> int:
         """For how many milliseconds the client is throttled. `amount`: bytes, or seconds for REQUEST."""
         bucket = self.buckets_of(context).get(quota)
         if bucket is None:
             return 0
         now_ms = self.now_ms()
         bucket.take(
-            min(amount, self.request_seconds_max(bucket)) if quota is Quota.REQUEST else amount, now_ms
+            min(amount, self.request_seconds_max(bucket)) if quota is QuotaType.REQUEST else amount, now_ms
         )
         throttle_ms = bucket.throttle_ms(now_ms)
         self.throttled_ms[quota] += throttle_ms
         return throttle_ms
 
-    def delay_ms(self, context: RequestContext, quota: Quota) -> int:
+    def delay_ms(self, context: RequestContext, quota: QuotaType) -> int:
         """For how long the client is still throttled."""
         bucket = self.buckets_of(context).get(quota)
         return 0 if bucket is None else bucket.throttle_ms(self.now_ms())
 
-    def request_seconds_max(self, bucket: Bucket) -> float:
+    def request_seconds_max(self, bucket: QuotaBucket) -> float:
         """As in Kafka, one request costs one window at most, so that a slow moment does not end a group membership."""
         return bucket.rate * self.window_s
 
@@ -170,24 +170,24 @@ class Quotas:
             buckets = self._remember(key, address_limits(self._table, address, name))
         if not buckets:
             return 0
-        bucket, now_ms = buckets[Quota.CONNECTION], self.now_ms()
+        bucket, now_ms = buckets[QuotaType.CONNECTION], self.now_ms()
         throttle_ms = bucket.wait_ms(now_ms, 1)
         if not throttle_ms:
             bucket.take(1, now_ms)
-        self.throttled_ms[Quota.CONNECTION] += throttle_ms
+        self.throttled_ms[QuotaType.CONNECTION] += throttle_ms
         return throttle_ms
 
-    def _known(self, key: int) -> dict[Quota, Bucket] | None:
+    def _known(self, key: int) -> dict[QuotaType, QuotaBucket] | None:
         version, buckets = self._clients.get(key, (-1, None))
         if version != self._version:
             return None
         self._clients.move_to_end(key)
         return buckets
 
-    def _remember(self, key: int, limits: _Limits) -> dict[Quota, Bucket]:
+    def _remember(self, key: int, limits: _Limits) -> dict[QuotaType, QuotaBucket]:
         buckets, now_ms = {}, self.now_ms()
         for quota, value, sharers in limits:
-            rate, shared_key = value / 100 if quota is Quota.REQUEST else value, hash((quota, sharers))
+            rate, shared_key = value / 100 if quota is QuotaType.REQUEST else value, hash((quota, sharers))
             bucket = self._shared.get(shared_key)
             if bucket is None:
                 bucket = self._shared[shared_key] = self._new_bucket(quota, rate, now_ms)
@@ -200,19 +200,19 @@ class Quotas:
             self._clients.popitem(last=False)
         return buckets
 
-    def _new_bucket(self, quota: Quota, rate: float, now_ms: int) -> Bucket:
+    def _new_bucket(self, quota: QuotaType, rate: float, now_ms: int) -> QuotaBucket:
         config = self._config()
-        if quota is Quota.MUTATION:
+        if quota is QuotaType.MUTATION:
             saved_s = _number(config, "controller.quota.window.num") * _number(
                 config, "controller.quota.window.size.seconds"
             )
         else:
             saved_s = _number(config, "quota.window.num") * self.window_s
         # Bytes and time begin with one window, so that a new client id does not buy a burst.
-        is_refusing = quota in (Quota.MUTATION, Quota.CONNECTION)
-        return Bucket(rate, now_ms, saved_s, saved_s if is_refusing else self.window_s)
+        is_refusing = quota in (QuotaType.MUTATION, QuotaType.CONNECTION)
+        return QuotaBucket(rate, now_ms, saved_s, saved_s if is_refusing else self.window_s)
 
-    async def _resolve_hosts(self, table: Table) -> None:
+    async def _resolve_hosts(self, table: QuotaTable) -> None:
         names = await slices.run(slices.collect(dict(entity).get(IP) for entity in table))
         found = {
             address: name

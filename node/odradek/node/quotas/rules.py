@@ -15,10 +15,10 @@ USER: Final = "user"
 CLIENT_ID: Final = "client-id"
 IP: Final = "ip"
 
-Table = Mapping[QuotaEntity, QuotaRecord]
+QuotaTable = Mapping[QuotaEntity, QuotaRecord]
 
 
-class Quota(Enum):
+class QuotaType(Enum):
     PRODUCE = "producer_byte_rate"
     FETCH = "consumer_byte_rate"
     REQUEST = "request_percentage"
@@ -26,7 +26,9 @@ class Quota(Enum):
     CONNECTION = "connection_creation_rate"
 
 
-def client_limits(table: Table, user: str, client_id: str) -> Iterator[tuple[Quota, float, QuotaEntity]]:
+def client_limits(
+    table: QuotaTable, user: str, client_id: str
+) -> Iterator[tuple[QuotaType, float, QuotaEntity]]:
     """The quotas of a client. Each has the entity of all clients that share it, which has no defaults."""
     levels: list[QuotaEntity] = []
     for name in user, None:
@@ -35,17 +37,19 @@ def client_limits(table: Table, user: str, client_id: str) -> Iterator[tuple[Quo
     return _limits(table, levels, {USER: user, CLIENT_ID: client_id})
 
 
-def address_limits(table: Table, address: str, name: str) -> Iterator[tuple[Quota, float, QuotaEntity]]:
+def address_limits(
+    table: QuotaTable, address: str, name: str
+) -> Iterator[tuple[QuotaType, float, QuotaEntity]]:
     """`name` is what the table calls the address."""
     return _limits(table, [((IP, one),) for one in (address, name, None)], {IP: address})
 
 
 def _limits(
-    table: Table, levels: Sequence[QuotaEntity], names: Mapping[str, str]
-) -> Iterator[tuple[Quota, float, QuotaEntity]]:
+    table: QuotaTable, levels: Sequence[QuotaEntity], names: Mapping[str, str]
+) -> Iterator[tuple[QuotaType, float, QuotaEntity]]:
     found: set[str] = set()
     for entity in levels:
         for limit in row.limits if (row := table.get(entity)) else ():
             if limit.name not in found:
                 found.add(limit.name)
-                yield Quota(limit.name), limit.value, tuple((kind, names[kind]) for kind, _ in entity)
+                yield QuotaType(limit.name), limit.value, tuple((kind, names[kind]) for kind, _ in entity)

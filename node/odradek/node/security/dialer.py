@@ -9,8 +9,8 @@ from typing import Any
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.net.peer import Address, PeerConnection
-from odradek.node.security.authentication.own_login import OwnLogin
 from odradek.node.security.authentication.sasl import LoginError
+from odradek.node.security.authentication.sasl_client import SaslClient
 from odradek.node.security.tls import transport as tls
 from odradek.node.security.tls.certificates import Certificates
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
@@ -30,13 +30,13 @@ class Dialer:
         self._config = config
         self._security = config.security_of(listener)
         self._certificates = certificates
-        self._login: OwnLogin | None = None
+        self._login: SaslClient | None = None
         self._refusals = RateLimitedLog(log)
 
     def prepare(self) -> None:
         """Reads the settings, before the first connection. Raises ConfigError."""
         if self._security.uses_sasl and self._login is None:
-            self._login = OwnLogin(self._config, self._security.name)
+            self._login = SaslClient(self._config, self._security.name)
 
     async def connect(self, connection: PeerConnection, address: Address) -> None:
         """Raises OSError, also for a login that is refused."""

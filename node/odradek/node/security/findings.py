@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.node.config import ListenerSecurity, NodeConfig
 from odradek.node.config.definitions import is_password, plain_name
-from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, OWN_LISTENERS
+from odradek.node.config.listeners import GRPC_LISTENER, HTTP_LISTENER, NON_KAFKA_LISTENERS
 from odradek.proto.kafka.config_types import trim
 
 if TYPE_CHECKING:
-    from odradek.node.security.tls.contexts import Tls
+    from odradek.node.security.tls.contexts import TlsContexts
 
 SETTING: Final = "odradek.security.findings"
 EXPIRES_SOON: Final = timedelta(days=30)
@@ -27,7 +27,7 @@ _PUBLIC: Final = ("ssl.keystore.certificate.chain", "ssl.truststore.certificates
 _SECRET_IN_JAAS: Final = r"(?i)\b(password|user_\S+|\w*secret)\s*="
 
 
-class Finding(NamedTuple):
+class SecurityFinding(NamedTuple):
     """`subject` has the names of listeners, or of a setting."""
 
     check: str
@@ -37,7 +37,9 @@ class Finding(NamedTuple):
     severity: str = "warning"
 
 
-def findings(config: NodeConfig, certificates: Mapping[str, Tls], now_ms: int) -> Iterator[Finding]:
+def findings(
+    config: NodeConfig, certificates: Mapping[str, TlsContexts], now_ms: int
+) -> Iterator[SecurityFinding]:
     """`certificates`: by listener name."""
     addresses = {one.name: (one.host, one.port) for one in config.listeners}
     own = {
@@ -53,7 +55,7 @@ def findings(config: NodeConfig, certificates: Mapping[str, Tls], now_ms: int) -
     yield from _certificates(certificates, datetime.fromtimestamp(now_ms / 1000, UTC))
     yield from _written_passwords(config)
     yield from _permissions(
-        config, any(one.knows_clients for one in listeners if one.name not in OWN_LISTENERS)
+        config, any(one.authenticates_clients for one in listeners if one.name not in NON_KAFKA_LISTENERS)
     )
 
 
@@ -64,13 +66,16 @@ def _is_loopback(host: str) -> bool:
         return host == "localhost"
 
 
-def _open(listeners: list[ListenerSecurity]) -> Iterator[Finding]:
+def _open(listeners: list[ListenerSecurity]) -> Iterator[SecurityFinding]:
     for what, names in (
         ("without TLS", [one.name for one in listeners if not one.uses_tls]),
-        ("without a login or a certificate", [one.name for one in listeners if not one.knows_clients]),
+        (
+            "without a login or a certificate",
+            [one.name for one in listeners if not one.authenticates_clients],
+        ),
     ):
         if names:
-            yield Finding(
+            yield SecurityFinding(
                 "open-listener", ",".join(names),
                 f"These listeners are open to the network {what}: {', '.join(names)}.",
                 "Give each SASL_SSL in listener.security.protocol.map, or SSL with ssl.client.auth=required, or the"
@@ -78,12 +83,14 @@ def _open(listeners: list[ListenerSecurity]) -> Iterator[Finding]:
             )  # fmt: skip
 
 
-def _logins(config: NodeConfig, security: ListenerSecurity) -> Iterator[Finding]:
+def _logins(config: NodeConfig, security: ListenerSecurity) -> Iterator[SecurityFinding]:
     name = security.name
     mechanisms = [one.upper() for one in config.elements(security.name_of("sasl.enabled.mechanisms"))]
     # gRPC and HTTP take the password itself, also from a user of SCRAM.
-    if not security.uses_tls and (name in OWN_LISTENERS or {"PLAIN", "OAUTHBEARER"}.intersection(mechanisms)):
-        yield Finding(
+    if not security.uses_tls and (
+        name in NON_KAFKA_LISTENERS or {"PLAIN", "OAUTHBEARER"}.intersection(mechanisms)
+    ):
+        yield SecurityFinding(
             "plain-text-password", name,
             f"Passwords or tokens reach the listener {name} in plain text: it has logins without TLS.",
             f"Put {name}:SASL_SSL into listener.security.protocol.map.",
@@ -93,21 +100,21 @@ def _logins(config: NodeConfig, security: ListenerSecurity) -> Iterator[Finding]
         security.text("sasl.oauthbearer.jwks.endpoint.url", "OAUTHBEARER") and "Unsecured" not in handler
     )
     if "OAUTHBEARER" in mechanisms and not has_keys:
-        yield Finding(
+        yield SecurityFinding(
             "unsigned-token", name,
             f"The listener {name} takes OAUTHBEARER tokens without a signature: a client can be any user.",
             "Set sasl.oauthbearer.jwks.endpoint.url without the unsecured callback handler, or turn OAUTHBEARER off.",
         )  # fmt: skip
 
 
-def _certificates(certificates: Mapping[str, Tls], now: datetime) -> Iterator[Finding]:
+def _certificates(certificates: Mapping[str, TlsContexts], now: datetime) -> Iterator[SecurityFinding]:
     listeners: dict[tuple[datetime, str], list[str]] = {}
     for name, tls in certificates.items():
         for expiry in _expiries(tls):
             listeners.setdefault(expiry, []).append(name)
     for (end, subject), names in listeners.items():
         if end < now + EXPIRES_SOON:
-            yield Finding(
+            yield SecurityFinding(
                 "certificate", ",".join(names),
                 f"The certificate {subject} {'expired' if end < now else 'expires'} on {end:%Y-%m-%d %H:%M} UTC."
                 " From then on clients and other nodes refuse to connect.",
@@ -117,7 +124,7 @@ def _certificates(certificates: Mapping[str, Tls], now: datetime) -> Iterator[Fi
             )  # fmt: skip
 
 
-def _expiries(tls: Tls) -> Iterator[tuple[datetime, str]]:
+def _expiries(tls: TlsContexts) -> Iterator[tuple[datetime, str]]:
     """Of a listener's own certificate, of the rest of its chain, and of the trusted authority above that."""
     chain = [one.details for one in tls.chain]
     if chain and chain[-1].issuer != chain[-1].subject:
@@ -128,7 +135,7 @@ def _expiries(tls: Tls) -> Iterator[tuple[datetime, str]]:
         yield one.not_valid_after_utc, one.subject.rfc4514_string()
 
 
-def _written_passwords(config: NodeConfig) -> Iterator[Finding]:
+def _written_passwords(config: NodeConfig) -> Iterator[SecurityFinding]:
     names = [
         name
         for name, text in sorted(config.written().items())
@@ -136,7 +143,7 @@ def _written_passwords(config: NodeConfig) -> Iterator[Finding]:
         if not name.endswith("sasl.jaas.config") or re.search(_SECRET_IN_JAAS, text)
     ]
     if names:
-        yield Finding(
+        yield SecurityFinding(
             "plain-text-password", "settings",
             f"The settings hold passwords in plain text: {', '.join(names)}.",
             "Keep them in a file that only the node may read, and refer to it with config.providers and"
@@ -144,10 +151,10 @@ def _written_passwords(config: NodeConfig) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def _permissions(config: NodeConfig, knows_clients: bool) -> Iterator[Finding]:
+def _permissions(config: NodeConfig, authenticates_clients: bool) -> Iterator[SecurityFinding]:
     if not config.value("authorizer.class.name"):
-        if knows_clients:
-            yield Finding(
+        if authenticates_clients:
+            yield SecurityFinding(
                 "permissions", "authorizer.class.name",
                 "Clients say who they are, but there is no authorizer: each of them may do everything.",
                 "Set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users,"
@@ -155,13 +162,13 @@ def _permissions(config: NodeConfig, knows_clients: bool) -> Iterator[Finding]:
             )  # fmt: skip
         return
     if config.value("allow.everyone.if.no.acl.found"):
-        yield Finding(
+        yield SecurityFinding(
             "permissions", "allow.everyone.if.no.acl.found",
             "Every client may do everything with a resource that has no ACL.",
             "Give each user ACLs, then remove allow.everyone.if.no.acl.found.",
         )  # fmt: skip
     if "User:ANONYMOUS" in map(trim, str(config.value("super.users")).split(";")):
-        yield Finding(
+        yield SecurityFinding(
             "permissions", "super.users",
             "User:ANONYMOUS is a super user: a client that does not say who it is may do everything.",
             "Let the nodes log in to each other, and name their principal in super.users instead.",

@@ -153,10 +153,10 @@ class DynamicQuorum:
 
         async def ask(address: Address) -> None:
             with suppress(OSError, DecodeError):
-                self._users.on_told((await self._quorum.relay.find_quorum(address)).own_user)
+                self._users.on_peer_user((await self._quorum.relay.find_quorum(address)).own_user)
 
-        while await self._users.is_unsure.wait():
-            self._users.is_unsure.clear()
+        while await self._users.needs_peer_users.wait():
+            self._users.needs_peer_users.clear()
             peers = map(self._quorum.address_of, self._quorum.peers.addresses.keys() - {self._node_id})
             await asyncio.gather(*map(ask, sorted({*self._others, *filter(None, peers)})))
             await asyncio.sleep(_ASK_AGAIN_S)

@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Protocol
 
 from odradek.node.api.kafka.handlers.envelope import answer_node
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.config import ConfigError, Listener, NodeConfig
+from odradek.node.config import ConfigError, ListenerConfig, NodeConfig
 from odradek.node.config.listeners import cannot_listen
 from odradek.node.log_dirs.cleaner import Cleaner
 from odradek.node.log_dirs.identity import Identity, claim_directories
 from odradek.node.log_dirs.maintenance import Maintenance
 from odradek.node.net.limits import connection_limits
-from odradek.node.net.listener import Listener as NetListener
+from odradek.node.net.listener import Listener
 from odradek.node.node import Node
 from odradek.node.ports import NodePorts, system_ports
 from odradek.node.quorum.known_voters import KnownVoters, read_known_voters
@@ -93,7 +93,7 @@ class Server:
             config = known.apply_to(config)
         self._config = config
         self._failure: asyncio.Future[BaseException] = self._loop.create_future()
-        self._listeners: list[NetListener] = []
+        self._listeners: list[Listener] = []
         self._timers: list[DeadlineTimer] = []
         self._grpc: GrpcServer | None = None
         self._http: HttpServer | None = None
@@ -372,7 +372,7 @@ class Server:
             except ConfigError as error:
                 log.error("the connection limits stay unchanged: %s", error)
 
-    async def _bind(self, listener: Listener) -> NetListener:
+    async def _bind(self, listener: ListenerConfig) -> Listener:
         config = self._config
         bound = kafka_listener(self._node, listener.name, self._routes)
         try:

@@ -8,8 +8,8 @@ from tests.support.security.logins import PLAIN, Provider
 from tests.support.security.pki import PASSWORD, Authority
 
 from odradek.node.config import ConfigError, load_config
-from odradek.node.security.authentication.mechanisms import Mechanisms
-from odradek.node.security.authentication.provider import Endpoint
+from odradek.node.security.authentication.mechanisms import ListenerMechanisms
+from odradek.node.security.authentication.oauth_endpoint import OAuthEndpoint
 from odradek.node.security.tls import contexts
 
 JAAS = "-Djava.security.auth.login.config"
@@ -53,7 +53,7 @@ def passwords(tmp_path, options, arguments=""):
         f'KafkaServer {{ {PLAIN} {options}; }}; Client {{ X required a="${{no}}"; }};'
     )
     config = load("SASL_PLAINTEXT", KAFKA_OPTS=f"{JAAS}={tmp_path}/jaas {arguments}").config
-    return Mechanisms(config.with_dynamic({}, {}), "SASL_PLAINTEXT").passwords
+    return ListenerMechanisms(config.with_dynamic({}, {}), "SASL_PLAINTEXT").passwords
 
 
 def test_placeholders_of_a_jaas_file_are_filled_in_once(tmp_path):
@@ -89,7 +89,7 @@ def test_the_allowed_login_modules_replace_the_disallowed_ones(tmp_path):
 
 def test_a_placeholder_in_the_setting_stays_as_in_kafka_and_is_warned_of():
     loaded = load("SASL_PLAINTEXT", {"sasl.jaas.config": f'{PLAIN} user_a="${{a}}";'}, KAFKA_OPTS="-Da=b")
-    assert Mechanisms(loaded.config, "SASL_PLAINTEXT").passwords == {"a": "${a}"}
+    assert ListenerMechanisms(loaded.config, "SASL_PLAINTEXT").passwords == {"a": "${a}"}
     assert "sasl.jaas.config is used as written" in loaded.notes[0].text
 
 
@@ -127,7 +127,7 @@ def test_the_provider_is_reached_with_the_trust_store_and_only_at_an_allowed_url
     def read(allowed):
         arguments = f"{trusting(authority)} -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={allowed}"
         config = load(settings={URL: url}, KAFKA_OPTS=arguments).config
-        return json.loads(Endpoint(config.security_of("PLAINTEXT"), URL, {}).read())
+        return json.loads(OAuthEndpoint(config.security_of("PLAINTEXT"), URL, {}).read())
 
     with provider:
         assert read(f"file:/keys,{url}") == provider.key_set()

@@ -3,7 +3,7 @@
 import pytest
 
 from odradek.node.config.listeners import (
-    Listener,
+    ListenerConfig,
     Voter,
     format_address,
     parse_address,
@@ -20,10 +20,10 @@ _MAP = {"PLAINTEXT": "PLAINTEXT", "CONTROLLER": "PLAINTEXT", "EXTERNAL-1": "SSL"
 @pytest.mark.parametrize(
     ("text", "listener"),
     [
-        ("PLAINTEXT://:9092", Listener("PLAINTEXT", "", 9092, "PLAINTEXT")),
-        ("plaintext://localhost:0", Listener("PLAINTEXT", "localhost", 0, "PLAINTEXT")),
-        ("PLAINTEXT://[::1]:9092", Listener("PLAINTEXT", "::1", 9092, "PLAINTEXT")),
-        ("External-1://my_host.example:65535", Listener("EXTERNAL-1", "my_host.example", 65535, "SSL")),
+        ("PLAINTEXT://:9092", ListenerConfig("PLAINTEXT", "", 9092, "PLAINTEXT")),
+        ("plaintext://localhost:0", ListenerConfig("PLAINTEXT", "localhost", 0, "PLAINTEXT")),
+        ("PLAINTEXT://[::1]:9092", ListenerConfig("PLAINTEXT", "::1", 9092, "PLAINTEXT")),
+        ("External-1://my_host.example:65535", ListenerConfig("EXTERNAL-1", "my_host.example", 65535, "SSL")),
     ],
 )
 def test_one_listener(text, listener):
@@ -66,7 +66,7 @@ def test_ports_that_may_be_shared():
 
 
 def test_addresses():
-    assert Listener("A", "::1", 5, "PLAINTEXT").address == "[::1]:5"
+    assert ListenerConfig("A", "::1", 5, "PLAINTEXT").address == "[::1]:5"
     assert format_address("h", 5) == "h:5"
     assert parse_address("--listen", " [::1]:80 ") == ("::1", 80)
     assert parse_address("--listen", "0.0.0.0:0") == ("0.0.0.0", 0)

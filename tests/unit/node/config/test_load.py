@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from odradek.node.config import load_config
-from odradek.node.config.listeners import Listener
+from odradek.node.config.listeners import ListenerConfig
 from odradek.proto.kafka.config_types import ConfigError
 
 _QUICKSTART = str(Path(__file__).parent / "quickstart.properties")
@@ -30,7 +30,7 @@ def test_data_replaces_the_directories():
 
 def test_listen_replaces_the_client_listeners_only():
     assert load_config(listen="0.0.0.0:0").config.listeners == (
-        Listener("PLAINTEXT", "0.0.0.0", 0, "PLAINTEXT"),
+        ListenerConfig("PLAINTEXT", "0.0.0.0", 0, "PLAINTEXT"),
     )
     config = load_config(file=_QUICKSTART, listen="[::1]:19092").config
     assert [(one.name, one.address) for one in config.listeners] == [

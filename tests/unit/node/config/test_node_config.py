@@ -6,7 +6,7 @@ import pytest
 
 from odradek.node.config import load_config
 from odradek.node.config.definitions import broker_definition
-from odradek.node.config.listeners import Listener, Voter
+from odradek.node.config.listeners import ListenerConfig, Voter
 from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue, check_dynamic
 from odradek.node.config.properties import parse_properties
 from odradek.proto.kafka.config_types import ConfigError
@@ -21,7 +21,7 @@ def test_nothing_configured_is_a_single_node_on_this_machine_only():
     assert config.is_broker
     assert config.is_controller
     assert config.node_id == 1
-    assert config.listeners == (Listener("PLAINTEXT", "127.0.0.1", 9092, "PLAINTEXT"),)
+    assert config.listeners == (ListenerConfig("PLAINTEXT", "127.0.0.1", 9092, "PLAINTEXT"),)
     assert config.client_listeners == config.listeners
     assert config.controller_listeners == ()
     assert config.advertised_listeners == {}
@@ -38,8 +38,8 @@ def test_the_quickstart():
     assert config.roles == {"broker", "controller"}
     assert config.quorum_bootstrap_servers == (("localhost", 9093),)
     assert config.quorum_voters == ()
-    assert config.client_listeners == (Listener("PLAINTEXT", "", 9092, "PLAINTEXT"),)
-    assert config.controller_listeners == (Listener("CONTROLLER", "", 9093, "PLAINTEXT"),)
+    assert config.client_listeners == (ListenerConfig("PLAINTEXT", "", 9092, "PLAINTEXT"),)
+    assert config.controller_listeners == (ListenerConfig("CONTROLLER", "", 9093, "PLAINTEXT"),)
     assert config.controller_listener_names == ("CONTROLLER",)
     assert config.advertised_listeners["PLAINTEXT"].address == "localhost:9092"
     assert config.inter_broker_listener_name == "PLAINTEXT"
@@ -55,7 +55,7 @@ def test_kafka_defaults_hold_once_there_are_roles():
         "controller.listener.names": "CONTROLLER",
     }
     config = NodeConfig(settings)
-    assert config.listeners == (Listener("PLAINTEXT", "", 9092, "PLAINTEXT"),)
+    assert config.listeners == (ListenerConfig("PLAINTEXT", "", 9092, "PLAINTEXT"),)
     assert config.log_dirs == ("/tmp/kafka-logs",)
     assert config.quorum_voters == (Voter(1, "a", 9093), Voter(2, "b", 9093))
     assert not config.is_controller

@@ -7,7 +7,7 @@ import pytest
 from tests.support.in_process.data_path import CONTEXT
 from tests.support.in_process.metered import Node, row
 
-from odradek.node.quotas.buckets import Quota
+from odradek.node.quotas.buckets import QuotaType
 from odradek.proto.kafka.api import ApiKey
 
 LEVELS = [
@@ -32,23 +32,23 @@ async def test_the_most_specific_level_counts_for_each_quota_alone(first):
     rows[7] = row(LEVELS[7], producer_byte_rate=107, request_percentage=50)
     buckets = Node(*rows[first:]).quotas.buckets_of(client())
     assert {quota: one.rate for quota, one in buckets.items()} == {
-        Quota.PRODUCE: 100 + first,
-        Quota.REQUEST: 0.5,
+        QuotaType.PRODUCE: 100 + first,
+        QuotaType.REQUEST: 0.5,
     }
 
 
 @pytest.mark.parametrize("entity", LEVELS)
 async def test_clients_share_a_quota_if_they_agree_in_the_types_of_its_entity(entity):
     quotas = Node(row(entity, producer_byte_rate=100)).quotas
-    assert quotas.charge(client(), Quota.PRODUCE, 300) == 2000
-    assert bool(quotas.delay_ms(client(user="bob"), Quota.PRODUCE)) == ("user" not in entity)
-    assert bool(quotas.delay_ms(client(client_id="b"), Quota.PRODUCE)) == ("client-id" not in entity)
+    assert quotas.charge(client(), QuotaType.PRODUCE, 300) == 2000
+    assert bool(quotas.delay_ms(client(user="bob"), QuotaType.PRODUCE)) == ("user" not in entity)
+    assert bool(quotas.delay_ms(client(client_id="b"), QuotaType.PRODUCE)) == ("client-id" not in entity)
 
 
 async def test_a_client_without_an_id_has_the_default_and_a_node_has_none():
     quotas = Node(row({"client-id": None}, producer_byte_rate=1)).quotas
-    assert quotas.charge(client(client_id=None), Quota.PRODUCE, 2) == 1000
-    assert not quotas.charge(replace(client(), is_node=True), Quota.PRODUCE, 2)
+    assert quotas.charge(client(client_id=None), QuotaType.PRODUCE, 2) == 1000
+    assert not quotas.charge(replace(client(), is_node=True), QuotaType.PRODUCE, 2)
 
 
 @pytest.mark.parametrize("is_node", [True, False])
@@ -66,17 +66,17 @@ async def test_without_a_handshake_id_only_requests_that_a_client_has_no_use_for
 
 async def test_a_debt_outlives_changes_and_is_paid_at_the_new_rate():
     node = Node(row({"user": "alice"}, producer_byte_rate=100))
-    node.quotas.charge(client(), Quota.PRODUCE, 900)
+    node.quotas.charge(client(), QuotaType.PRODUCE, 900)
     node.set(row({"user": "alice"}, producer_byte_rate=200))
-    assert node.quotas.delay_ms(client(), Quota.PRODUCE) == 4000
+    assert node.quotas.delay_ms(client(), QuotaType.PRODUCE) == 4000
 
 
 async def test_state_is_bounded_and_keeps_the_clients_that_are_active(monkeypatch):
     monkeypatch.setattr("odradek.node.quotas.buckets.CLIENTS_MAX", 10)
     quotas = Node(row({"client-id": None}, producer_byte_rate=1)).quotas
     for number in range(100):
-        quotas.charge(client(client_id=f"{number}"), Quota.PRODUCE, 2)
-        assert quotas.charge(client(), Quota.PRODUCE, 1) == 1000 * number
+        quotas.charge(client(client_id=f"{number}"), QuotaType.PRODUCE, 2)
+        assert quotas.charge(client(), QuotaType.PRODUCE, 1) == 1000 * number
     assert len(quotas._clients) == len(quotas._shared) == 10
 
 

@@ -6,7 +6,7 @@ import pytest
 from tests.support.security.pki import Authority
 
 from odradek.node.config import NodeConfig
-from odradek.node.config.providers import Provided
+from odradek.node.config.providers import ProvidedSecret
 from odradek.node.security.findings import findings
 from odradek.node.security.tls.contexts import load
 
@@ -40,7 +40,7 @@ JAAS = "listener.name.sasl_ssl.plain.sasl.jaas.config"
         ),
         (SAFE | {"sasl.enabled.mechanisms": "OAUTHBEARER"}, ["unsigned-token SASL_SSL"]),
         (SAFE | {JAAS: 'M required user_a="b";'}, ["plain-text-password settings"]),
-        (SAFE | {JAAS: Provided('M required user_a="b";')}, []),
+        (SAFE | {JAAS: ProvidedSecret('M required user_a="b";')}, []),
         (SAFE | {JAAS: "M required;", "ssl.truststore.certificates": "public"}, []),
         (SAFE | {"authorizer.class.name": ""}, ["permissions authorizer.class.name"]),
         (SAFE | {"allow.everyone.if.no.acl.found": "true"}, ["permissions allow.everyone.if.no.acl.found"]),

@@ -1,8 +1,9 @@
 """The node's own TLS in front of gRPC, for a listener that requires client certificates.
 
-gRPC's TLS tries only the first trusted authority of a name (`security/tls/namesakes`), and does not say why it refuses
-a client. gRPC cannot take over a socket either, so the relay copies bytes to a Unix socket with an abstract name, which
-only Linux has. Any local user can connect to that, but only the relay's sockets are served. Each has a new name.
+gRPC's TLS tries only the first trusted authority of a name (`security/tls/same_subject`), and does not say why it
+refuses a client. gRPC cannot take over a socket either, so the relay copies bytes to a Unix socket with an abstract
+name, which only Linux has. Any local user can connect to that, but only the relay's sockets are served. Each has a
+new name.
 """
 
 from __future__ import annotations

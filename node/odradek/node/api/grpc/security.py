@@ -24,7 +24,7 @@ from odradek.node.security.authentication.authenticator import Login, LoginError
 from odradek.proto.kafka.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from odradek.node.security.tls.contexts import Tls
+    from odradek.node.security.tls.contexts import TlsContexts
 
 AUTHORIZATION_KEY: Final = "authorization"
 _ANONYMOUS: Final = Login("User:ANONYMOUS")
@@ -131,12 +131,12 @@ def _caller(relay: TlsRelay, context: Any) -> Caller:
     return caller
 
 
-def _configuration(tls: Tls) -> grpc.ServerCertificateConfiguration:
+def _configuration(tls: TlsContexts) -> grpc.ServerCertificateConfiguration:
     return grpc.ssl_server_certificate_configuration([(tls.key_pem, tls.chain_pem)], tls.trusted_pem or None)
 
 
 @lru_cache(maxsize=1024)
-def _by_certificate(tls: Tls, certificate: bytes) -> Login:
+def _by_certificate(tls: TlsContexts, certificate: bytes) -> Login:
     try:
         return Login(tls.principal(certificate))
     except ValueError as error:

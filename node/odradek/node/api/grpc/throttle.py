@@ -16,15 +16,15 @@ from grpc import StatusCode
 
 from odradek.node.api.grpc.methods import Call
 from odradek.node.api.grpc.refusal import RefusalError
-from odradek.node.quotas.buckets import Quota
+from odradek.node.quotas.buckets import QuotaType
 from odradek.proto.kafka.errors import ErrorCode
 
 _BYTES: Final = {
-    "Produce": Quota.PRODUCE,
-    "Publish": Quota.PRODUCE,
-    "PublishStream": Quota.PRODUCE,
-    "Fetch": Quota.FETCH,
-    "Consume": Quota.FETCH,
+    "Produce": QuotaType.PRODUCE,
+    "Publish": QuotaType.PRODUCE,
+    "PublishStream": QuotaType.PRODUCE,
+    "Fetch": QuotaType.FETCH,
+    "Consume": QuotaType.FETCH,
 }
 """By method."""
 _CHARGE_EVERY_S: Final = 0.01
@@ -45,32 +45,34 @@ class Throttle:
         self._is_holding_back = False
 
     async def begin(self) -> None:
-        if self._bytes is Quota.FETCH:
-            await self._wait_for(Quota.FETCH)
+        if self._bytes is QuotaType.FETCH:
+            await self._wait_for(QuotaType.FETCH)
 
     async def before_request(self) -> None:
         """Acknowledgements in a Consume stream do not wait for the fetch quota."""
-        await self._wait_for(Quota.REQUEST)
-        if self._bytes is Quota.PRODUCE:
-            await self._wait_for(Quota.PRODUCE)
+        await self._wait_for(QuotaType.REQUEST)
+        if self._bytes is QuotaType.PRODUCE:
+            await self._wait_for(QuotaType.PRODUCE)
 
     async def on_request(self, request: Any, size: int) -> None:
-        if self._bytes is Quota.PRODUCE:
-            self._quotas.charge(self._client, Quota.PRODUCE, size)
+        if self._bytes is QuotaType.PRODUCE:
+            self._quotas.charge(self._client, QuotaType.PRODUCE, size)
         elif hasattr(request, "transact") and request.HasField("transact"):
-            await self._wait_for(Quota.PRODUCE)
-            self._quotas.charge(self._client, Quota.PRODUCE, size)
+            await self._wait_for(QuotaType.PRODUCE)
+            self._quotas.charge(self._client, QuotaType.PRODUCE, size)
 
     def on_response(self, size: int) -> None:
-        if self._bytes is Quota.FETCH:
-            self._quotas.charge(self._client, Quota.FETCH, size)
+        if self._bytes is QuotaType.FETCH:
+            self._quotas.charge(self._client, QuotaType.FETCH, size)
             if self._quotas.is_used and not self._is_holding_back:
                 self._hold_back()
 
     def _hold_back(self) -> None:
         if (on_throttle := self._call.on_throttle) is None:
             return
-        delay_ms = max(self._quotas.delay_ms(self._client, one) for one in (Quota.FETCH, Quota.REQUEST))
+        delay_ms = max(
+            self._quotas.delay_ms(self._client, one) for one in (QuotaType.FETCH, QuotaType.REQUEST)
+        )
         self._is_holding_back = delay_ms > 0
         on_throttle(self._is_holding_back)
         if delay_ms:
@@ -93,16 +95,16 @@ class Throttle:
                 finally:
                     error, busy_s = None, busy_s + perf_counter() - began_s
                 if busy_s >= _CHARGE_EVERY_S:
-                    self._quotas.charge(self._client, Quota.REQUEST, busy_s)
+                    self._quotas.charge(self._client, QuotaType.REQUEST, busy_s)
                     busy_s = 0.0
                 try:
                     yield awaited
                 except BaseException as thrown:
                     error = thrown
         finally:
-            self._quotas.charge(self._client, Quota.REQUEST, busy_s)
+            self._quotas.charge(self._client, QuotaType.REQUEST, busy_s)
 
-    async def _wait_for(self, quota: Quota) -> None:
+    async def _wait_for(self, quota: QuotaType) -> None:
         call = self._call
         while self._quotas.is_used and (delay_ms := self._quotas.delay_ms(self._client, quota)):
             if call.deadline_s is not None and call.now_s() + delay_ms / 1000 >= call.give_up_s:

@@ -19,7 +19,7 @@ from odradek.node.api.http.partitions import PartitionFamilies
 from odradek.node.api.http.sources import Sources
 from odradek.node.api.http.text import Family, Page, labels
 from odradek.node.config.listeners import GRPC_LISTENER
-from odradek.node.quotas.buckets import Quota
+from odradek.node.quotas.buckets import QuotaType
 from odradek.node.runtime import long_turns
 from odradek.proto.kafka.api import ApiKey
 
@@ -149,7 +149,7 @@ def _security(page: Page, sources: Sources) -> None:
     for resource, count in node.access.denials.items():
         denials.add(count, labels(resource_type=resource))
     throttled = page.counter("odradek_throttle_seconds", "Throttle time that clients got")
-    for quota in Quota:
+    for quota in QuotaType:
         throttled.add(node.quotas.throttled_ms[quota] / 1000, labels(quota=quota.value))
 
 

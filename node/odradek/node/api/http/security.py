@@ -28,7 +28,7 @@ class HttpSecurity:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._security = node.config.security_of(HTTP_LISTENER)
-        self.knows_clients = self._security.knows_clients
+        self.authenticates_clients = self._security.authenticates_clients
         if self._security.uses_tls:
             node.certificates.of(HTTP_LISTENER)
         if self._security.uses_sasl:

@@ -154,7 +154,7 @@ class HttpServer:
         return Response(HTTPStatus.OK, page.content_type, chunks, claim)
 
     def _health(self, problems: Sequence[str]) -> Response:
-        if self._security.knows_clients:  # the details may name paths and other nodes
+        if self._security.authenticates_clients:  # the details may name paths and other nodes
             problems = [problem.partition(": ")[0] for problem in problems]
         if problems:
             return plain(HTTPStatus.SERVICE_UNAVAILABLE, "".join(f"{problem}\n" for problem in problems))

@@ -20,7 +20,7 @@ from odradek.node.net.connection import Connection, FrameHandler, PeerError
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
-from odradek.node.security.authentication.sasl import Login, LoginError, Step, TryLaterError
+from odradek.node.security.authentication.sasl import Login, LoginError, SaslStep, TryLaterError
 from odradek.node.security.authentication.scram_users import STARTING
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.error_responses import error_response
@@ -70,7 +70,7 @@ class SaslGate:
         self._loop = asyncio.get_running_loop()
         self._state = _State.NEW
         self._mechanism = self._asked = ""
-        self._next: Callable[[bytes], Awaitable[Step]] | None = None
+        self._next: Callable[[bytes], Awaitable[SaslStep]] | None = None
         self._refusal = ""  # of a login that has failed, and waits for the client to acknowledge that
         self._login: Login | None = None
         self._is_provisional = False

@@ -28,7 +28,7 @@ from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRo
 from odradek.node.api.kafka.throttle import Throttle
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.peer import CLIENT_ID
-from odradek.node.quotas.buckets import Quota, Quotas
+from odradek.node.quotas.buckets import Quotas, QuotaType
 from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -165,8 +165,8 @@ class Session:
         if admitted is None:
             self._held = keep(frame)
             return False
-        if Quota.REQUEST in buckets:
-            account = throttle.account(buckets[Quota.REQUEST])
+        if QuotaType.REQUEST in buckets:
+            account = throttle.account(buckets[QuotaType.REQUEST])
             admitted.complete = partial(account.call, self._complete)
             account.call(self._serve, admitted, frame, correlation_id, started_ns)
         else:

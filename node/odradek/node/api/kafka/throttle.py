@@ -23,7 +23,7 @@ from odradek.common.work_time import Account
 from odradek.node.api.kafka.replies import Reply, SessionRoute
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_REPLICA_STATE, NO_RECORDS
 from odradek.node.net.connection import Connection, PeerError
-from odradek.node.quotas.buckets import ENTRY_WAIT_MS_MAX, Bucket, Quota, Quotas
+from odradek.node.quotas.buckets import FIRST_REQUEST_WAIT_MS_MAX, QuotaBucket, Quotas, QuotaType
 from odradek.node.requests.api import EncodedResponse, Outcome
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.api import ApiKey, response_class
@@ -46,23 +46,25 @@ class Throttle:
         self._timer: asyncio.TimerHandle | None = None
         self._muted_until = 0.0
         self._context: RequestContext | None = None  # of the last request
-        self._entered: set[Quota] = set()
-        self._fetched_from: Bucket | None = None  # while a Fetch is under way
+        self._entered: set[QuotaType] = set()
+        self._fetched_from: QuotaBucket | None = None  # while a Fetch is under way
         self._has_waited_to_fetch = False
 
     def admit(
-        self, route: SessionRoute, frame: memoryview, buckets: Mapping[Quota, Bucket]
+        self, route: SessionRoute, frame: memoryview, buckets: Mapping[QuotaType, QuotaBucket]
     ) -> SessionRoute | None:
         """The route of this request, or None if it must come again after `on_unmuted`. Raises PeerError."""
         self._context, now_ms, key = route.context, self._quotas.now_ms(), route.api.key
         if self._timer is not None or not self._enter(key, len(frame), buckets, now_ms):
             return None
-        quota, throttle_ms = Quota.REQUEST, 0
-        if Quota.REQUEST in buckets:
-            throttle_ms = buckets[Quota.REQUEST].throttle_ms(now_ms)
-        of_bytes = Quota.PRODUCE if key == ApiKey.PRODUCE else Quota.FETCH if key == ApiKey.FETCH else None
+        quota, throttle_ms = QuotaType.REQUEST, 0
+        if QuotaType.REQUEST in buckets:
+            throttle_ms = buckets[QuotaType.REQUEST].throttle_ms(now_ms)
+        of_bytes = (
+            QuotaType.PRODUCE if key == ApiKey.PRODUCE else QuotaType.FETCH if key == ApiKey.FETCH else None
+        )
         if of_bytes is not None and of_bytes in buckets:
-            if of_bytes is Quota.PRODUCE:
+            if of_bytes is QuotaType.PRODUCE:
                 buckets[of_bytes].take(len(frame), now_ms)
             if (bytes_ms := buckets[of_bytes].throttle_ms(now_ms)) > throttle_ms:
                 quota, throttle_ms = of_bytes, bytes_ms
@@ -70,7 +72,7 @@ class Throttle:
             # A connection that has waited has its turn. Else one consumer could starve the others of its quota.
             throttle_ms = 0 if self._has_waited_to_fetch else throttle_ms
             self._has_waited_to_fetch = throttle_ms > 0
-            self._fetched_from = None if throttle_ms else buckets.get(Quota.FETCH)
+            self._fetched_from = None if throttle_ms else buckets.get(QuotaType.FETCH)
             self._limit_fetch(route, frame, now_ms)
         if not throttle_ms and route.fast_path is not None:
             return route
@@ -78,7 +80,7 @@ class Throttle:
         self._mute(throttle_ms)
         return replace(route, fast_path=None, stamp=partial(self._stamp, route, throttle_ms))
 
-    def account(self, bucket: Bucket) -> Account:
+    def account(self, bucket: QuotaBucket) -> Account:
         """For the time of one request."""
         now_ms, seconds_max = self._quotas.now_ms, self._quotas.request_seconds_max(bucket)
         return Account(
@@ -94,18 +96,20 @@ class Throttle:
         self._on_unmuted = None
         self._cancel_timer()
 
-    def _enter(self, key: int, size: int, buckets: Mapping[Quota, Bucket], now_ms: int) -> bool:
-        """See `Bucket.entry_wait_ms`. A Fetch needs none of this for its bytes, because a throttled one is empty."""
-        for quota in (Quota.REQUEST, Quota.PRODUCE) if key == ApiKey.PRODUCE else (Quota.REQUEST,):
+    def _enter(self, key: int, size: int, buckets: Mapping[QuotaType, QuotaBucket], now_ms: int) -> bool:
+        """See `QuotaBucket.first_request_wait_ms`. Fetch bytes are exempt, because a throttled Fetch is empty."""
+        for quota in (
+            (QuotaType.REQUEST, QuotaType.PRODUCE) if key == ApiKey.PRODUCE else (QuotaType.REQUEST,)
+        ):
             if quota in self._entered or (bucket := buckets.get(quota)) is None:
                 continue
             self._entered.add(quota)
-            if quota is Quota.PRODUCE:
+            if quota is QuotaType.PRODUCE:
                 cost_ms = int(size * 1000 / bucket.rate)
             else:
                 cost_ms = min(bucket.wait_ms(now_ms), 1000 * self._quotas.window_s)
-            wait_ms = bucket.entry_wait_ms(now_ms, cost_ms)
-            if wait_ms > ENTRY_WAIT_MS_MAX:
+            wait_ms = bucket.first_request_wait_ms(now_ms, cost_ms)
+            if wait_ms > FIRST_REQUEST_WAIT_MS_MAX:
                 raise PeerError(f"its client is far above its {quota.value}, and opens further connections")
             if wait_ms:
                 self._quotas.throttled_ms[quota] += wait_ms

@@ -19,18 +19,18 @@ from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.security.audit import Audit
 from odradek.node.security.authentication import oauth, sasl, scram
-from odradek.node.security.authentication.mechanisms import Mechanisms
+from odradek.node.security.authentication.mechanisms import ListenerMechanisms
 from odradek.node.security.authentication.sasl import (
     OAUTHBEARER,
     PLAIN,
+    BoundedCache,
     Login,
     LoginError,
-    Recent,
-    Step,
+    SaslStep,
     TryLaterError,
 )
 from odradek.node.security.authentication.scram_users import STARTING, ScramUsers
-from odradek.node.security.authentication.tokens import Tokens
+from odradek.node.security.authentication.tokens import DelegationTokens
 from odradek.proto.kafka.config_types import trim
 
 __all__ = ["Authenticator", "Login", "LoginError", "TryLaterError"]
@@ -65,8 +65,8 @@ class Authenticator:
         self._wall_ms = wall_ms
         self._audit = audit
         self.users = ScramUsers(self._config, controller, data_format)
-        self.tokens = Tokens(self._config, controller, wall_ms)
-        self.listeners: dict[str, Mechanisms] = {}
+        self.tokens = DelegationTokens(self._config, controller, wall_ms)
+        self.listeners: dict[str, ListenerMechanisms] = {}
         self.successes: Counter[tuple[str, str]] = Counter()
         self.failures: Counter[tuple[str, str]] = Counter()
         """By listener and mechanism, which is empty if the client has named none that the listener offers."""
@@ -74,19 +74,19 @@ class Authenticator:
         self._threads = ThreadPoolExecutor(_STRETCHING_THREADS, "stretch")
         self._stretching: dict[object, asyncio.Future[Any]] = {}
         self._tasks: list[asyncio.Task[None]] = []
-        self._token_credentials: Recent[tuple[str, str], scram.Credential] = Recent()
-        self._right_passwords: Recent[bytes, str] = Recent()
+        self._token_credentials: BoundedCache[tuple[str, str], scram.Credential] = BoundedCache()
+        self._right_passwords: BoundedCache[bytes, str] = BoundedCache()
         """The mechanism, by a keyed digest of a password and the credentials that it was checked against."""
-        self._callers: Recent[tuple[str, str, Login], bool] = Recent()
+        self._callers: BoundedCache[tuple[str, str, Login], bool] = BoundedCache()
         """The audit log has the first call of each, because every call has the header."""
         self._digest_key = secrets.token_bytes(32)
 
     def prepare(self, listener: str) -> None:
         """Reads the settings of a SASL listener before it is bound. Raises ConfigError."""
         if listener not in self.listeners:
-            bearer = self.listeners.setdefault(listener, Mechanisms(self._config, listener)).bearer
+            bearer = self.listeners.setdefault(listener, ListenerMechanisms(self._config, listener)).bearer
             self.users.prepare(listener)
-            if bearer is not None and not isinstance(bearer, oauth.UnsecuredTokens):
+            if bearer is not None and not isinstance(bearer, oauth.UnsecuredJwtValidator):
                 self._tasks.append(asyncio.create_task(bearer.refresh()))
 
     def start(self) -> None:
@@ -99,7 +99,7 @@ class Authenticator:
         for work in *self._tasks, *self._stretching.values():
             work.cancel()
 
-    async def begin(self, listener: str, mechanism: str, message: bytes) -> Step:
+    async def begin(self, listener: str, mechanism: str, message: bytes) -> SaslStep:
         """Takes the first message of a mechanism that the listener offers. Raises LoginError."""
         if mechanism == PLAIN:
             return sasl.plain(message, self.listeners[listener].passwords)
@@ -111,9 +111,9 @@ class Authenticator:
         except TryLaterError:
             raise
         except LoginError as error:
-            return Step(str(error).encode(), error)
+            return SaslStep(str(error).encode(), error)
         sasl.check_identity(authorization_id, login.principal.removeprefix("User:"))
-        return Step(b"", login)
+        return SaslStep(b"", login)
 
     async def by_header(self, listener: str, authorization: str | None, client_host: str) -> Login:
         """For gRPC and HTTP: `Basic ...` or `Bearer ...`. Raises LoginError after the delay of a failed login."""
@@ -190,8 +190,8 @@ class Authenticator:
             self._audit.login(error.user and f"User:{error.user}", client_host, listener, mechanism, reason)
         await asyncio.sleep(self.listeners[listener].failure_delay_s)
 
-    async def _begin_scram(self, listener: str, mechanism: scram.Mechanism, message: bytes) -> Step:
-        server = scram.Server(mechanism, message)
+    async def _begin_scram(self, listener: str, mechanism: scram.ScramMechanism, message: bytes) -> SaslStep:
+        server = scram.ScramServer(mechanism, message)
         user = server.user
         if server.is_token:
             credential, login = await self._of_token(user, mechanism)
@@ -202,7 +202,7 @@ class Authenticator:
         known, was_current = self.users.find(user, mechanism), self.users.is_current
         challenge, verify = server.challenge(credential, login, secrets.token_hex(16))
 
-        async def check(proof: bytes) -> Step:
+        async def check(proof: bytes) -> SaslStep:
             try:
                 step = verify(proof)
             except LoginError as error:
@@ -217,9 +217,11 @@ class Authenticator:
                     return step
             raise TryLaterError("the password of the user has changed during the login")
 
-        return Step(challenge, check)
+        return SaslStep(challenge, check)
 
-    async def _of_token(self, token_id: str, mechanism: scram.Mechanism) -> tuple[scram.Credential, Login]:
+    async def _of_token(
+        self, token_id: str, mechanism: scram.ScramMechanism
+    ) -> tuple[scram.Credential, Login]:
         """A decoy if the token is not valid."""
         if not self.users.is_current or self.tokens.login_of(token_id) is None:
             await self._catch_up()
@@ -288,7 +290,7 @@ class Authenticator:
         )
         return (mechanism, Login(f"User:{user}")) if mechanism else None
 
-    async def _stretched(self, results: Recent[K, T], key: K, stretch: Callable[[], T]) -> T:
+    async def _stretched(self, results: BoundedCache[K, T], key: K, stretch: Callable[[], T]) -> T:
         """Runs on a thread, once for all who ask with the same key meanwhile. Raises TryLaterError.
 
         `results` keeps one that is not empty, also for a client that has given up and comes again."""

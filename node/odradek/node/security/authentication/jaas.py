@@ -8,7 +8,7 @@ from typing import Final
 
 from odradek.common import text_files
 from odradek.node.config import ConfigError, ListenerSecurity, NodeConfig, jaas_syntax, jvm
-from odradek.node.config.jaas_syntax import Entry
+from odradek.node.config.jaas_syntax import JaasEntry
 from odradek.proto.kafka.config_types import split_list
 
 _SETTING: Final = "sasl.jaas.config"
@@ -26,7 +26,7 @@ _MODULES: Final = {
 log = logging.getLogger(__name__)
 
 
-def entries_of(config: NodeConfig, listener: str, mechanism: str) -> list[Entry]:
+def entries_of(config: NodeConfig, listener: str, mechanism: str) -> list[JaasEntry]:
     """Those of the mechanism's login module. Raises ConfigError.
 
     The setting for the listener and the mechanism counts first, then the file. A setting without the mechanism in its
@@ -64,7 +64,7 @@ def kafka_class(security: ListenerSecurity, setting: str, mechanism: str, served
     return name.rpartition(".")[2]
 
 
-def _section(config: NodeConfig, security: ListenerSecurity, source: str) -> list[Entry]:
+def _section(config: NodeConfig, security: ListenerSecurity, source: str) -> list[JaasEntry]:
     path = config.value(_FILE)
     if not path:
         return []
@@ -76,7 +76,7 @@ def _section(config: NodeConfig, security: ListenerSecurity, source: str) -> lis
     return next((sections[name] for name in names if name in sections), [])
 
 
-def _served(entries: list[Entry], config: NodeConfig, mechanism: str, source: str) -> list[Entry]:
+def _served(entries: list[JaasEntry], config: NodeConfig, mechanism: str, source: str) -> list[JaasEntry]:
     """Those of Kafka's module for the mechanism. A plugin in its place is refused, and one beside it is warned of."""
     wanted = _MODULES[_module_of(mechanism)]
     classes = [_MODULES.get(entry.module, entry.module) for entry in entries]
@@ -100,7 +100,7 @@ def _check_allowed(module: str, config: NodeConfig, place: str) -> None:
         raise ConfigError(f"{place}, which -D{limit} does not allow")
 
 
-def _filled(entry: Entry, config: NodeConfig, source: str) -> Entry:
+def _filled(entry: JaasEntry, config: NodeConfig, source: str) -> JaasEntry:
     options = {}
     for option, text in entry.options.items():
         try:
@@ -113,7 +113,7 @@ def _filled(entry: Entry, config: NodeConfig, source: str) -> Entry:
             ) from None
         if text and not options[option]:
             raise ConfigError(f"{source}: {text} in the option {option} is empty")
-    return Entry(entry.module, options)
+    return JaasEntry(entry.module, options)
 
 
 def _module_of(mechanism: str) -> str:

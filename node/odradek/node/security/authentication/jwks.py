@@ -21,8 +21,8 @@ from odradek.common import text_files
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, ListenerSecurity
 from odradek.node.security.authentication.oauth import invalid, login_of, unverified
-from odradek.node.security.authentication.provider import Endpoint
-from odradek.node.security.authentication.sasl import OAUTHBEARER, Login, Recent, TryLaterError
+from odradek.node.security.authentication.oauth_endpoint import OAuthEndpoint
+from odradek.node.security.authentication.sasl import OAUTHBEARER, BoundedCache, Login, TryLaterError
 
 FETCH_PAUSE_S = 1.0
 """The least time between two fetches, however many tokens name an unknown key."""
@@ -43,11 +43,11 @@ _NOT_BY_PYJWT: Final = {f"verify_{claim}": False for claim in ("exp", "nbf", "ia
 log = logging.getLogger(__name__)
 
 
-class SignedTokens:
+class JwtValidator:
     def __init__(self, security: ListenerSecurity, options: Mapping[str, str]) -> None:
         """Raises ConfigError."""
         value = partial(security.value, mechanism=OAUTHBEARER)
-        self._endpoint = Endpoint(security, "sasl.oauthbearer.jwks.endpoint.url", options)
+        self._endpoint = OAuthEndpoint(security, "sasl.oauthbearer.jwks.endpoint.url", options)
         self._audience = _expected(
             security, "sasl.oauthbearer.expected.audience", "sasl.oauthbearer.allow.unverified.audience"
         )
@@ -57,7 +57,7 @@ class SignedTokens:
         self._principal_claim = str(value("sasl.oauthbearer.sub.claim.name"))
         self._skew_ms = 1000 * int(str(value("sasl.oauthbearer.clock.skew.seconds")))
         self._refresh_s = int(str(value("sasl.oauthbearer.jwks.endpoint.refresh.ms"))) / 1000
-        self._verified: Recent[bytes, dict[str, Any]] = Recent()
+        self._verified: BoundedCache[bytes, dict[str, Any]] = BoundedCache()
         self._is_wanted, self._is_fetched = asyncio.Event(), asyncio.Event()
         self._has_failed = False
         """The last fetch."""
@@ -91,7 +91,7 @@ class SignedTokens:
         while True:
             wait_s, has_failed = self._refresh_s, False
             try:
-                self._keys, self._verified = await asyncio.to_thread(self._fetch), Recent()
+                self._keys, self._verified = await asyncio.to_thread(self._fetch), BoundedCache()
                 if not self._keys:
                     failures.warn("empty", "no OAUTHBEARER token is accepted: %s", self._without_keys())
             except OSError as error:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.authentication import jaas, scram
-from odradek.node.security.authentication.oauth import UnsecuredTokens
+from odradek.node.security.authentication.oauth import UnsecuredJwtValidator
 from odradek.node.security.authentication.sasl import OAUTHBEARER, PLAIN, SERVED
 
 if TYPE_CHECKING:
-    from odradek.node.security.authentication.jwks import SignedTokens
+    from odradek.node.security.authentication.jwks import JwtValidator
 
 _UNSECURED: Final = "OAuthBearerUnsecuredValidatorCallbackHandler"
 _HANDLERS: Final = (
@@ -27,7 +27,7 @@ _JWKS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
 log = logging.getLogger(__name__)
 
 
-class Mechanisms:
+class ListenerMechanisms:
     def __init__(self, config: NodeConfig, listener: str) -> None:
         """Raises ConfigError."""
         security = config.security_of(listener)
@@ -85,13 +85,13 @@ def _passwords(config: NodeConfig, listener: str, enabled: list[str]) -> dict[st
     }
 
 
-def _bearer(config: NodeConfig, listener: str, handler: str) -> SignedTokens | UnsecuredTokens:
+def _bearer(config: NodeConfig, listener: str, handler: str) -> JwtValidator | UnsecuredJwtValidator:
     security, entries = config.security_of(listener), jaas.entries_of(config, listener, OAUTHBEARER)
     jaas.kafka_class(security, "sasl.oauthbearer.jwt.validator.class", OAUTHBEARER, _VALIDATORS)
     if handler != _UNSECURED and security.text(_JWKS_URL, OAUTHBEARER):
-        from odradek.node.security.authentication.jwks import SignedTokens  # loads PyJWT and cryptography
+        from odradek.node.security.authentication.jwks import JwtValidator  # loads PyJWT and cryptography
 
-        return SignedTokens(security, entries[0].options if entries else {})
+        return JwtValidator(security, entries[0].options if entries else {})
     if handler not in ("", _UNSECURED) or not entries:
         raise ConfigError(
             f"OAUTHBEARER on the listener {listener} needs {_JWKS_URL}, to check the signatures of tokens"
@@ -101,4 +101,4 @@ def _bearer(config: NodeConfig, listener: str, handler: str) -> SignedTokens | U
         listener,
         _JWKS_URL,
     )
-    return UnsecuredTokens(entries[0].options)
+    return UnsecuredJwtValidator(entries[0].options)

@@ -68,7 +68,7 @@ def login_of(
     return Login(f"User:{trim(name) if trims else name}", expires_ms=expires_ms)
 
 
-class UnsecuredTokens:
+class UnsecuredJwtValidator:
     """Believes every token that has no signature. `options` are those of the JAAS entry."""
 
     def __init__(self, options: Mapping[str, str]) -> None:

@@ -38,15 +38,15 @@ class TryLaterError(LoginError):
     """The node cannot tell now whether the login is right. Clients get an error that they retry."""
 
 
-class Step(NamedTuple):
+class SaslStep(NamedTuple):
     """What a server makes of one message of the client."""
 
     reply: bytes
-    then: Login | LoginError | Callable[[bytes], Awaitable[Step]]
+    then: Login | LoginError | Callable[[bytes], Awaitable[SaslStep]]
     """The result, or what takes the next message. A failure ends the login when the client has acknowledged it."""
 
 
-class Recent(dict[K, V]):
+class BoundedCache(dict[K, V]):
     """Results of costly checks. A new one displaces the oldest."""
 
     def add(self, key: K, value: V) -> None:
@@ -67,7 +67,7 @@ def check_identity(authorization_id: str, user: str) -> None:
         raise LoginError("Authentication failed: the authorization id differs from the user name")
 
 
-def plain(message: bytes, passwords: Mapping[str, str]) -> Step:
+def plain(message: bytes, passwords: Mapping[str, str]) -> SaslStep:
     parts = text_of(message).split("\0")
     if len(parts) != 3:
         raise LoginError(f"Authentication failed: a PLAIN message has 3 parts, not {len(parts)}")
@@ -75,7 +75,7 @@ def plain(message: bytes, passwords: Mapping[str, str]) -> Step:
     if not is_password(password, passwords.get(user)):
         raise LoginError(WRONG_PASSWORD, user=user)
     check_identity(authorization_id, user)
-    return Step(b"", Login(f"User:{user}"))
+    return SaslStep(b"", Login(f"User:{user}"))
 
 
 def is_password(given: str, expected: str | None) -> bool:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from odradek.node.security.authentication.sasl import Login, LoginError, Step, check_identity, text_of
+from odradek.node.security.authentication.sasl import Login, LoginError, SaslStep, check_identity, text_of
 
 ITERATIONS_MIN: Final = 4096
 ITERATIONS_MAX: Final = 16384
@@ -44,7 +44,7 @@ class Credential:
     """Only where the settings have it."""
 
 
-class Mechanism(NamedTuple):
+class ScramMechanism(NamedTuple):
     name: str
     number: int
     """In AlterUserScramCredentials and in the metadata log."""
@@ -89,14 +89,17 @@ class Mechanism(NamedTuple):
 
 MECHANISMS: Final = {
     mechanism.name: mechanism
-    for mechanism in (Mechanism("SCRAM-SHA-256", 1, "sha256"), Mechanism("SCRAM-SHA-512", 2, "sha512"))
+    for mechanism in (
+        ScramMechanism("SCRAM-SHA-256", 1, "sha256"),
+        ScramMechanism("SCRAM-SHA-512", 2, "sha512"),
+    )
 }
 
 
-class Server:
+class ScramServer:
     """One login, from the first message of the client on. Raises LoginError."""
 
-    def __init__(self, mechanism: Mechanism, message: bytes) -> None:
+    def __init__(self, mechanism: ScramMechanism, message: bytes) -> None:
         self._mechanism = mechanism
         authorization_id, self._bare, name, self._client_nonce, more = _parse(_CLIENT_FIRST, message)
         self.user = _unescaped(name)
@@ -105,12 +108,12 @@ class Server:
 
     def challenge(
         self, credential: Credential, login: Login, own_nonce: str
-    ) -> tuple[bytes, Callable[[bytes], Step]]:
+    ) -> tuple[bytes, Callable[[bytes], SaslStep]]:
         """And what checks the client's proof. `login` is the result if the client has the password of `credential`."""
         mechanism, nonce = self._mechanism, self._client_nonce + own_nonce
         first = f"r={nonce},s={b64encode(credential.salt).decode()},i={credential.iterations}"
 
-        def verify(message: bytes) -> Step:
+        def verify(message: bytes) -> SaslStep:
             without_proof, echoed, proof = _parse(_CLIENT_FINAL, message)
             # CVE-2024-56128. Before 2.6.1, librdkafka puts its own nonce in front once more.
             if echoed not in (nonce, self._client_nonce + nonce):
@@ -123,15 +126,15 @@ class Server:
                     f" mechanism {mechanism.name}",
                     user=self.user,
                 )
-            return Step(b"v=" + b64encode(mechanism.sign(credential.server_key, signed)), login)
+            return SaslStep(b"v=" + b64encode(mechanism.sign(credential.server_key, signed)), login)
 
         return first.encode(), verify
 
 
-class Client:
+class ScramClient:
     """One login. Raises LoginError."""
 
-    def __init__(self, mechanism: Mechanism, user: str, nonce: str) -> None:
+    def __init__(self, mechanism: ScramMechanism, user: str, nonce: str) -> None:
         self._mechanism = mechanism
         self._nonce = nonce
         self._bare = f"n={user.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
@@ -155,7 +158,7 @@ class Client:
         return f"{without_proof},p=".encode() + b64encode(proof), b"v=" + b64encode(expected)
 
 
-def parse_users(text: str) -> dict[tuple[str, Mechanism], Credential]:
+def parse_users(text: str) -> dict[tuple[str, ScramMechanism], Credential]:
     """Any number of `SCRAM-SHA-256=[name=alice,password=secret]`, as `kafka-storage format --add-scram` takes them.
 
     Stretches. Raises ValueError, which quotes nothing of the text.
@@ -172,7 +175,7 @@ def parse_users(text: str) -> dict[tuple[str, Mechanism], Credential]:
     return users
 
 
-def _credential_of(mechanism: Mechanism, given: dict[str, str]) -> Credential:
+def _credential_of(mechanism: ScramMechanism, given: dict[str, str]) -> Credential:
     if not given.get("name") or not (given.get("password") or given.get("saltedpassword")):
         raise ValueError("expected name, and password or saltedpassword")
     count = given.get("iterations", str(ITERATIONS_MIN))

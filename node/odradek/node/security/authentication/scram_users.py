@@ -28,9 +28,9 @@ from odradek.node.metadata.records import Result
 from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
 from odradek.node.requests.router import Router, after
 from odradek.node.security.audit import Audit
-from odradek.node.security.authentication import own_login, scram
+from odradek.node.security.authentication import sasl_client, scram
 from odradek.node.security.authentication.sasl import TryLaterError
-from odradek.node.security.authentication.scram import Credential, Mechanism
+from odradek.node.security.authentication.scram import Credential, ScramMechanism
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest
@@ -39,9 +39,9 @@ STARTING: Final = "this node is starting, and does not know the users of the clu
 _RECOVERY: Final = "odradek.scram.recovery.users"
 _RETRY_S: Final = 0.5
 
-_Given = dict[str, dict[Mechanism, Credential]]
+_Given = dict[str, dict[ScramMechanism, Credential]]
 """The users of a setting."""
-_Claim = tuple[str, Mechanism, Credential]
+_Claim = tuple[str, ScramMechanism, Credential]
 """A user, and the credential whose password a client has shown."""
 
 log = logging.getLogger(__name__)
@@ -66,9 +66,9 @@ class ScramUsers:
         self.has_read_log: Callable[[], bool] = lambda: False
         """The image has all that this node knew to be committed when it stopped."""
         self.is_current = False
-        self.is_unsure = asyncio.Event()
-        """Set when a login should be compared with what the other controllers say: see `on_told`."""
-        self._told: dict[str, ScramRecord] = {}
+        self.needs_peer_users = asyncio.Event()
+        """Set when a login should be compared with what the other controllers say: see `on_peer_user`."""
+        self._peer_users: dict[str, ScramRecord] = {}
         """The users of other controllers, until this node is current."""
         self._has_silent_peer = self._has_reminded = False
         self._provisional: dict[asyncio.Transport, _Claim] = {}
@@ -101,11 +101,13 @@ class ScramUsers:
         config = self._config
         if listener in config.controller_listener_names:
             self._own[listener] = {}
-            mechanism = scram.MECHANISMS.get(str(config.value(own_login.mechanism_setting(config, listener))))
-            if mechanism and (own := own_login.name_and_password(config, listener, mechanism.name)):
+            mechanism = scram.MECHANISMS.get(
+                str(config.value(sasl_client.mechanism_setting(config, listener)))
+            )
+            if mechanism and (own := sasl_client.name_and_password(config, listener, mechanism.name)):
                 self._own[listener][own[0]] = {mechanism: replace(mechanism.derive(own[1]), password=own[1])}
 
-    def credential(self, listener: str, user: str, mechanism: Mechanism) -> Credential:
+    def credential(self, listener: str, user: str, mechanism: ScramMechanism) -> Credential:
         """A decoy for a user who has none. Raises TryLaterError."""
         if not self.is_current:
             if listener not in self._own or not self.has_read_log():
@@ -113,14 +115,14 @@ class ScramUsers:
             # It comes first, because the password of the nodes may have changed while this one was down.
             if own := self._own[listener].get(user, {}).get(mechanism):
                 return own
-            self.is_unsure.set()
+            self.needs_peer_users.set()
         return self.find(user, mechanism) or self.decoy(user, mechanism)
 
-    def find(self, user: str, mechanism: Mechanism) -> Credential | None:
+    def find(self, user: str, mechanism: ScramMechanism) -> Credential | None:
         if credential := self._recovered.get(user, {}).get(mechanism):
             return credential
-        if user in self._told and self._told[user].credentials:
-            return _credential(self._told[user], mechanism)
+        if user in self._peer_users and self._peer_users[user].credentials:
+            return _credential(self._peer_users[user], mechanism)
         row = self._controller.image.scram.get(user)
         if row is not None:
             return _credential(row, mechanism)
@@ -128,21 +130,21 @@ class ScramUsers:
         first = self._first if self._is_named(user) else self._unstored_first
         return first.get(user, {}).get(mechanism)
 
-    def own_record(self) -> bytes:
-        """For `on_told` of another controller: the user with which this node logs in to it.
+    def own_user_record(self) -> bytes:
+        """For `on_peer_user` of another controller: the user with which this node logs in to it.
 
         The credentials are left out while the session that asks may have an old password."""
         user = next(iter(self._own.get(self._config.controller_listener_names[0], ())), "")
         row = self._controller.image.scram.get(user) if self.are_known else None
         return encode_to_bytes(row or ScramRecord(user=user), 0)
 
-    def on_told(self, record: bytes) -> None:
+    def on_peer_user(self, record: bytes) -> None:
         """The answer of a controller that this node has called. That of an earlier release is empty."""
         if not record:
             self._has_silent_peer = True
         elif not self.is_current:
             row = decode_exactly(ScramRecord, 0, record)
-            self._told[row.user] = row
+            self._peer_users[row.user] = row
 
     def is_of_controller(self, listener: str, claim: _Claim) -> bool:
         """Whether a provisional login is that of a controller, as far as a node that starts can tell."""
@@ -152,9 +154,9 @@ class ScramUsers:
         return (self._is_named(user) or user in self._recovered) and self._holds(*claim)
 
     def _is_named(self, user: str) -> bool:
-        return not self.is_current and (user in self._told or self._has_silent_peer)
+        return not self.is_current and (user in self._peer_users or self._has_silent_peer)
 
-    def decoy(self, user: str, mechanism: Mechanism) -> Credential:
+    def decoy(self, user: str, mechanism: ScramMechanism) -> Credential:
         """Made from a stored credential, so that all nodes show the same salt, as they do for a real user."""
         row = next(iter(self.all.values()), None)
         return mechanism.decoy(user, _credential(row) or self._model if row else self._model)
@@ -167,7 +169,7 @@ class ScramUsers:
 
     def on_current(self) -> None:
         """The node has applied all metadata that was committed before it started."""
-        self.is_current, self._told = True, {}
+        self.is_current, self._peer_users = True, {}
         self._review()
 
     async def recover(self, router: Router, audit: Audit, current: Callable[[], Awaitable[None]]) -> None:
@@ -194,7 +196,7 @@ class ScramUsers:
         self._recovered = {}
         self._review()
 
-    async def write_first(self) -> None:
+    async def write_initial_users(self) -> None:
         """Raises ControllerError."""
         if first := [*_rows(self._unstored_first).values()]:
             await self._data_format.require_tables()
@@ -222,7 +224,7 @@ class ScramUsers:
                     self._failures.warn(f"user {claim[0]}", text, claim[0])
                     transport.abort()
 
-    def _holds(self, user: str, mechanism: Mechanism, used: Credential) -> bool:
+    def _holds(self, user: str, mechanism: ScramMechanism, used: Credential) -> bool:
         """Stretches a password of the settings, because each node gives it a salt of its own."""
         valid = self.find(user, mechanism)
         if valid is None or valid == used:
@@ -231,7 +233,7 @@ class ScramUsers:
 
     async def _try_to_write(self) -> None:
         try:
-            await self.write_first()
+            await self.write_initial_users()
             if self._must_remind:
                 await self._controller.run(lambda _: Result([NO_SCRAM_USER], None))
                 self._has_reminded = True
@@ -239,7 +241,7 @@ class ScramUsers:
             self._failures.warn("", "the users of odradek.scram.users are not stored yet: %s", error)
 
 
-def stored(mechanism: Mechanism, credential: Credential) -> ScramRecord.Credential:
+def stored(mechanism: ScramMechanism, credential: Credential) -> ScramRecord.Credential:
     return ScramRecord.Credential(
         mechanism=mechanism.number,
         iterations=credential.iterations,
@@ -249,7 +251,9 @@ def stored(mechanism: Mechanism, credential: Credential) -> ScramRecord.Credenti
     )
 
 
-def _upsertion(user: str, mechanism: Mechanism, credential: Credential) -> AlterUserScramCredentialsRequest:
+def _upsertion(
+    user: str, mechanism: ScramMechanism, credential: Credential
+) -> AlterUserScramCredentialsRequest:
     upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion(
         name=user,
         mechanism=mechanism.number,
@@ -277,7 +281,7 @@ def _rows(users: _Given) -> dict[str, ScramRecord]:
     }
 
 
-def _credential(row: ScramRecord, mechanism: Mechanism | None = None) -> Credential | None:
+def _credential(row: ScramRecord, mechanism: ScramMechanism | None = None) -> Credential | None:
     for one in row.credentials:
         if mechanism is None or one.mechanism == mechanism.number:
             return Credential(one.iterations, bytes(one.salt), bytes(one.stored_key), bytes(one.server_key))

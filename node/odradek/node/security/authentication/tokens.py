@@ -17,7 +17,7 @@ from odradek.node.metadata.tables import TokenRecord
 from odradek.node.security.authentication.sasl import Login
 
 
-class Tokens:
+class DelegationTokens:
     def __init__(self, config: NodeConfig, controller: Controller, wall_ms: Callable[[], int]) -> None:
         self._controller = controller
         self._wall_ms = wall_ms

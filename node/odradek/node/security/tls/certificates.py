@@ -19,7 +19,7 @@ from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.definitions import broker_names
 
 if TYPE_CHECKING:
-    from odradek.node.security.tls.contexts import Tls
+    from odradek.node.security.tls.contexts import TlsContexts
 
 WATCH_INTERVAL_S = 1.0
 _FILES: Final = ("ssl.keystore.location", "ssl.truststore.location")
@@ -29,14 +29,14 @@ _RETRY_S: Final = 60
 log = logging.getLogger(__name__)
 
 
-class _Source(NamedTuple):
-    """What a `Tls` is made from."""
+class _TlsSource(NamedTuple):
+    """What a `TlsContexts` is made from."""
 
     settings: list[object]
     files: list[object]
 
     @classmethod
-    def of(cls, config: NodeConfig, listener: str) -> _Source:
+    def of(cls, config: NodeConfig, listener: str) -> _TlsSource:
         security = config.security_of(listener)
         files: list[object] = []
         for setting in _FILES:
@@ -49,24 +49,24 @@ class _Source(NamedTuple):
 class Certificates:
     def __init__(self, config: Callable[[], NodeConfig]) -> None:
         self._config = config
-        self.loaded: dict[str, Tls] = {}
+        self.loaded: dict[str, TlsContexts] = {}
         """By listener name."""
         self.failed_handshakes: dict[str, int] = {}
         """By listener name."""
         self._refusals = RateLimitedLog(log)
-        self._sources: dict[str, _Source] = {}
-        self._refused: dict[str, tuple[_Source, float]] = {}  # with the time of the next attempt
+        self._sources: dict[str, _TlsSource] = {}
+        self._refused: dict[str, tuple[_TlsSource, float]] = {}  # with the time of the next attempt
         self._watched: NodeConfig | None = None  # the thread must not call `_config`
         self._wake = threading.Event()
         self._is_stopped = False
 
-    def of(self, listener: str) -> Tls:
+    def of(self, listener: str) -> TlsContexts:
         """The current ones, cheap enough for each connection. Raises ConfigError at the first call."""
         if listener not in self.loaded:
             from odradek.node.security.tls.contexts import load
 
             config = self._config()
-            self._sources[listener] = _Source.of(config, listener)
+            self._sources[listener] = _TlsSource.of(config, listener)
             tls = self.loaded[listener] = load(config, listener)
             self.failed_handshakes[listener] = 0
             if 0 < tls.expires_ms < 1000 * time.time():
@@ -104,7 +104,7 @@ class Certificates:
         from odradek.node.security.tls.replacement import check_replacement
 
         is_named = any(config.security_of(listener).name_of(setting) in names for setting in _FILES)
-        if is_named or _Source.of(config, listener).settings != self._sources[listener].settings:
+        if is_named or _TlsSource.of(config, listener).settings != self._sources[listener].settings:
             check_replacement(config, self.loaded[listener], load(config, listener))
 
     def _watch(self) -> None:
@@ -123,7 +123,7 @@ class Certificates:
         from odradek.node.security.tls.contexts import load
         from odradek.node.security.tls.replacement import check_replacement
 
-        source, before = _Source.of(config, listener), self._sources[listener]
+        source, before = _TlsSource.of(config, listener), self._sources[listener]
         refused, retry_s = self._refused.get(listener, (None, 0))
         if source == before or (source == refused and time.monotonic() < retry_s):
             return

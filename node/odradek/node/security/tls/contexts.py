@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PrivateFormat
 
 from odradek.node.config import ConfigError, ListenerSecurity, NodeConfig
 from odradek.node.config.listeners import GRPC_LISTENER
-from odradek.node.security.tls.namesakes import trusting
+from odradek.node.security.tls.same_subject import context_trusting
 from odradek.node.security.tls.stores import (
-    Identity,
+    TlsIdentity,
     key_store_name,
     read_identity,
     read_trusted,
@@ -44,7 +44,7 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Tls:
+class TlsContexts:
     """What one listener uses, until its certificates are replaced."""
 
     listener: str
@@ -96,7 +96,7 @@ class Tls:
         return "User:" + (self.rules.name_of(subject_of(certificate)) if certificate else "ANONYMOUS")
 
 
-def load(config: NodeConfig, listener: str) -> Tls:
+def load(config: NodeConfig, listener: str) -> TlsContexts:
     """Raises ConfigError."""
     security = config.security_of(listener)
     identity, client_auth = read_identity(security), _client_auth(security)
@@ -108,9 +108,9 @@ def load(config: NodeConfig, listener: str) -> Tls:
     chain, trusted = identity.chain if identity else [], read_trusted(security)
     if cause := "; ".join(filter(None, (one.weakness() for one in chain))):  # newer OpenSSL would load some
         raise ConfigError(f"{key_store_name(security)} cannot be used: {cause}")
-    server = trusting(trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_SERVER))
+    server = context_trusting(trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_SERVER))
     new_client = partial(
-        trusting, trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_CLIENT)
+        context_trusting, trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_CLIENT)
     )
     client = new_client()
     suites = _set_versions_and_ciphers(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), security)
@@ -126,14 +126,14 @@ def load(config: NodeConfig, listener: str) -> Tls:
     if identity is not None:
         key_pem = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, serialization.NoEncryption())
         expires_ms = int(chain[0].details.not_valid_after_utc.timestamp() * 1000)
-    return Tls(
+    return TlsContexts(
         listener, server, client, new_client, key_pem, chain, trusted, trust_store, client_auth, expires_ms, suites,
         rules, security.uses_sasl,
     )  # fmt: skip
 
 
 def _context(
-    security: ListenerSecurity, identity: Identity | None, side: int, trusted: Sequence[Certificate]
+    security: ListenerSecurity, identity: TlsIdentity | None, side: int, trusted: Sequence[Certificate]
 ) -> ssl.SSLContext:
     context = ssl.SSLContext(side)
     if side == ssl.PROTOCOL_TLS_SERVER:
@@ -225,7 +225,7 @@ def _openssl_name(iana: str) -> str:
     return name.replace("_", "-")
 
 
-def _set_identity(context: ssl.SSLContext, identity: Identity) -> None:
+def _set_identity(context: ssl.SSLContext, identity: TlsIdentity) -> None:
     """Python takes a key only from a file. That file is encrypted, and on Linux it is in memory."""
     password = secrets.token_hex().encode()
     encryption = serialization.BestAvailableEncryption(password)

@@ -14,7 +14,7 @@ _DIGEST_BYTES: Final = 20
 _DIGEST_SALT: Final = b"Mighty Aphrodite"
 
 
-class Entry(NamedTuple):
+class JksEntry(NamedTuple):
     protected_key: bytes
     """Empty for a trusted certificate."""
     chain: list[bytes]
@@ -26,7 +26,7 @@ def has_password(store: bytes, password: str) -> bool:
     return hashlib.sha1(signed).digest() == store[-_DIGEST_BYTES:]
 
 
-def entries(store: bytes) -> list[Entry]:
+def entries(store: bytes) -> list[JksEntry]:
     """Raises ValueError."""
     stream = io.BytesIO(store[len(MAGIC) : -_DIGEST_BYTES])
 
@@ -49,9 +49,9 @@ def entries(store: bytes) -> list[Entry]:
         kind = number()
         take(number(2) + 8)  # alias and date
         if kind == _KEY_ENTRY:
-            found.append(Entry(take(number()), [certificate() for _ in range(number())]))
+            found.append(JksEntry(take(number()), [certificate() for _ in range(number())]))
         else:
-            found.append(Entry(b"", [certificate()]))
+            found.append(JksEntry(b"", [certificate()]))
     return found
 
 

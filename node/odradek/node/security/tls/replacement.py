@@ -9,10 +9,12 @@ from datetime import UTC, datetime
 from cryptography import x509
 
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.security.tls.contexts import Tls
+from odradek.node.security.tls.contexts import TlsContexts
 
 
-def check_replacement(config: NodeConfig, old: Tls, new: Tls, *, compares_names: bool = True) -> None:
+def check_replacement(
+    config: NodeConfig, old: TlsContexts, new: TlsContexts, *, compares_names: bool = True
+) -> None:
     """Raises ConfigError."""
     listener = new.listener
     if old.chain and old.chain != new.chain:
@@ -49,7 +51,7 @@ def _alternative_names(certificate: x509.Certificate) -> set[str]:
     return {str(name.value) for names in lists for name in names}
 
 
-def _handshake_failure(tls: Tls) -> str:
+def _handshake_failure(tls: TlsContexts) -> str:
     """Of a node that connects to itself, without a check of the host name. Empty if it succeeds."""
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     context = tls.new_client_context()

@@ -45,13 +45,13 @@ _KEY_STORE: Final = _Store("ssl.keystore.type", "ssl.keystore.location", "ssl.ke
 _TRUST_STORE: Final = _Store("ssl.truststore.type", "ssl.truststore.location", "ssl.truststore.password")
 
 
-class Identity(NamedTuple):
+class TlsIdentity(NamedTuple):
     key: PrivateKeyTypes
     chain: list[Certificate]
     """The key's certificate, then its issuers."""
 
 
-def read_identity(security: ListenerSecurity) -> Identity | None:
+def read_identity(security: ListenerSecurity) -> TlsIdentity | None:
     """None if no key store is set. Raises ConfigError."""
     key_text, chain_text = security.text("ssl.keystore.key"), security.text("ssl.keystore.certificate.chain")
     if key_text or chain_text:
@@ -158,7 +158,7 @@ def _wrong_password(security: ListenerSecurity, setting: str, of: str) -> ValueE
     return ValueError(f"{security.name_of(setting)} is wrong, or {of} is damaged")
 
 
-def _identity(key: PrivateKeyTypes | None, certificates: list[Certificate]) -> Identity:
+def _identity(key: PrivateKeyTypes | None, certificates: list[Certificate]) -> TlsIdentity:
     """Stores have the chain in any order, and other certificates beside it."""
     if key is None:
         raise ValueError("it has no private key")
@@ -171,7 +171,7 @@ def _identity(key: PrivateKeyTypes | None, certificates: list[Certificate]) -> I
         chain += dict.fromkeys(issuers)
     for one in chain:
         _ = one.details  # so that a damaged one is reported with its file
-    return Identity(key, chain)
+    return TlsIdentity(key, chain)
 
 
 def _has_key(certificate: Certificate, key: PrivateKeyTypes) -> bool:
@@ -181,20 +181,23 @@ def _has_key(certificate: Certificate, key: PrivateKeyTypes) -> bool:
         return False
 
 
-def _open_jks(security: ListenerSecurity, store: _Store, data: bytes) -> list[jks.Entry]:
+def _open_jks(security: ListenerSecurity, store: _Store, data: bytes) -> list[jks.JksEntry]:
     # As in Java, the password only guards against changes.
-    if all(one and not jks.has_password(data, one) for one in security.readings(store.password)):
+    if all(one and not jks.has_password(data, one) for one in security.possible_passwords(store.password)):
         raise _wrong_password(security, store.password, "the file")
     return jks.entries(data)
 
 
-def _jks_identity(security: ListenerSecurity, data: bytes) -> Identity:
+def _jks_identity(security: ListenerSecurity, data: bytes) -> TlsIdentity:
     entry = next((one for one in _open_jks(security, _KEY_STORE, data) if one.protected_key), None)
     if entry is None:
         raise ValueError("it has no private key")
     setting = "ssl.key.password" if security.text("ssl.key.password") else "ssl.keystore.password"
     key = next(
-        filter(None, (jks.decrypt_key(entry.protected_key, one) for one in security.readings(setting))), None
+        filter(
+            None, (jks.decrypt_key(entry.protected_key, one) for one in security.possible_passwords(setting))
+        ),
+        None,
     )
     if key is None:
         raise _wrong_password(security, "ssl.key.password", "the key")
@@ -204,7 +207,7 @@ def _jks_identity(security: ListenerSecurity, data: bytes) -> Identity:
 
 def _open_pkcs12(security: ListenerSecurity, store: _Store, data: bytes) -> pkcs12.Store:
     try:
-        for password in security.readings(store.password):
+        for password in security.possible_passwords(store.password):
             with suppress(pkcs12.WrongPasswordError):
                 return pkcs12.read(data, password)
     except ValueError:
@@ -220,7 +223,8 @@ def _key(security: ListenerSecurity, encoded: bytes) -> PrivateKeyTypes:
             (data,) = map(der.octets, rest)
             # keytool gives the key of a PKCS12 file the store's password, whatever -keypass says.
             passwords = dict.fromkeys(
-                security.readings("ssl.key.password") + security.readings("ssl.keystore.password")
+                security.possible_passwords("ssl.key.password")
+                + security.possible_passwords("ssl.keystore.password")
             )
             encoded = next(filter(None, (pbe.decrypt(scheme, data, one) for one in passwords)), b"")
     except ValueError:

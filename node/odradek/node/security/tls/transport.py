@@ -20,7 +20,7 @@ from odradek.node.security.tls.certificates import Certificates
 
 if TYPE_CHECKING:
     from odradek.node.net.connection import Connection
-    from odradek.node.security.tls.contexts import Tls
+    from odradek.node.security.tls.contexts import TlsContexts
 
 HANDSHAKE_TIMEOUT_S = 30
 _RECORD_BYTES: Final = 16 * 1024
@@ -95,7 +95,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def __init__(
         self,
-        tls: Tls,
+        tls: TlsContexts,
         host: str | None,
         protocol: asyncio.BaseProtocol,
         on_handshake: Callable[[bytes | None], None],

@@ -9,7 +9,7 @@ from tests.unit.node.api.grpc.cluster import at, batch, until
 
 from odradek.client import Admin
 from odradek.client.descriptions import QuotaEntity
-from odradek.node.quotas.buckets import Quota
+from odradek.node.quotas.buckets import QuotaType
 from odradek.testing import Broker
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_service_pb2 as pb
@@ -39,15 +39,15 @@ async def limit(broker, quota, value):
 @pytest.mark.parametrize("name", ["Publish", "Produce", "Fetch", "Metadata"])
 async def test_the_call_after_an_excess_waits_or_is_refused_before_its_deadline(broker, name):
     method, request, quota, value = {
-        "Publish": (broker.service.Publish, PUBLISH, Quota.PRODUCE, 1),
+        "Publish": (broker.service.Publish, PUBLISH, QuotaType.PRODUCE, 1),
         "Produce": (
             broker.log.Produce,
             log_pb.ProduceRequest(partitions=[at("t", record_batch=batch(9))]),
-            Quota.PRODUCE,
+            QuotaType.PRODUCE,
             1,
         ),
-        "Fetch": (broker.log.Fetch, log_pb.FetchRequest(partitions=[at("t")]), Quota.FETCH, 1),
-        "Metadata": (broker.log.Metadata, log_pb.MetadataRequest(), Quota.REQUEST, 1e-6),
+        "Fetch": (broker.log.Fetch, log_pb.FetchRequest(partitions=[at("t")]), QuotaType.FETCH, 1),
+        "Metadata": (broker.log.Metadata, log_pb.MetadataRequest(), QuotaType.REQUEST, 1e-6),
     }[name]
     await limit(broker, quota, value)
     while not broker.quotas.throttled_ms[quota]:
@@ -66,18 +66,18 @@ async def test_the_call_after_an_excess_waits_or_is_refused_before_its_deadline(
 
 
 async def test_a_stream_of_records_is_read_at_the_rate_of_its_quota(broker):
-    await limit(broker, Quota.PRODUCE, 1)
+    await limit(broker, QuotaType.PRODUCE, 1)
     request = pb.PublishStreamRequest(topic="t", records=PUBLISH.records)
     stream = broker.service.PublishStream([request] * 3, metadata=GREEDY)
     await broker.wait_for_records("t", 2)
     await broker.service.Publish(PUBLISH)
     assert len(await broker.records("t")) == 3
-    await limit(broker, Quota.PRODUCE, None)
+    await limit(broker, QuotaType.PRODUCE, None)
     assert (await stream).record_count == 3
 
 
 async def test_a_consume_stream_gets_no_records_after_an_excess_but_other_answers(broker):
-    await limit(broker, Quota.FETCH, 500)
+    await limit(broker, QuotaType.FETCH, 500)
     stream, offsets, events = broker.service.Consume(metadata=GREEDY), [], []
 
     async def read():
@@ -93,6 +93,6 @@ async def test_a_consume_stream_gets_no_records_after_an_excess_but_other_answer
     await stream.write(pb.ConsumeRequest(commit={"offsets": [at("t", offset=1)]}))
     await until(lambda: "committed" in events)
     assert offsets == [0]
-    await limit(broker, Quota.FETCH, None)
+    await limit(broker, QuotaType.FETCH, None)
     await until(lambda: len(offsets) == 4)
     reading.cancel()

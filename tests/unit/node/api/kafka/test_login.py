@@ -319,7 +319,7 @@ async def test_a_deleted_first_user_stays_away_after_a_restart_and_in_a_snapshot
 
 
 async def test_a_proof_of_a_password_that_has_changed_meanwhile_is_not_accepted(node):
-    client, login = await node.connect(), scram.Client(SHA256, "alice", "nonce")
+    client, login = await node.connect(), scram.ScramClient(SHA256, "alice", "nonce")
     challenge = bytes((await client.begin(SHA256.name, login.first)).auth_bytes)
     await (await node.connect("bob")).ask(Alter(upsertions=[upsertion("alice")]), 0)
     proof, _ = login.final(challenge, SHA256.stretch(PASSWORDS[SHA256.name], *login.salt_of(challenge)))
@@ -417,8 +417,8 @@ async def test_a_header_has_the_users_of_the_listeners_mechanisms(start, provide
 
 async def test_a_password_is_stretched_once_and_counts_until_it_changes(start, monkeypatch):
     node, old = await start({"sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256"}), basic("alice", "secret-256")
-    checks, matches = [], scram.Mechanism.matches
-    monkeypatch.setattr(scram.Mechanism, "matches", lambda *given: checks.append(1) or matches(*given))
+    checks, matches = [], scram.ScramMechanism.matches
+    monkeypatch.setattr(scram.ScramMechanism, "matches", lambda *given: checks.append(1) or matches(*given))
     assert {*await asyncio.gather(*(header(node, old) for _ in range(500))), await header(node, old)} == {
         "User:alice"
     }

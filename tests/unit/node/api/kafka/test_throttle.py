@@ -6,7 +6,7 @@ import pytest
 from tests.support.in_process.data_path import CONTEXT, Place, at, batch, fetch_request, produce_request
 from tests.support.in_process.metered import INCARNATION, Node, row
 
-from odradek.node.quotas.buckets import Quota
+from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.api import EncodedResponse, answer_of
 from odradek.node.requests.context import handshake_id_of
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
@@ -39,7 +39,7 @@ async def test_a_produce_over_quota_is_answered_at_once_and_the_next_waits_for_t
     assert appended(node) == 2
     await node.pass_time(1)
     assert client.throttles == [0, 1000, 1000]
-    assert node.quotas.throttled_ms == {Quota.PRODUCE: 2000}
+    assert node.quotas.throttled_ms == {QuotaType.PRODUCE: 2000}
 
 
 async def test_acks_0_is_throttled_without_a_response():
@@ -244,7 +244,7 @@ async def test_a_forwarded_response_gets_the_throttle_time_if_its_version_has_on
     frame = b"".join(encode_response_frame(0, key, version, response_class(key)(error_code=27)))
     node.handle(key, lambda: asyncio.sleep(0, EncodedResponse(frame[4:])))
     for _ in range(2):
-        node.quotas.charge(CONTEXT, Quota.REQUEST, 1)
+        node.quotas.charge(CONTEXT, QuotaType.REQUEST, 1)
     client = node.connect()
     client.send(request_class(key)(), version=version)
     await node.pass_time()

@@ -2,8 +2,8 @@ import pytest
 from tests.support.security.logins import OAUTH, PLAIN, SCRAM
 
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.security.authentication.mechanisms import Mechanisms
-from odradek.node.security.authentication.own_login import OwnLogin
+from odradek.node.security.authentication.mechanisms import ListenerMechanisms
+from odradek.node.security.authentication.sasl_client import SaslClient
 
 SETTING = "listener.name.outside.plain.sasl.jaas.config"
 HANDLER = "listener.name.outside.oauthbearer.sasl.server.callback.handler.class"
@@ -19,7 +19,7 @@ def config(settings):
 
 
 def passwords(settings, listener="OUTSIDE"):
-    return Mechanisms(config(settings), listener).passwords
+    return ListenerMechanisms(config(settings), listener).passwords
 
 
 def test_quotes_escapes_and_comments():
@@ -83,7 +83,9 @@ def test_a_listener_that_cannot_work_says_why_and_quotes_no_password(settings, w
 
 
 def test_gssapi_beside_another_mechanism_and_unsecured_tokens_are_warned_of(caplog):
-    offered = Mechanisms(config(UNSECURED | {"sasl.enabled.mechanisms": "GSSAPI,OAUTHBEARER"}), "OUTSIDE")
+    offered = ListenerMechanisms(
+        config(UNSECURED | {"sasl.enabled.mechanisms": "GSSAPI,OAUTHBEARER"}), "OUTSIDE"
+    )
     assert offered.names == ["OAUTHBEARER"]
     assert "has GSSAPI" in caplog.text
     assert "without a signature" in caplog.text
@@ -101,7 +103,7 @@ def test_gssapi_beside_another_mechanism_and_unsecured_tokens_are_warned_of(capl
 )
 def test_a_node_that_cannot_log_in_says_why(mechanism, settings, words):
     with pytest.raises(ConfigError, match=words):
-        OwnLogin(config(settings | {"sasl.mechanism.inter.broker.protocol": mechanism}), "OUTSIDE")
+        SaslClient(config(settings | {"sasl.mechanism.inter.broker.protocol": mechanism}), "OUTSIDE")
 
 
 @pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-be"])

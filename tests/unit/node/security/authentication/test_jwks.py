@@ -14,7 +14,7 @@ from tests.support.security.pki import PASSWORD, Authority
 
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.authentication import jwks, oauth
-from odradek.node.security.authentication.provider import Endpoint
+from odradek.node.security.authentication.oauth_endpoint import OAuthEndpoint
 from odradek.node.security.authentication.sasl import Login, LoginError, TryLaterError
 
 URL = "sasl.oauthbearer.jwks.endpoint.url"
@@ -33,7 +33,7 @@ def security(provider, settings):
 @pytest.fixture
 async def tokens(provider, monkeypatch):
     monkeypatch.setattr(jwks, "FETCH_PAUSE_S", 0.05)
-    tokens = jwks.SignedTokens(security(provider, {}), {})
+    tokens = jwks.JwtValidator(security(provider, {}), {})
     refreshing = asyncio.create_task(tokens.refresh())
     yield tokens
     refreshing.cancel()
@@ -68,7 +68,7 @@ async def test_claims(tokens, provider):
 
 async def test_a_name_loses_only_what_java_trims(tokens, provider):
     assert await check(tokens, provider.token(sub="\0 admin\t\n")) == "User:admin"
-    unsecured = oauth.UnsecuredTokens({"unsecuredValidatorRequiredScope": "a"})
+    unsecured = oauth.UnsecuredJwtValidator({"unsecuredValidatorRequiredScope": "a"})
     for name in "admin\xa0", "\u3000admin", "admin\x85", "admin\u2028", "\u2003":
         assert await check(tokens, provider.token(sub=name)) == f"User:{name}"
     for scope, outcome in ([" a "], "User:admin "), ("a\xa0", "lacks a scope"), ("b\u2003a", "lacks a scope"):
@@ -82,7 +82,7 @@ async def test_issuer_and_audience_are_compared_as_they_are_written(provider, tm
         "sasl.oauthbearer.expected.issuer": "i\xa0 ",
         "sasl.oauthbearer.expected.audience": "a\xa0 , b",
     }
-    tokens = jwks.SignedTokens(security(provider, expected | {URL: file.as_uri()}), {})
+    tokens = jwks.JwtValidator(security(provider, expected | {URL: file.as_uri()}), {})
     assert await check(tokens, provider.token(iss="i\xa0", aud="a\xa0")) == "User:alice"
     assert "InvalidIssuer" in await check(tokens, provider.token(iss="i", aud="b"))
     assert "InvalidAudience" in await check(tokens, provider.token(iss="i\xa0", aud="a"))
@@ -127,7 +127,7 @@ async def test_rsa_keys_from_a_file_and_another_claim_for_the_name(provider, tmp
     public = jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key(), True)
     keys = [{"kty": "new"}, public | {"kid": "a", "alg": "RS256"}, public | {"kid": "b", "use": "enc"}]
     file.write_bytes(b'\xef\xbb\xbf{"by": "J\xfcrgen", "keys": %b}' % json.dumps(keys).encode())
-    tokens = jwks.SignedTokens(
+    tokens = jwks.JwtValidator(
         security(provider, {URL: file.as_uri(), "sasl.oauthbearer.sub.claim.name": "n"}), {}
     )
     assert await check(tokens, jwt.encode(provider.claims(n="bob"), key, "RS256")) == "User:bob"
@@ -161,9 +161,9 @@ async def test_keys_that_may_not_verify_are_skipped_and_named_once(provider, tmp
     settings = security(provider, {URL: file.as_uri()})
     file.write_text(json.dumps({"keys": [7, *listed[2:]]}))
     with pytest.raises(ConfigError, match="has no key for signatures"):
-        jwks.SignedTokens(settings, {})
+        jwks.JwtValidator(settings, {})
     file.write_text(json.dumps({"keys": listed}))
-    tokens = jwks.SignedTokens(settings, {})
+    tokens = jwks.JwtValidator(settings, {})
     tokens._is_fetched.set()
     for n, (algorithm, _, reason) in enumerate(rows):
         outcome = await check(
@@ -192,13 +192,13 @@ def test_https_needs_an_authority_that_the_system_or_the_jaas_entry_trusts(tmp_p
     settings = security(provider, {URL: provider.url.replace("http", "https")})
     store = {"ssl.truststore.location": authority.pkcs12_file(), "ssl.truststore.password": PASSWORD}
     with provider:
-        assert json.loads(Endpoint(settings, URL, store).read()) == provider.key_set()
+        assert json.loads(OAuthEndpoint(settings, URL, store).read()) == provider.key_set()
         with pytest.raises(OSError, match="CERTIFICATE_VERIFY_FAILED"):
-            Endpoint(settings, URL, {}).read()
+            OAuthEndpoint(settings, URL, {}).read()
 
 
 async def test_unsecured_tokens(provider):
-    tokens = oauth.UnsecuredTokens({"unsecuredValidatorRequiredScope": "a b"})
+    tokens = oauth.UnsecuredJwtValidator({"unsecuredValidatorRequiredScope": "a b"})
     options = {"unsecuredLoginStringClaim_sub": "dev", "unsecuredLoginListClaim_scope": "|b|c|a"}
     token = oauth.unsecured_token(options | {"unsecuredLoginLifetimeSeconds": "60"}, int(time.time() * 1000))
     assert await check(tokens, token) == "User:dev"

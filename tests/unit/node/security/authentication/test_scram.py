@@ -3,7 +3,7 @@ from base64 import b64decode, b64encode
 import pytest
 
 from odradek.node.security.authentication import scram
-from odradek.node.security.authentication.sasl import Login, LoginError, Step
+from odradek.node.security.authentication.sasl import Login, LoginError, SaslStep
 
 SHA256, SHA512 = scram.MECHANISMS.values()
 # The example of RFC 7677.
@@ -18,11 +18,11 @@ LOGIN = Login("User:user")
 
 
 def challenged():
-    return Step(*scram.Server(SHA256, FIRST).challenge(CREDENTIAL, LOGIN, THEIRS))
+    return SaslStep(*scram.ScramServer(SHA256, FIRST).challenge(CREDENTIAL, LOGIN, THEIRS))
 
 
 def test_both_sides_write_the_example_of_the_rfc():
-    client = scram.Client(SHA256, "user", OURS)
+    client = scram.ScramClient(SHA256, "user", OURS)
     assert (client.first, client.salt_of(CHALLENGE)) == (FIRST, (b64decode(SALT), 4096))
     assert client.final(CHALLENGE, SALTED) == (PROOF, SIGNATURE)
     assert challenged().reply == CHALLENGE
@@ -57,11 +57,11 @@ def test_a_wrong_proof_is_refused(proof):
 )
 def test_a_wrong_first_message_is_refused(first):
     with pytest.raises(LoginError):
-        scram.Server(SHA256, first)
+        scram.ScramServer(SHA256, first)
 
 
 def test_names_are_escaped():
-    assert scram.Server(SHA256, scram.Client(SHA256, "CN=é,=2C", "x").first).user == "CN=é,=2C"
+    assert scram.ScramServer(SHA256, scram.ScramClient(SHA256, "CN=é,=2C", "x").first).user == "CN=é,=2C"
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_names_are_escaped():
 )
 def test_a_client_refuses_another_nonce_and_odd_iterations(challenge):
     with pytest.raises(LoginError):
-        scram.Client(SHA256, "user", "x").salt_of(challenge)
+        scram.ScramClient(SHA256, "user", "x").salt_of(challenge)
 
 
 def test_first_users_have_the_syntax_of_kafka_storage():
@@ -103,5 +103,5 @@ def test_wrong_first_users_are_not_quoted(text):
 
 def test_the_name_of_the_extension_for_tokens_has_one_spelling():
     spellings = "tokenauth=TRUE,x=y", "TokenAuth=true", "tokenauth=truer", "x=tokenauth=true"
-    found = [scram.Server(SHA256, FIRST + f",{one}".encode()).is_token for one in spellings]
+    found = [scram.ScramServer(SHA256, FIRST + f",{one}".encode()).is_token for one in spellings]
     assert found == [True, False, False, False]

@@ -16,7 +16,7 @@ from odradek.node.metadata.records import Result
 from odradek.node.metadata.tables import QuotaEntity, QuotaRecord
 from odradek.node.node import Node
 from odradek.node.quotas.buckets import addresses_of
-from odradek.node.quotas.rules import CLIENT_ID, IP, USER, Quota, Table
+from odradek.node.quotas.rules import CLIENT_ID, IP, USER, QuotaTable, QuotaType
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.quotas import (
@@ -27,7 +27,7 @@ from odradek.proto.kafka.messages.quotas import (
 )
 
 _EXACT, _DEFAULT, _SPECIFIED = range(3)
-_INTEGER_MAX: Final = {Quota.PRODUCE: 2**63, Quota.FETCH: 2**63, Quota.CONNECTION: 2**31 - 1}
+_INTEGER_MAX: Final = {QuotaType.PRODUCE: 2**63, QuotaType.FETCH: 2**63, QuotaType.CONNECTION: 2**31 - 1}
 
 
 async def alter(
@@ -40,7 +40,7 @@ async def alter(
     return await node.controller.run(lambda image: _alter(image.quotas, request, unknown))
 
 
-def _new_hosts(table: Table, request: AlterClientQuotasRequest) -> Steps[set[str]]:
+def _new_hosts(table: QuotaTable, request: AlterClientQuotasRequest) -> Steps[set[str]]:
     """The quota of a host that has lost its address can still be removed."""
     hosts = set()
     for entry in request.entries:
@@ -52,7 +52,7 @@ def _new_hosts(table: Table, request: AlterClientQuotasRequest) -> Steps[set[str
 
 
 def _alter(
-    table: Table, request: AlterClientQuotasRequest, unknown_hosts: Container[str]
+    table: QuotaTable, request: AlterClientQuotasRequest, unknown_hosts: Container[str]
 ) -> Steps[Result[AlterClientQuotasResponse]]:
     """Each entity succeeds or fails alone."""
     response = AlterClientQuotasResponse()
@@ -103,7 +103,7 @@ def _check_types(types: Sequence[str], error_if_unknown: ErrorCode) -> None:
 def _altered(
     entity: QuotaEntity, before: QuotaRecord | None, changes: Sequence[AlterClientQuotasRequest.OpData]
 ) -> QuotaRecord:
-    allowed = [quota.value for quota in Quota if (quota is Quota.CONNECTION) == (entity[0][0] == IP)]
+    allowed = [quota.value for quota in QuotaType if (quota is QuotaType.CONNECTION) == (entity[0][0] == IP)]
     values = {limit.name: limit.value for limit in before.limits} if before else {}
     seen = set()
     for change in changes:
@@ -115,14 +115,14 @@ def _altered(
         elif change.key not in allowed:
             raise _invalid(f"{change.key!r:.100} is no quota of this entity: use {', '.join(allowed)}")
         else:
-            values[change.key] = _checked(Quota(change.key), change.value)
+            values[change.key] = _checked(QuotaType(change.key), change.value)
     return QuotaRecord(
         entity=[QuotaRecord.Part(entity_type=kind, name=name) for kind, name in entity],
         limits=[QuotaRecord.Limit(name=name, value=value) for name, value in sorted(values.items())],
     )
 
 
-def _checked(quota: Quota, value: float) -> float:
+def _checked(quota: QuotaType, value: float) -> float:
     if not isfinite(value) or value <= 0:
         raise _invalid(f"{quota.value} is {value}: it must be a finite number greater than 0")
     if quota in _INTEGER_MAX and (value > _INTEGER_MAX[quota] or value < 1 or value % 1 > 1e-6):

@@ -19,7 +19,7 @@ from odradek.node.controller import topics as rules
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import MorePartitions, NewTopic, TopicOutcome
 from odradek.node.node import Node
-from odradek.node.quotas.buckets import Quota
+from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.topics import (
@@ -38,7 +38,7 @@ class _Mutations:
 
     def __init__(self, node: Node, context: RequestContext, is_strict: bool) -> None:
         self._node = node
-        self._bucket = node.quotas.buckets_of(context).get(Quota.MUTATION)
+        self._bucket = node.quotas.buckets_of(context).get(QuotaType.MUTATION)
         self._is_strict = is_strict
         self.refused: list[TopicOutcome] = []
         self.throttle_ms = 0
@@ -72,7 +72,7 @@ class _Mutations:
                 bucket.take(cost(one), quotas.now_ms())
         if self.refused or not self._is_strict:
             self.throttle_ms = bucket.throttle_ms(quotas.now_ms())
-            quotas.throttled_ms[Quota.MUTATION] += self.throttle_ms
+            quotas.throttled_ms[QuotaType.MUTATION] += self.throttle_ms
         return left_out
 
 

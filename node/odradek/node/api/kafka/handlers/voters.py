@@ -159,7 +159,7 @@ def find_quorum(
                 context.listener, node.image.controllers
             ).items()
         ],
-        own_user=node.authenticator.users.own_record()
+        own_user=node.authenticator.users.own_user_record()
         if context.listener in node.config.controller_listener_names
         else b"",
         tells_shards=True,

@@ -5,7 +5,7 @@ import pytest
 from tests.unit.node.api.kafka.handlers.responses import NOT_ASKED, error, pick
 
 from odradek.node.cluster.addresses import ClusterService
-from odradek.node.config import Listener
+from odradek.node.config import ListenerConfig
 
 ELR = "eligible.leader.replicas.version"
 
@@ -56,7 +56,10 @@ async def test_brokers_are_described_as_the_client_can_reach_them(kafka):
 
 
 async def test_this_node_is_where_the_listener_of_the_client_is_advertised(kafka):
-    advertised = {"A": Listener("A", "outside", 0, "PLAINTEXT"), "B": Listener("B", "", 9093, "PLAINTEXT")}
+    advertised = {
+        "A": ListenerConfig("A", "outside", 0, "PLAINTEXT"),
+        "B": ListenerConfig("B", "", 9093, "PLAINTEXT"),
+    }
     kafka.node.cluster = ClusterService(1, advertised, lambda: kafka.node.image)
     for listener, address in (("A", ("outside", 19092)), ("B", ("dialled", 9093))):
         response = await kafka.ask("DESCRIBE_CLUSTER", context={"listener": listener})

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from odradek.node.config.names import notes_on_names
+from odradek.node.config.ignored import notes_on_ignored
 from odradek.node.config.properties import parse_properties
 
 
 def test_the_quickstart_gives_no_warning():
     settings = parse_properties((Path(__file__).parent / "quickstart.properties").read_text())
-    notes = notes_on_names(settings)
+    notes = notes_on_ignored(settings)
     assert [note for note in notes if note.is_warning] == []
     assert len(notes) == 1
     assert "offsets.topic.replication.factor" in notes[0].text
@@ -36,13 +36,13 @@ def test_the_quickstart_gives_no_warning():
     ],
 )
 def test_an_unknown_name_is_one_warning(name, text):
-    (note,) = notes_on_names({name: "1"})
+    (note,) = notes_on_ignored({name: "1"})
     assert note.is_warning
     assert note.text == text
 
 
 def test_known_names_without_effect_are_one_line_together():
-    notes = notes_on_names({"request.timeout.ms": "1", "cordoned.log.dirs": "false", "num.io.threads": "3"})
+    notes = notes_on_ignored({"request.timeout.ms": "1", "cordoned.log.dirs": "false", "num.io.threads": "3"})
     assert [note.is_warning for note in notes] == [True, False]
     assert notes[0].text == "these settings have no effect yet: cordoned.log.dirs, request.timeout.ms"
     assert notes[1].text.endswith("does not have: num.io.threads")
@@ -53,7 +53,7 @@ def test_a_setting_of_one_listener_has_the_effect_of_the_setting_for_all():
         "listener.name.sasl_ssl.max.connections": "9",
         "listener.name.sasl_ssl.gssapi.sasl.kerberos.kinit.cmd": "k",
     }
-    (note,) = notes_on_names(settings, ["SASL_SSL"])
+    (note,) = notes_on_ignored(settings, ["SASL_SSL"])
     assert not note.is_warning
     assert note.text.endswith("does not have: listener.name.sasl_ssl.gssapi.sasl.kerberos.kinit.cmd")
 
@@ -70,21 +70,21 @@ def test_a_setting_of_one_listener_has_the_effect_of_the_setting_for_all():
     ],
 )
 def test_a_misspelt_setting_of_a_listener_gets_the_likely_name(name, meant):
-    (note,) = notes_on_names({f"listener.name.{name}": "none"}, ["INTERNAL", "EXTERNAL", "SASL_SSL"])
+    (note,) = notes_on_ignored({f"listener.name.{name}": "none"}, ["INTERNAL", "EXTERNAL", "SASL_SSL"])
     assert note.is_warning
     assert note.text.endswith(f"is ignored; did you mean listener.name.{meant}?")
 
 
 def test_not_every_setting_exists_for_one_listener():
-    (note,) = notes_on_names({"listener.name.a.authorizer.class.name": ""})
+    (note,) = notes_on_ignored({"listener.name.a.authorizer.class.name": ""})
     assert note.text.endswith(
         "cannot be set for one listener and is ignored; did you mean authorizer.class.name?"
     )
 
 
 def test_a_default_is_not_worth_a_line():
-    assert notes_on_names({"ssl.client.auth": "none", "num.io.threads": "8", "node.id": "1"}) == ()
+    assert notes_on_ignored({"ssl.client.auth": "none", "num.io.threads": "8", "node.id": "1"}) == ()
 
 
 def test_plugins_are_left_alone():
-    assert notes_on_names({"log4j.rootLogger": "INFO", "rlmm.config.x": "1"}) == ()
+    assert notes_on_ignored({"log4j.rootLogger": "INFO", "rlmm.config.x": "1"}) == ()

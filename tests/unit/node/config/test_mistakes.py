@@ -3,7 +3,7 @@
 import pytest
 
 from odradek.node.config import load_config
-from odradek.node.config.intent import check_intent
+from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.log_dirs.identity import claim_directories
 from odradek.proto.kafka.config_types import ConfigError
@@ -21,7 +21,7 @@ from odradek.storage.disk.memory_disk import MemoryDisk
 def test_what_restricts_clients_and_is_not_served_is_refused(name, text):
     with pytest.raises(ConfigError, match=f"{name}={text} decides who clients are or what they may do"):
         NodeConfig({name: text})
-    check_intent(name, "")
+    refuse_mistake(name, "")
 
 
 @pytest.mark.parametrize(

@@ -2,17 +2,17 @@
 
 import pytest
 
-from odradek.node.config.origins import Given, with_places
+from odradek.node.config.locations import GivenSetting, with_locations
 
 _GIVEN = {
-    "listeners": Given("", "KAFKA_LISTENERS"),
-    "log.dir": Given("", "f", 1),
-    "log.dirs": Given("", "f", 2),
-    "node.id": Given("", "f", 3),
-    "broker.rack": Given("r1 # the first", "f", 4),
-    "num.partitions": Given('"3"', "f", 5),
-    "log.retention.ms": Given("\u22121", "f", 6),
-    '{"a-b_c.d"': Given("", "--set"),
+    "listeners": GivenSetting("", "KAFKA_LISTENERS"),
+    "log.dir": GivenSetting("", "f", 1),
+    "log.dirs": GivenSetting("", "f", 2),
+    "node.id": GivenSetting("", "f", 3),
+    "broker.rack": GivenSetting("r1 # the first", "f", 4),
+    "num.partitions": GivenSetting('"3"', "f", 5),
+    "log.retention.ms": GivenSetting("\u22121", "f", 6),
+    '{"a-b_c.d"': GivenSetting("", "--set"),
 }
 
 
@@ -31,4 +31,4 @@ _GIVEN = {
     ],
 )
 def test_the_places_follow_the_message(message, places):
-    assert with_places(message, _GIVEN) == message + places
+    assert with_locations(message, _GIVEN) == message + places

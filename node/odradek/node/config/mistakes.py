@@ -63,14 +63,14 @@ _SUPER_USERS: Final = (
 )
 
 
-def doubts_about_super_users(text: str) -> Iterator[str]:
+def super_user_warnings(text: str) -> Iterator[str]:
     """A warning for each entry that is most likely nobody's principal. Kafka starts with all of them."""
     for entry in filter(None, map(trim, text.split(";"))):
         if why := next((why for pattern, why in _SUPER_USERS if re.search(pattern, entry)), None):
             yield f"'{entry}' in super.users {why}"
 
 
-def check_intent(name: str, text: str) -> None:
+def refuse_mistake(name: str, text: str) -> None:
     """Raises `ConfigError` for a setting that would silently do something else than it says."""
     text = text.strip()
     definition = definition_of(name)
@@ -84,7 +84,9 @@ def check_intent(name: str, text: str) -> None:
             " remove it only if the cluster is safe without it"
         )
     if name in _ADDRESSES:
-        _check_place(name, text, "an address", re.search(_PLACEHOLDER, text) or re.search(_WORD, f",{text}"))
+        _check_address_or_path(
+            name, text, "an address", re.search(_PLACEHOLDER, text) or re.search(_WORD, f",{text}")
+        )
     elif name == "broker.rack":
         _check_placeholder(name, text, "a rack", re.search(_PLACEHOLDER, text))
 
@@ -96,12 +98,12 @@ def check_new_directory(name: str, path: str) -> None:
         raise InvalidValueError(
             name, path, f"expected a path of this system, and {path[:2]} is a drive of Windows"
         )
-    _check_place(name, path, "a path", re.search(_PLACEHOLDER, path) or re.match("~(?=/)", path))
+    _check_address_or_path(name, path, "a path", re.search(_PLACEHOLDER, path) or re.match("~(?=/)", path))
     if re.search(_LIST_OR_URL, path):
         raise InvalidValueError(name, path, "expected plain paths, with a comma between two of them")
 
 
-def _check_place(name: str, text: str, kind: str, placeholder: re.Match[str] | None) -> None:
+def _check_address_or_path(name: str, text: str, kind: str, placeholder: re.Match[str] | None) -> None:
     _check_placeholder(name, text, kind, placeholder)
     if re.search(_QUOTE, text) or re.search(_COMMENT, text):
         raise InvalidValueError(name, text, f"expected {kind} alone")

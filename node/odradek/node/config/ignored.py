@@ -47,34 +47,34 @@ _REMOVED: Final = {
 }
 
 
-class Note(NamedTuple):
+class StartupNote(NamedTuple):
     """One line for the log. `is_warning`: the operator probably wants to change something."""
 
     is_warning: bool
     text: str
 
 
-def notes_on_names(settings: Mapping[str, str], listeners: Collection[str] = ()) -> tuple[Note, ...]:
+def notes_on_ignored(settings: Mapping[str, str], listeners: Collection[str] = ()) -> tuple[StartupNote, ...]:
     """One warning for each unknown name; one line each for the known names that have no effect.
 
     A name set to its default is not mentioned. `settings`: text by name; every value of a known name is
     valid. `listeners`: the names that `listener.name.NAME.` may have; none for any."""
-    notes: list[Note] = []
+    notes: list[StartupNote] = []
     unused: dict[Support, list[str]] = {Support.NOT_IMPLEMENTED: [], Support.NOT_APPLICABLE: []}
     for name, text in settings.items():
         known = definition_of(name)
         if unknown := note_on_unknown(name, listeners):
-            notes.append(Note(True, unknown))
+            notes.append(StartupNote(True, unknown))
         elif known and known.support in unused and known.value.parse(text) != known.value.default_value:
             unused[known.support].append(name)
     if unused[Support.NOT_IMPLEMENTED]:
         notes.append(
-            Note(True, f"these settings have no effect yet: {_list(unused[Support.NOT_IMPLEMENTED])}")
+            StartupNote(True, f"these settings have no effect yet: {_list(unused[Support.NOT_IMPLEMENTED])}")
         )
     if unused[Support.NOT_APPLICABLE]:
         names = _list(unused[Support.NOT_APPLICABLE])
         notes.append(
-            Note(False, f"these settings are for parts of Kafka that Odradek does not have: {names}")
+            StartupNote(False, f"these settings are for parts of Kafka that Odradek does not have: {names}")
         )
     return tuple(notes)
 

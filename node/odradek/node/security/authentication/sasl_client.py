@@ -52,7 +52,7 @@ def name_and_password(config: NodeConfig, listener: str, mechanism: str) -> tupl
     return None
 
 
-class OwnLogin:
+class SaslClient:
     def __init__(self, config: NodeConfig, listener: str) -> None:
         """Raises ConfigError."""
         security, setting = config.security_of(listener), mechanism_setting(config, listener)
@@ -83,7 +83,7 @@ class OwnLogin:
                 await send(b"\x01")
                 raise LoginError("the token is not accepted")
         else:
-            client = scram.Client(scram.MECHANISMS[self.mechanism], self._user, secrets.token_hex(16))
+            client = scram.ScramClient(scram.MECHANISMS[self.mechanism], self._user, secrets.token_hex(16))
             challenge = await send(client.first)
             salted_password = await asyncio.to_thread(self._stretch, *client.salt_of(challenge))
             proof, expected = client.final(challenge, salted_password)
@@ -139,9 +139,11 @@ class _Token:
 
 def _from_provider(security: ListenerSecurity, options: Mapping[str, str]) -> Callable[[], str]:
     """The grant client_credentials (RFC 6749), or a file that has the token. The result blocks, and raises OSError."""
-    from odradek.node.security.authentication.provider import Endpoint  # loads urllib and cryptography
+    from odradek.node.security.authentication.oauth_endpoint import (
+        OAuthEndpoint,  # loads urllib and cryptography
+    )
 
-    endpoint = Endpoint(security, _TOKEN_URL, options)
+    endpoint = OAuthEndpoint(security, _TOKEN_URL, options)
     if endpoint.is_file:
         return lambda: text_files.decode(endpoint.read()).strip()
     client_id, secret, scope = (

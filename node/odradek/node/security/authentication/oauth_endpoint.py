@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from odradek.node.config import ConfigError, ListenerSecurity, NodeConfig, jvm
 from odradek.node.security.authentication.sasl import OAUTHBEARER
-from odradek.node.security.tls.namesakes import trusting
+from odradek.node.security.tls.same_subject import context_trusting
 from odradek.node.security.tls.stores import read_trusted
 from odradek.node.security.tls.x509 import Certificate
 from odradek.proto.kafka.config_types import split_list
@@ -20,7 +20,7 @@ _TIMEOUT_MS: Final = 10_000
 _BYTES_MAX: Final = 1024 * 1024
 
 
-class Endpoint:
+class OAuthEndpoint:
     def __init__(self, security: ListenerSecurity, setting: str, options: Mapping[str, str]) -> None:
         """`options` are those of the JAAS entry, which may name a trust store. Raises ConfigError."""
         self.setting = security.name_of(setting, OAUTHBEARER)
@@ -64,7 +64,7 @@ def _trust(options: Mapping[str, str], properties: Mapping[str, str]) -> ssl.SSL
         trusted = read_trusted(store.security_of("PLAINTEXT"))
     except ConfigError as error:
         raise ConfigError(f"the trust store for the OAuth provider: {error}") from None
-    return trusting(trusted, [], _context)
+    return context_trusting(trusted, [], _context)
 
 
 def _context(trusted: Sequence[Certificate]) -> ssl.SSLContext:

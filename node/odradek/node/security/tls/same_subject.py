@@ -23,7 +23,7 @@ _NO_COMPRESSED_CERTIFICATES: Final = 1 << 33
 """SSL_OP_NO_RX_CERTIFICATE_COMPRESSION of OpenSSL 3.2, for which Python has no name."""
 
 
-def trusting(
+def context_trusting(
     trusted: Sequence[Certificate],
     own: Sequence[Certificate],
     new_context: Callable[[Sequence[Certificate]], ssl.SSLContext],
@@ -35,17 +35,17 @@ def trusting(
     keys: dict[bytes, set[bytes]] = {}
     for one in trusted:
         keys.setdefault(one.subject, set()).add(one.key)
-    namesakes = [one for one in trusted if len(keys[one.subject]) > 1]
-    if not namesakes:
+    same_subject = [one for one in trusted if len(keys[one.subject]) > 1]
+    if not same_subject:
         return new_context(trusted)
 
     def misleading(chain: Sequence[Certificate]) -> frozenset[Certificate]:
         right: dict[bytes, bytes] = {}
         for link in chain:
-            for one in namesakes:
+            for one in same_subject:
                 if one.subject not in right and (one == link or link.is_issued_by(one)):
                     right[one.subject] = one.key
-        return frozenset(one for one in namesakes if right.get(one.subject, one.key) != one.key)
+        return frozenset(one for one in same_subject if right.get(one.subject, one.key) != one.key)
 
     @lru_cache(_CONTEXTS_MAX)
     def without(left_out: frozenset[Certificate]) -> ssl.SSLContext:

@@ -18,7 +18,7 @@ _ODD: Final = (
 )
 
 
-class Given(NamedTuple):
+class GivenSetting(NamedTuple):
     """The text of one setting and where it was given: a file with the line, a variable, or an option."""
 
     text: str
@@ -26,10 +26,10 @@ class Given(NamedTuple):
     line: int | None = None
 
     def __repr__(self) -> str:
-        return f"Given({self.place})"  # the text may be a password
+        return f"Given({self.location})"  # the text may be a password
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The place in words."""
         return self.source if self.line is None else f"line {self.line} of {self.source}"
 
@@ -39,7 +39,7 @@ def hints(text: str) -> list[str]:
     return [hint for pattern, hint in _ODD if re.search(pattern, text.strip())]
 
 
-def with_places(message: str, settings: Mapping[str, Given]) -> str:
+def with_locations(message: str, settings: Mapping[str, GivenSetting]) -> str:
     """The message, followed by what is odd in the text of the settings that it names, and by their places."""
     found = ((re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-]|\.\w)", message), name) for name in settings)
     named = [settings[name] for _, name in sorted((match.start(), name) for match, name in found if match)]
