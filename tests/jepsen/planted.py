@@ -30,9 +30,9 @@ from odradek.node.partition.replicas import Replicas
 from odradek.node.requests.api import Operation
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.security.authorization.access import Access
-from odradek.node.transactions.markers import Markers
+from odradek.node.transactions.markers import MarkerSender
 from odradek.node.transactions.shard import TransactionShard
-from odradek.node.transactions.states import NO_PRODUCER, State
+from odradek.node.transactions.states import NO_PRODUCER, TxnState
 from odradek.proto.kafka import record_batch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import parse_header
@@ -258,14 +258,14 @@ def fetch_returns_open_transactions(patch: Patches) -> None:
 
 def some_commit_markers_say_abort(patch: Patches) -> None:
     """In every tenth transaction of a producer, for the partitions that node 1 leads."""
-    write = Markers._write
+    write = MarkerSender._write
 
     def torn(self, transaction, leader, keys):
         if leader == 1 and transaction.number % 10 == 0:
-            transaction = transaction._replace(state=State.PREPARE_ABORT)
+            transaction = transaction._replace(state=TxnState.PREPARE_ABORT)
         return write(self, transaction, leader, keys)
 
-    patch.setattr(Markers, "_write", torn)
+    patch.setattr(MarkerSender, "_write", torn)
 
 
 def producers_of_one_id_do_not_fence_each_other(patch: Patches) -> None:

@@ -19,19 +19,19 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 from tests.scenarios.group.interpreter import subscription
+from tests.support.in_process.coordinator_config import coordinator_config
 from tests.support.in_process.group_world import World
 
-from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (
     CommitOffsets,
     DeleteGroup,
     DeleteOffsets,
     GroupProtocol,
-    Heartbeat,
     JoinGroup,
     JoinResult,
     LeaveGroup,
     LeavingMember,
+    MemberHeartbeat,
     OffsetToCommit,
     SyncGroup,
     SyncResult,
@@ -61,7 +61,7 @@ class Shard(RuleBasedStateMachine):
     @initialize(delay_ms=st.sampled_from([0, 3000]), max_size=st.sampled_from([2, 100]))
     def start(self, delay_ms: int, max_size: int) -> None:
         self.world = World(
-            CoordinatorConfig(
+            coordinator_config(
                 initial_rebalance_delay_ms=delay_ms,
                 max_size=max_size,
                 offsets_retention_ms=60_000,
@@ -176,7 +176,7 @@ class Shard(RuleBasedStateMachine):
     def heartbeat(self, group: str, client: int) -> None:
         seen = self._seen(group, client)
         before = len(self.world.log)
-        command = Heartbeat(group, seen.generation, seen.member_id, seen.instance_id)
+        command = MemberHeartbeat(group, seen.generation, seen.member_id, seen.instance_id)
         self.world.shard.heartbeat(command, self.world.now_ms)
         assert len(self.world.log) == before
 

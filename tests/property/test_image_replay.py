@@ -16,8 +16,8 @@ from tests.support.in_process.image_world import encode_records
 from odradek.common.slices import finish
 from odradek.node.config import NodeConfig
 from odradek.node.controller import brokers, configs, producer_ids, topics
-from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
-from odradek.node.controller.effective import EffectiveConfigs
+from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation
+from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.elections import TopicRules
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.delta import MetadataDelta
@@ -59,7 +59,7 @@ class Metadata(RuleBasedStateMachine):
 
     @initialize()
     def found(self) -> None:
-        self.commit(brokers.found_cluster(self.state.image, "c", {"kraft.version": 1}).records)
+        self.commit(brokers.bootstrap_cluster(self.state.image, "c", {"kraft.version": 1}).records)
         joining = brokers.Registration(BrokerImage(1, 0, bytes(16), {}), "c")
         rules = TopicRules()
         joined = finish(brokers.register_broker(self.state.image, joining, lambda _: rules, is_alone=True))
@@ -98,7 +98,7 @@ class Metadata(RuleBasedStateMachine):
     @rule(name=NAMES, count=st.integers(0, 9))
     def grow(self, name: str, count: int) -> None:
         result = finish(
-            topics.create_partitions(self.state.image, [topics.MorePartitions(name, count)], self.random)
+            topics.create_partitions(self.state.image, [topics.NewPartitions(name, count)], self.random)
         )
         self.commit(result.records)
         grows = name in self.partitions and count > self.partitions[name]
@@ -109,7 +109,7 @@ class Metadata(RuleBasedStateMachine):
     @rule(name=NAMES, value=st.none() | st.integers(0, 9).map(str), replace=st.booleans())
     def configure(self, name: str, value: str | None, replace: bool) -> None:
         operation = ConfigOperation.DELETE if value is None else ConfigOperation.SET
-        changes = [ConfigChange("segment.ms", operation, value or "1")]
+        changes = [AlterConfigOp("segment.ms", operation, value or "1")]
         entry = ConfigAlteration(ResourceType.TOPIC, name, [] if replace and value is None else changes)
         alter = configs.replace_configs if replace else configs.incremental_alter_configs
         result = finish(alter(self.state.image, [entry], EFFECTIVE))

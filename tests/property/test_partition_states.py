@@ -18,13 +18,12 @@ from tests.support.in_process.image_world import ImageWorld, broker, directory, 
 
 from odradek.common.slices import finish
 from odradek.node.controller.balance import balance_leaders
-from odradek.node.controller.brokers import settle_heard, unregister_broker
+from odradek.node.controller.brokers import shrink_deferred_isrs, unregister_broker
 from odradek.node.controller.directories import AssignReplicas, DirectoryAssignment, assign_replicas
-from odradek.node.controller.elections import EligibleBrokers, elect_leaders, has_directory
+from odradek.node.controller.elections import EligibleBrokers, apply_rules, elect_leaders, has_directory
 from odradek.node.controller.features import update_features
-from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal, alter_partitions
+from odradek.node.controller.isr import AlterPartitions, IsrChange, IsrChangeMember, alter_partitions
 from odradek.node.controller.reassignment import alter_reassignments
-from odradek.node.controller.rule_changes import follow_rules
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import LOST_DIRECTORY, MetadataImage, PartitionImage
 from odradek.proto.kafka.errors import ErrorCode
@@ -132,7 +131,9 @@ class Partitions(RuleBasedStateMachine):
     @rule(one=BROKERS)
     def hear(self, one: int) -> None:
         self.world.heard |= {one}
-        self.change(lambda: self.world.run(lambda image: settle_heard(image, one, self.world.rules_of)))
+        self.change(
+            lambda: self.world.run(lambda image: shrink_deferred_isrs(image, one, self.world.rules_of))
+        )
 
     # -- partitions
 
@@ -142,9 +143,9 @@ class Partitions(RuleBasedStateMachine):
         leader = self.world.image.brokers.get(one.leader)
         if leader is None:
             return
-        isr = [IsrMember(member) for member in sorted(members | {one.leader})]
+        isr = [IsrChangeMember(member) for member in sorted(members | {one.leader})]
         topic_id = self.world.image.topics_by_name["t"].topic_id
-        proposal = IsrProposal(topic_id, number, one.leader_epoch, one.partition_epoch - lag, isr)
+        proposal = IsrChange(topic_id, number, one.leader_epoch, one.partition_epoch - lag, isr)
         request = AlterPartitions(one.leader, leader.epoch, [proposal])
         errors: list[ErrorCode] = []
 
@@ -213,7 +214,7 @@ class Partitions(RuleBasedStateMachine):
     def configure(self, min_isr: int, unclean: bool) -> None:
         self.world.rules = self.world.rules._replace(min_insync_replicas=min_isr, unclean=unclean)
         self.change(
-            lambda: self.world.commit(finish(follow_rules(self.world.image, None, self.world.rules_of)))
+            lambda: self.world.commit(finish(apply_rules(self.world.image, None, self.world.rules_of)))
         )
 
     @rule(level=st.integers(0, 1), kind=st.integers(1, 2))

@@ -15,7 +15,7 @@ from tests.sim.loop import SECOND_US
 from tests.sim.producing import Producer
 from tests.sim.setup_and_end import create_topics
 
-from odradek.node.controller.controller import ControllerError
+from odradek.node.controller.operations import ControllerError
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetCommitResponse
 
 if TYPE_CHECKING:

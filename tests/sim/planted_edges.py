@@ -6,7 +6,7 @@ from typing import Any
 
 from tests.sim.cluster import Patches, everywhere
 
-from odradek.node.controller.sessions import Sessions
+from odradek.node.controller.sessions import BrokerSessions
 from odradek.node.partition.acknowledgements import Acknowledgements
 from odradek.node.partition.damaged import must_step_aside
 from odradek.node.quorum.voters import VoterChanges
@@ -17,16 +17,18 @@ from odradek.storage.manager.log_dirs import LogDirs
 
 def sessions_of_the_controllers_own_setting(patch: Patches) -> None:
     """Its `broker.session.timeout.ms` counts alone, and not that of the broker."""
-    begin, touch = Sessions.begin, Sessions.touch
+    begin, touch = BrokerSessions.begin, BrokerSessions.touch
 
-    def begin_own(self: Sessions, brokers: Any, now_ms: int) -> None:
+    def begin_own(self: BrokerSessions, brokers: Any, now_ms: int) -> None:
         begin(self, [(broker_id, epoch, 0) for broker_id, epoch, _ in brokers], now_ms)
 
-    def touch_own(self: Sessions, broker_id: int, epoch: int, offset: int, now_ms: int, _: int = 0) -> Any:
+    def touch_own(
+        self: BrokerSessions, broker_id: int, epoch: int, offset: int, now_ms: int, _: int = 0
+    ) -> Any:
         return touch(self, broker_id, epoch, offset, now_ms)
 
-    patch.setattr(Sessions, "begin", begin_own)
-    patch.setattr(Sessions, "touch", touch_own)
+    patch.setattr(BrokerSessions, "begin", begin_own)
+    patch.setattr(BrokerSessions, "touch", touch_own)
 
 
 def voters_confirmed_before_the_groups_followed(patch: Patches) -> None:

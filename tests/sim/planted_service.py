@@ -14,7 +14,7 @@ from odradek.node.groups.offsets import GroupOffsets
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata import partition_changes
 from odradek.node.metadata.image import PartitionImage
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.partition.partition import Partition
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
@@ -147,7 +147,7 @@ def leader_elected_outside_the_isr(patch: Patches) -> None:
     original = elections._elect
 
     def careless(current: int, candidates: Any, eligible_brokers: Any, election: Any) -> int:
-        return original(current, candidates, eligible_brokers, elections.Election.UNCLEAN)
+        return original(current, candidates, eligible_brokers, elections.ElectionType.UNCLEAN)
 
     patch.setattr(elections, "_elect", careless)
 
@@ -164,9 +164,9 @@ def leader_epoch_not_raised(patch: Patches) -> None:
 def producer_ids_given_twice(patch: Patches) -> None:
     original = producer_ids.allocate_block
 
-    def again(image: Any, broker_id: int, count: int) -> Result[int]:
+    def again(image: Any, broker_id: int, count: int) -> ControllerResult[int]:
         given = original(image, broker_id, count)
-        return Result(given.records, max(0, given.response - count))
+        return ControllerResult(given.records, max(0, given.response - count))
 
     everywhere(patch, "allocate_block", original, again)
 

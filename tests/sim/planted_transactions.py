@@ -15,7 +15,7 @@ from odradek.node.requests import router as calls
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.request_order import RequestOrder
 from odradek.node.transactions import states, verification
-from odradek.node.transactions.markers import Markers
+from odradek.node.transactions.markers import MarkerSender
 from odradek.node.transactions.shard import TransactionShard
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.compaction import plan as compaction_plan
@@ -52,8 +52,8 @@ def late_end_txn_of_v2_taken(patch):
 
     def decide(before, request, now_ms):
         if (
-            request.event in (states.Event.COMMIT, states.Event.ABORT)
-            and before.state is states.State.ONGOING
+            request.event in (states.TxnEvent.COMMIT, states.TxnEvent.ABORT)
+            and before.state is states.TxnState.ONGOING
         ):
             request = (
                 request._replace(producer=before.producer)
@@ -100,13 +100,13 @@ def markers_confirmed_before_they_are_replicated(patch):
 
 
 def markers_sent_only_once(patch):
-    original = Markers._write
+    original = MarkerSender._write
 
     async def once(self, *arguments):
         await original(self, *arguments)
         return []
 
-    patch.setattr(Markers, "_write", once)
+    patch.setattr(MarkerSender, "_write", once)
 
 
 def new_coordinator_takes_prepared_for_complete(patch):

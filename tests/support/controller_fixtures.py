@@ -10,9 +10,10 @@ from odradek.common import slices
 from odradek.common.slices import finish
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
-from odradek.node.controller.effective import EffectiveConfigs
+from odradek.node.controller.effective_configs import EffectiveConfigs
+from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
-from odradek.node.metadata.image import EMPTY_IMAGE, BrokerImage, Endpoint
+from odradek.node.metadata.image import EMPTY_IMAGE, BrokerImage, ListenerEndpoint
 from odradek.node.metadata.records import ClusterRecord, RegisterBrokerRecord
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 
@@ -63,7 +64,7 @@ def broker(broker_id, rack=None, *, fenced=False, directories=1):
         broker_id,
         epoch=0,
         incarnation_id=bytes([broker_id]) * 16,
-        endpoints={"PLAINTEXT": Endpoint(f"host{broker_id}", 9092, "PLAINTEXT")},
+        endpoints={"PLAINTEXT": ListenerEndpoint(f"host{broker_id}", 9092, "PLAINTEXT")},
         rack=rack,
         fenced=fenced,
         directories=tuple(bytes([broker_id, number]) * 8 for number in range(directories)),
@@ -123,7 +124,7 @@ def stepped():
 @pytest.fixture
 async def controller(effective):
     """Started, on a log that commits by itself."""
-    controller = Controller(1, effective, Random(7), new_timer)
+    controller = Controller(1, effective, Random(7), new_timer, ControllerSettings.of(NodeConfig()))
     controller.attach(SteppedLog(controller.machine))
     await controller.start("a-cluster", broker(1))
     return controller

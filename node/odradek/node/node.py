@@ -22,7 +22,7 @@ from odradek.node.cluster.lease import Lease
 from odradek.node.cluster.lifecycle import BrokerHealth, Lifecycle
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
-from odradek.node.controller.effective import EffectiveConfigs
+from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.runtime import CoordinatorRuntime
@@ -58,10 +58,10 @@ from odradek.node.security.authorization.rules import authorize
 from odradek.node.security.dialer import Dialer
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.telemetry import ClientMetrics
-from odradek.node.transactions.markers import Markers
-from odradek.node.transactions.producer_id_block import ProducerIdBlock
+from odradek.node.transactions.markers import MarkerSender
+from odradek.node.transactions.producer_id_manager import ProducerIdManager
 from odradek.node.transactions.shard import TransactionShard
-from odradek.node.transactions.states import Transaction
+from odradek.node.transactions.states import TxnMetadata
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
@@ -113,11 +113,11 @@ class Node:
         self._make_request_path(config, ports, new_timer, table)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.router)
         self.auto_topics = AutoTopics(self.router, lambda: self.node_config)
-        self.producer_id_block = ProducerIdBlock(
+        self.producer_id_manager = ProducerIdManager(
             self.router, self.node_id if config.is_broker else -1, self.broker_epoch
         )
         self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)
-        self._markers = Markers(self.router, self.coordinators, self.current)
+        self._markers = MarkerSender(self.router, self.coordinators, self.current)
         self.data_format = DataFormat(self.router, lambda: self.image)
         self.authenticator = Authenticator(
             lambda: self.node_config,
@@ -336,7 +336,7 @@ class Node:
         self.feed.wake()
         self.router.order.on_leadership_change()
 
-    def _send_markers(self, transactional_id: str, transaction: Transaction) -> None:
+    def _send_markers(self, transactional_id: str, transaction: TxnMetadata) -> None:
         self._markers.send(transactional_id, transaction)
 
     def _on_log_moved(self, log: PartitionLog) -> None:

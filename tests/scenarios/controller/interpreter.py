@@ -22,7 +22,7 @@ from typing import NamedTuple
 from tests.support.in_process.image_world import ImageWorld, broker, directory
 
 from odradek.node.controller.balance import balance_leaders
-from odradek.node.controller.brokers import settle_heard
+from odradek.node.controller.brokers import shrink_deferred_isrs
 from odradek.node.controller.elections import elect_leaders
 from odradek.node.controller.reassignment import alter_reassignments
 from odradek.node.metadata.image import PartitionImage
@@ -73,7 +73,7 @@ class Interpreter:
         return "fenced" if outcome.is_fenced else "serves"
 
     def do_leave(self, one: str, known: str = "") -> str:
-        outcome = self.world.heartbeat(int(one), want_shut_down=True, may_go=known != "not-yet")
+        outcome = self.world.heartbeat(int(one), want_shut_down=True, may_shut_down=known != "not-yet")
         return "may go" if outcome.should_shut_down else "stays"
 
     def do_lose(self, one: str) -> str:
@@ -108,7 +108,7 @@ class Interpreter:
 
     def do_hear(self, one: str) -> None:
         self.world.heard |= {int(one)}
-        self.world.run(lambda image: settle_heard(image, int(one), self.world.rules_of))
+        self.world.run(lambda image: shrink_deferred_isrs(image, int(one), self.world.rules_of))
 
     def do_forget(self) -> None:
         self.world.heard = frozenset()

@@ -11,9 +11,9 @@ with # are comments; `config name=value ...` may come first.
 
 from __future__ import annotations
 
+from tests.support.in_process.coordinator_config import coordinator_config
 from tests.support.in_process.group_world import World
 
-from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import Token
 from odradek.node.groups.commands import (
     CommitOffsets,
@@ -22,12 +22,12 @@ from odradek.node.groups.commands import (
     DeleteOffsets,
     DeleteOffsetsResult,
     GroupProtocol,
-    Heartbeat,
     JoinGroup,
     JoinResult,
     LeaveGroup,
     LeaveResult,
     LeavingMember,
+    MemberHeartbeat,
     OffsetToCommit,
     SyncGroup,
     SyncResult,
@@ -108,8 +108,8 @@ class Interpreter:
     # Verbs
 
     def do_config(self, names: list[str], options: dict[str, str]) -> None:
-        values = {"initial_rebalance_delay_ms": 0, **{key: int(value) for key, value in options.items()}}
-        self.world = World(CoordinatorConfig(**values))
+        values = {key: int(value) for key, value in options.items()}
+        self.world = World(coordinator_config(**values))
 
     def do_join(self, names: list[str], options: dict[str, str]) -> None:
         client = self._client(names[0])
@@ -151,7 +151,9 @@ class Interpreter:
 
     def do_heartbeat(self, names: list[str], options: dict[str, str]) -> list[str]:
         client = self._client(names[0])
-        command = Heartbeat(GROUP, client.generation, options.get("id", client.member_id), client.instance_id)
+        command = MemberHeartbeat(
+            GROUP, client.generation, options.get("id", client.member_id), client.instance_id
+        )
         return [f"{client.name} heartbeat: {self.world.shard.heartbeat(command, self.world.now_ms).name}"]
 
     def do_leave(self, names: list[str], options: dict[str, str]) -> None:

@@ -12,6 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TypeVar
 
+from tests.support.in_process.coordinator_config import coordinator_config
+
 from odradek.common.slices import finish
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.records import encode_entry, record_types, replay_entry
@@ -50,7 +52,7 @@ class World:
     """`hold = True` keeps proposals from committing until `release()`."""
 
     def __init__(self, config: CoordinatorConfig | None = None) -> None:
-        self.config = config or CoordinatorConfig(initial_rebalance_delay_ms=0)
+        self.config = config or coordinator_config()
         self.now_ms = 0
         self.hold = False
         self.refused = False

@@ -8,12 +8,12 @@ from odradek.node.controller import brokers, isr
 from odradek.node.controller.brokers import BrokerHeartbeat, Registration
 from odradek.node.controller.elections import ELR_FEATURE, TopicRules
 from odradek.node.controller.state import MetadataState
-from odradek.node.metadata.image import BrokerImage, Endpoint, PartitionImage
+from odradek.node.metadata.image import BrokerImage, ListenerEndpoint, PartitionImage
 from odradek.node.metadata.partition_changes import PartitionChanges
 from odradek.node.metadata.records import (
     EMPTY_FRAME,
+    ControllerResult,
     PartitionRun,
-    Result,
     TopicRecord,
     append_records,
     read_records,
@@ -43,7 +43,7 @@ def broker(broker_id, *, directories=1, incarnation=0):
         broker_id,
         epoch=-1,
         incarnation_id=bytes([broker_id, incarnation]) * 8,
-        endpoints={"PLAINTEXT": Endpoint(f"host{broker_id}", 9092, "PLAINTEXT")},
+        endpoints={"PLAINTEXT": ListenerEndpoint(f"host{broker_id}", 9092, "PLAINTEXT")},
         directories=tuple(directory(broker_id, number + 1) for number in range(directories)),
     )
 
@@ -57,7 +57,7 @@ class ImageWorld:
         self.state = MetadataState(lambda delta, image: self.published.append(delta))
         self.heard = frozenset(brokers_)
         self.entries = []
-        self.run(lambda image: brokers.found_cluster(image, "c", {ELR_FEATURE: int(elr)}))
+        self.run(lambda image: brokers.bootstrap_cluster(image, "c", {ELR_FEATURE: int(elr)}))
         for broker_id in brokers_:
             self.register(broker(broker_id, directories=directories))
             self.unfence(broker_id)
@@ -80,7 +80,7 @@ class ImageWorld:
 
     def run(self, operation):
         result = operation(self.image)
-        if not isinstance(result, Result):
+        if not isinstance(result, ControllerResult):
             result = finish(result)
         self.commit(result.records)
         return result.response
@@ -94,15 +94,17 @@ class ImageWorld:
             )
         )
 
-    def heartbeat(self, broker_id, *, may_go=True, **wants):
+    def heartbeat(self, broker_id, *, may_shut_down=True, **wants):
         """A heartbeat of a broker that has applied everything."""
         beat = BrokerHeartbeat(broker_id, self.image.brokers[broker_id].epoch, self.image.applied_index)
         beat = replace(beat, **wants)
-        if brokers.plain_outcome(self.image, beat, may_go=may_go, is_alone=False):
+        if brokers.outcome_if_unchanged(self.image, beat, may_shut_down=may_shut_down, is_alone=False):
             known = self.image.brokers[broker_id]
-            self.commit(finish(brokers.leave_to_writers(self.image, known, self.rules_of, self.heard)))
+            self.commit(finish(brokers.leave_if_unwritable(self.image, known, self.rules_of, self.heard)))
         return self.run(
-            lambda image: brokers.on_heartbeat(image, beat, self.rules_of, heard=self.heard, may_go=may_go)
+            lambda image: brokers.on_heartbeat(
+                image, beat, self.rules_of, heard=self.heard, may_shut_down=may_shut_down
+            )
         )
 
     def unfence(self, broker_id):
@@ -158,12 +160,12 @@ class ImageWorld:
     def propose(self, name, members, number=0):
         """The leader proposes an ISR, with the epochs as they are."""
         partition = self.at(name, number)
-        proposal = isr.IsrProposal(
+        proposal = isr.IsrChange(
             self.image.topics_by_name[name].topic_id,
             number,
             partition.leader_epoch,
             partition.partition_epoch,
-            [isr.IsrMember(member, self.image.brokers[member].epoch) for member in members],
+            [isr.IsrChangeMember(member, self.image.brokers[member].epoch) for member in members],
         )
         leader = partition.leader
         request = isr.AlterPartitions(leader, self.image.brokers[leader].epoch, [proposal])

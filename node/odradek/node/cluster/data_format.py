@@ -15,8 +15,8 @@ from typing import Final
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.controller.features import (
     ACL_CHANGES_LEVEL,
+    BOOTSTRAP_LEVELS,
     DATA_VERSION,
-    FOUNDING_LEVELS,
     TRANSACTION_VERSION,
     UpgradeType,
 )
@@ -82,7 +82,7 @@ class DataFormat:
         """Why the controller does not raise the level, or None."""
         levels = {DATA_VERSION: level}
         if level == TABLES_LEVEL and not self._image().features.get(TRANSACTION_VERSION):
-            levels[TRANSACTION_VERSION] = FOUNDING_LEVELS[TRANSACTION_VERSION]
+            levels[TRANSACTION_VERSION] = BOOTSTRAP_LEVELS[TRANSACTION_VERSION]
         request = UpdateFeaturesRequest(timeout_ms=TIMEOUT_MS)
         request.feature_updates = [
             request.FeatureUpdateKey(feature=name, max_version_level=to, upgrade_type=UpgradeType.UPGRADE)

@@ -12,10 +12,10 @@ from collections import Counter
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.node.controller.elections import Election, EligibleBrokers, RulesOf, next_state
+from odradek.node.controller.elections import ElectionType, EligibleBrokers, RulesOf, next_state
 from odradek.node.metadata.image import PARTITIONS_PER_STEP, MetadataImage
 from odradek.node.metadata.partition_changes import PartitionChanges
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 
 ELECTIONS_PER_ENTRY_MAX: Final = 100
 
@@ -27,7 +27,7 @@ def needs_balance(image: MetadataImage) -> bool:
 
 def balance_leaders(
     image: MetadataImage, percentage: int, rules_of: RulesOf, limit: int = ELECTIONS_PER_ENTRY_MAX
-) -> Steps[Result[bool]]:
+) -> Steps[ControllerResult[bool]]:
     """Elects preferred leaders of brokers of whose partitions more than `percentage` are led elsewhere.
 
     At most `limit` partitions; the response says whether there is more to do.
@@ -50,8 +50,10 @@ def balance_leaders(
             if partition.leader == preferred or preferred not in over or preferred not in partition.isr:
                 continue
             if changes.count == limit:
-                return Result(changes.records, True)
-            after = next_state(partition, eligible_brokers, rules_of(topic.name), election=Election.PREFERRED)
+                return ControllerResult(changes.records, True)
+            after = next_state(
+                partition, eligible_brokers, rules_of(topic.name), election=ElectionType.PREFERRED
+            )
             changes.add(topic.topic_id, number, partition, after)
             yield
-    return Result(changes.records, False)
+    return ControllerResult(changes.records, False)

@@ -15,7 +15,8 @@ the last one stays: where all have lost power, that one leads, and what it lacks
 A controller that has just become active may not have heard of the brokers that an ISR consists of; they may all be
 restarting. Taking one member after the other out would leave the last one as the only possible leader, though all hold
 the same records. So an ISR is only reduced while it has another member that this controller has heard of; what was left
-in is taken out once one of them is heard of (`settle_heard`). A member that is back with a new disk does not count.
+in is taken out once one of them is heard of (`shrink_deferred_isrs`).
+A member that is back with a new disk does not count.
 
 A replica in a log directory that takes no writes for now (its disk is full, or hangs) leaves the ISR, and the
 leadership, as long as another member can write. Where none can, everything stays as it is: reads go on, and writes as
@@ -33,8 +34,8 @@ from typing import Final
 from odradek.common.slices import Steps
 from odradek.node.controller.elections import (
     EligibleBrokers,
+    PartitionTarget,
     RulesOf,
-    Target,
     TopicRules,
     change_partitions,
     next_state,
@@ -44,10 +45,10 @@ from odradek.node.metadata.image import NO_LEADER, BrokerImage, MetadataImage, P
 from odradek.node.metadata.records import (
     BrokerChangeRecord,
     ClusterRecord,
+    ControllerResult,
     FeatureLevelRecord,
     Record,
     RegisterBrokerRecord,
-    Result,
     UnregisterBrokerRecord,
 )
 from odradek.proto.kafka.errors import ErrorCode
@@ -112,19 +113,21 @@ class UnregisterOutcome:
     message: str | None = None
 
 
-def found_cluster(image: MetadataImage, cluster_id: str, features: Mapping[str, int]) -> Result[str]:
+def bootstrap_cluster(
+    image: MetadataImage, cluster_id: str, features: Mapping[str, int]
+) -> ControllerResult[str]:
     """Names a new cluster, or checks the name of an existing one. Raises `ClusterMismatchError`."""
     if image.cluster_id:
         if image.cluster_id != cluster_id:
             raise ClusterMismatchError(
                 f"the metadata log belongs to cluster {image.cluster_id}, this node to cluster {cluster_id}"
             )
-        return Result([], image.cluster_id)
+        return ControllerResult([], image.cluster_id)
     records: list[Record] = [ClusterRecord(cluster_id=cluster_id)]
     records += [
         FeatureLevelRecord(name=name, feature_level=level) for name, level in sorted(features.items())
     ]
-    return Result(records, cluster_id)
+    return ControllerResult(records, cluster_id)
 
 
 def registration_error(image: MetadataImage, registration: Registration) -> RegistrationOutcome | None:
@@ -147,7 +150,7 @@ def register_broker(
     *,
     heard: Container[int] = NOBODY,
     is_alone: bool = False,
-) -> Steps[Result[RegistrationOutcome]]:
+) -> Steps[ControllerResult[RegistrationOutcome]]:
     """Takes a broker in; its epoch becomes the index of the entry, which the response does not know yet.
 
     The same incarnation again keeps its epoch and its state. `is_alone`: the only node of its cluster serves at once,
@@ -155,7 +158,7 @@ def register_broker(
     """
     refused = registration_error(image, registration)
     if refused is not None:
-        return Result([], refused)
+        return ControllerResult([], refused)
     broker = registration.broker
     known = image.brokers.get(broker.broker_id)
     if known is not None and known.incarnation_id == broker.incarnation_id:
@@ -168,41 +171,41 @@ def register_broker(
             unwritable=known.unwritable,
         )
         records: list[Record] = [] if again == known else [RegisterBrokerRecord.of(again)]
-        return Result(records, RegistrationOutcome(broker_epoch=known.epoch))
+        return ControllerResult(records, RegistrationOutcome(broker_epoch=known.epoch))
     fresh = replace(broker, epoch=-1, fenced=not is_alone, in_controlled_shutdown=False)
     records = [RegisterBrokerRecord.of(fresh)]
     if not is_alone:
         if known is not None and not known.fenced:
             records += yield from _leave_isrs(image, fresh, rules_of, heard, registration.shortened)
         if registration.shortened:
-            records += yield from _yield_to_others(image, fresh, rules_of, registration.shortened)
-    return Result(records, RegistrationOutcome())
+            records += yield from _leave_shortened(image, fresh, rules_of, registration.shortened)
+    return ControllerResult(records, RegistrationOutcome())
 
 
 def unregister_broker(
     image: MetadataImage, broker_id: int, rules_of: RulesOf
-) -> Steps[Result[UnregisterOutcome]]:
+) -> Steps[ControllerResult[UnregisterOutcome]]:
     """Takes a broker out of the cluster; replicas that are placed on it stay there, offline."""
     broker = image.brokers.get(broker_id)
     if broker is None:
         message = f"broker {broker_id} is not registered"
-        return Result([], UnregisterOutcome(ErrorCode.BROKER_ID_NOT_REGISTERED, message))
+        return ControllerResult([], UnregisterOutcome(ErrorCode.BROKER_ID_NOT_REGISTERED, message))
     records: list[Record] = []
     if not broker.fenced:
         records += yield from _leave_isrs(image, replace(broker, fenced=True), rules_of, image.brokers)
-    return Result([*records, UnregisterBrokerRecord(broker_id=broker_id)], UnregisterOutcome())
+    return ControllerResult([*records, UnregisterBrokerRecord(broker_id=broker_id)], UnregisterOutcome())
 
 
 def fence_broker(
     image: MetadataImage, broker_id: int, epoch: int, rules_of: RulesOf, heard: Container[int]
-) -> Steps[Result[bool]]:
+) -> Steps[ControllerResult[bool]]:
     """The broker is gone: others lead. The response says whether anything had to be done."""
     broker = image.brokers.get(broker_id)
     if broker is None or broker.epoch != epoch or broker.fenced:
-        return Result([], False)
+        return ControllerResult([], False)
     fenced = replace(broker, fenced=True)
     record = BrokerChangeRecord(broker_id=broker_id, broker_epoch=epoch, fenced=1)
-    return Result([record, *(yield from _leave_isrs(image, fenced, rules_of, heard))], True)
+    return ControllerResult([record, *(yield from _leave_isrs(image, fenced, rules_of, heard))], True)
 
 
 def on_heartbeat(
@@ -211,27 +214,27 @@ def on_heartbeat(
     rules_of: RulesOf,
     *,
     heard: Container[int] = NOBODY,
-    may_go: bool = True,
+    may_shut_down: bool = True,
     is_alone: bool = False,
-) -> Steps[Result[HeartbeatOutcome]]:
-    """What a sign of life comes to: mostly nothing. `may_go`: the others know that this broker leads nothing."""
-    outcome = plain_outcome(image, heartbeat, may_go=may_go, is_alone=is_alone)
+) -> Steps[ControllerResult[HeartbeatOutcome]]:
+    """What a sign of life comes to: mostly nothing. `may_shut_down`: the others know that this broker leads nothing."""
+    outcome = outcome_if_unchanged(image, heartbeat, may_shut_down=may_shut_down, is_alone=is_alone)
     if outcome is not None:
-        return Result([], outcome)
+        return ControllerResult([], outcome)
     broker = image.brokers[heartbeat.broker_id]
     is_caught_up = heartbeat.metadata_offset >= broker.epoch
     after = _next_broker(broker, heartbeat, is_caught_up)
-    records = yield from _follow(image, broker, after, rules_of, heard)
+    records = yield from _partition_changes(image, broker, after, rules_of, heard)
     if not records:
-        records = yield from leave_to_writers(image, after, rules_of, heard)
+        records = yield from leave_if_unwritable(image, after, rules_of, heard)
     outcome = HeartbeatOutcome(
         ErrorCode.NONE, is_caught_up, after.fenced, heartbeat.want_shut_down and after.fenced
     )
-    return Result([_broker_change(broker, after), *records], outcome)
+    return ControllerResult([_broker_change(broker, after), *records], outcome)
 
 
-def plain_outcome(
-    image: MetadataImage, heartbeat: BrokerHeartbeat, *, may_go: bool, is_alone: bool
+def outcome_if_unchanged(
+    image: MetadataImage, heartbeat: BrokerHeartbeat, *, may_shut_down: bool, is_alone: bool
 ) -> HeartbeatOutcome | None:
     """The answer to a heartbeat that changes nothing; None for another one. Visits no partition."""
     broker = image.brokers.get(heartbeat.broker_id)
@@ -240,7 +243,7 @@ def plain_outcome(
     is_caught_up = heartbeat.metadata_offset >= broker.epoch
     if not is_alone and _next_broker(broker, heartbeat, is_caught_up) is not broker:
         return None
-    should_shut_down = heartbeat.want_shut_down and (is_alone or broker.fenced or may_go)
+    should_shut_down = heartbeat.want_shut_down and (is_alone or broker.fenced or may_shut_down)
     return HeartbeatOutcome(ErrorCode.NONE, is_caught_up, broker.fenced, should_shut_down)
 
 
@@ -248,19 +251,21 @@ def asks_for_fence(broker: BrokerImage, heartbeat: BrokerHeartbeat) -> bool:
     return _next_broker(replace(broker, fenced=False), heartbeat, is_caught_up=False).fenced
 
 
-def settle_heard(image: MetadataImage, broker_id: int, rules_of: RulesOf) -> Steps[Result[None]]:
+def shrink_deferred_isrs(
+    image: MetadataImage, broker_id: int, rules_of: RulesOf
+) -> Steps[ControllerResult[None]]:
     """A broker was heard of for the first time: who was left in its ISRs, or in those without a leader, but is not
     there goes out now."""
     eligible_brokers = EligibleBrokers.of(image)
 
-    def settle(before: PartitionImage, rules: TopicRules) -> PartitionImage:
+    def shrink(before: PartitionImage, rules: TopicRules) -> PartitionImage:
         if not eligible_brokers.may_lead_partition(broker_id, before):
             return before
         isr = tuple(member for member in before.isr if eligible_brokers.is_active(member))
-        return next_state(before, eligible_brokers, rules, Target(isr=isr))
+        return next_state(before, eligible_brokers, rules, PartitionTarget(isr=isr))
 
-    changes = yield from change_partitions(image.topics_by_id.values(), rules_of, settle, member=broker_id)
-    return Result(changes, None)
+    changes = yield from change_partitions(image.topics_by_id.values(), rules_of, shrink, member=broker_id)
+    return ControllerResult(changes, None)
 
 
 def _next_broker(broker: BrokerImage, heartbeat: BrokerHeartbeat, is_caught_up: bool) -> BrokerImage:
@@ -299,14 +304,14 @@ def _broker_change(before: BrokerImage, after: BrokerImage) -> Record:
     )
 
 
-def _follow(
+def _partition_changes(
     image: MetadataImage, before: BrokerImage, after: BrokerImage, rules_of: RulesOf, heard: Container[int]
 ) -> Steps[list[Record]]:
     """The changes of partitions that a broker's new state brings."""
     if before.is_active and not after.is_active:
         return (yield from _leave_isrs(image, after, rules_of, heard))
     if after.is_active and not before.is_active:
-        return (yield from _serve(image, after, rules_of))
+        return (yield from _elect_where_leaderless(image, after, rules_of))
     if after.is_active and after.directories != before.directories:
         return (yield from _leave_directories(image, before, after, rules_of))
     return []
@@ -328,14 +333,14 @@ def _leave_isrs(
         others_unknown = rest and not any(
             member in heard and eligible_brokers.may_lead_partition(member, before) for member in rest
         )
-        target = Target() if others_unknown else Target(isr=rest)
+        target = PartitionTarget() if others_unknown else PartitionTarget(isr=rest)
         return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
     topics = (topic for topic in image.topics_by_id.values() if topic.topic_id not in but)
     return (yield from change_partitions(topics, rules_of, leave, member=broker_id))
 
 
-def _yield_to_others(
+def _leave_shortened(
     image: MetadataImage, back: BrokerImage, rules_of: RulesOf, shortened: Container[bytes]
 ) -> Steps[list[Record]]:
     """`back` may lack committed records of these topics: others of their ISR and ELR lead, if there are any."""
@@ -348,14 +353,16 @@ def _yield_to_others(
             return before
         isr = tuple(member for member in before.isr if member != broker_id)
         has_others = any(member != broker_id for member in (*isr, *eligible))
-        target = Target(isr=isr, ineligible=broker_id if has_others else None)
+        target = PartitionTarget(isr=isr, ineligible=broker_id if has_others else None)
         return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
 
     topics = (topic for topic in image.topics_by_id.values() if topic.topic_id in shortened)
     return (yield from change_partitions(topics, rules_of, leave))
 
 
-def _serve(image: MetadataImage, back: BrokerImage, rules_of: RulesOf) -> Steps[list[Record]]:
+def _elect_where_leaderless(
+    image: MetadataImage, back: BrokerImage, rules_of: RulesOf
+) -> Steps[list[Record]]:
     """`back` is active: it leads what nobody leads, if it may."""
     if not any(leader == NO_LEADER and back.broker_id in replicas for replicas, leader, _ in image.layouts):
         return []
@@ -365,7 +372,7 @@ def _serve(image: MetadataImage, back: BrokerImage, rules_of: RulesOf) -> Steps[
         if before.leader != NO_LEADER or back.broker_id not in before.replicas:
             return before
         active = tuple(member for member in before.isr if eligible_brokers.is_active(member))
-        target = Target(isr=active or None)
+        target = PartitionTarget(isr=active or None)
         after = next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))
         return before if after.leader == NO_LEADER else after
 
@@ -384,7 +391,9 @@ def _leave_directories(
         if not _is_in(partition, broker_id, lost):
             return partition
         rest = tuple(member for member in partition.isr if member != broker_id)
-        return next_state(partition, eligible_brokers, rules, Target(isr=rest), unclean_if_allowed(rules))
+        return next_state(
+            partition, eligible_brokers, rules, PartitionTarget(isr=rest), unclean_if_allowed(rules)
+        )
 
     return (yield from change_partitions(image.topics_by_id.values(), rules_of, leave, member=broker_id))
 
@@ -393,7 +402,7 @@ def _has_heard_all(image: MetadataImage, heard: Container[int]) -> bool:
     return all(broker.broker_id in heard for broker in image.brokers.values() if broker.is_active)
 
 
-def leave_to_writers(
+def leave_if_unwritable(
     image: MetadataImage, full: BrokerImage, rules_of: RulesOf, heard: Container[int]
 ) -> Steps[list[Record]]:
     """Replicas of `full` in directories that take no writes leave ISRs of which another member can write."""
@@ -405,7 +414,7 @@ def leave_to_writers(
         if not _is_in(partition, full.broker_id, full.unwritable):
             return partition
         writers = eligible_brokers.writers(partition, partition.isr)
-        return next_state(partition, eligible_brokers, rules, Target(isr=writers or None))
+        return next_state(partition, eligible_brokers, rules, PartitionTarget(isr=writers or None))
 
     topics = image.topics_by_id.values()
     return (yield from change_partitions(topics, rules_of, leave, member=full.broker_id))

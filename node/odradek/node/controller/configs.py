@@ -15,9 +15,10 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 
 from odradek.common.slices import Steps
-from odradek.node.controller.effective import EffectiveConfigs
+from odradek.node.controller.effective_configs import EffectiveConfigs
+from odradek.node.controller.refusal import RefusedError
 from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
-from odradek.node.metadata.records import ConfigRecord, Record, Result
+from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, split_list
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -32,7 +33,7 @@ class ConfigOperation(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class ConfigChange:
+class AlterConfigOp:
     name: str
     operation: int
     value: str | None = field(repr=False)
@@ -44,7 +45,7 @@ class ConfigAlteration:
 
     resource_type: int
     resource_name: str
-    changes: Sequence[ConfigChange]
+    changes: Sequence[AlterConfigOp]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,23 +56,16 @@ class ConfigOutcome:
     message: str | None = None
 
 
-class _Refused(Exception):
-    def __init__(self, error: ErrorCode, message: str) -> None:
-        self.error = error
-        self.message = message
-        super().__init__(message)
-
-
 def incremental_alter_configs(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
-) -> Steps[Result[list[ConfigOutcome]]]:
+) -> Steps[ControllerResult[list[ConfigOutcome]]]:
     """Applies operations to what is there; one outcome per entry of the request."""
     return _alter(image, alterations, rules, replace=False)
 
 
 def replace_configs(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
-) -> Steps[Result[list[ConfigOutcome]]]:
+) -> Steps[ControllerResult[list[ConfigOutcome]]]:
     """The old AlterConfigs: the SET changes of each entry become all there is."""
     return _alter(image, alterations, rules, replace=True)
 
@@ -99,7 +93,7 @@ def resource_error(image: MetadataImage, resource_type: int, name: str) -> tuple
 
 def _alter(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs, *, replace: bool
-) -> Steps[Result[list[ConfigOutcome]]]:
+) -> Steps[ControllerResult[list[ConfigOutcome]]]:
     seen: set[ConfigResource] = set()
     repeated: set[ConfigResource] = set()
     for entry in alterations:
@@ -113,18 +107,18 @@ def _alter(
         resource = (entry.resource_type, entry.resource_name)
         try:
             if resource in repeated:
-                raise _Refused(ErrorCode.INVALID_REQUEST, "the resource is in the request more than once")
-            changes = _judge(image, entry, rules, replace=replace)
-        except _Refused as refused:
+                raise RefusedError(ErrorCode.INVALID_REQUEST, "the resource is in the request more than once")
+            changes = _changes_of(image, entry, rules, replace=replace)
+        except RefusedError as refused:
             outcomes.append(ConfigOutcome(*resource, refused.error, refused.message))
             continue
         if changes:
             records.append(ConfigRecord.of(*resource, changes))
         outcomes.append(ConfigOutcome(*resource))
-    return Result(records, outcomes)
+    return ControllerResult(records, outcomes)
 
 
-def _judge(
+def _changes_of(
     image: MetadataImage, entry: ConfigAlteration, rules: EffectiveConfigs, *, replace: bool
 ) -> dict[str, str | None]:
     """The changes that one entry comes down to; None removes a config."""
@@ -132,7 +126,7 @@ def _judge(
     _check_shape(entry)
     wrong = resource_error(image, *resource)
     if wrong is not None:
-        raise _Refused(*wrong)
+        raise RefusedError(*wrong)
     before = image.config(*resource)
     after: dict[str, str] = {} if replace else dict(before)
     for change in entry.changes:
@@ -144,13 +138,13 @@ def _judge(
     if message is not None:
         # Kafka answers INVALID_CONFIG for topics and groups only.
         is_own_error = entry.resource_type in (ResourceType.TOPIC, ResourceType.GROUP)
-        raise _Refused(ErrorCode.INVALID_CONFIG if is_own_error else ErrorCode.INVALID_REQUEST, message)
+        raise RefusedError(ErrorCode.INVALID_CONFIG if is_own_error else ErrorCode.INVALID_REQUEST, message)
     return changes
 
 
 def changed(
     before: Mapping[str, str],
-    changes: Iterable[ConfigChange],
+    changes: Iterable[AlterConfigOp],
     definition: Callable[[str], ConfigDefinition | None],
 ) -> dict[str, str] | None:
     """The configs after the changes. None if the controller will refuse one of them."""
@@ -159,7 +153,7 @@ def changed(
         _check_shape(entry)
         for change in entry.changes:
             _change(after, change, definition(change.name))
-    except _Refused:
+    except RefusedError:
         return None
     return after
 
@@ -167,15 +161,15 @@ def changed(
 def _check_shape(entry: ConfigAlteration) -> None:
     names = [change.name for change in entry.changes]
     if len(set(names)) != len(names):
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.INVALID_REQUEST, "a setting is in the request more than once for its resource"
         )
     for change in entry.changes:
         if change.value is None and change.operation != ConfigOperation.DELETE:
-            raise _Refused(ErrorCode.INVALID_REQUEST, f"{change.name} needs a value")
+            raise RefusedError(ErrorCode.INVALID_REQUEST, f"{change.name} needs a value")
 
 
-def _change(after: dict[str, str], change: ConfigChange, definition: ConfigDefinition | None) -> None:
+def _change(after: dict[str, str], change: AlterConfigOp, definition: ConfigDefinition | None) -> None:
     if change.operation == ConfigOperation.DELETE:
         after.pop(change.name, None)
         return
@@ -184,10 +178,12 @@ def _change(after: dict[str, str], change: ConfigChange, definition: ConfigDefin
         after[change.name] = change.value
         return
     if change.operation not in (ConfigOperation.APPEND, ConfigOperation.SUBTRACT):
-        raise _Refused(ErrorCode.INVALID_REQUEST, f"{change.operation} is not an operation on a setting")
+        raise RefusedError(ErrorCode.INVALID_REQUEST, f"{change.operation} is not an operation on a setting")
     if definition is None or definition.type is not ConfigType.LIST:
         operation = ConfigOperation(change.operation).name
-        raise _Refused(ErrorCode.INVALID_CONFIG, f"{operation} needs a list, and {change.name} is not one")
+        raise RefusedError(
+            ErrorCode.INVALID_CONFIG, f"{operation} needs a list, and {change.name} is not one"
+        )
     elements = list(split_list(after.get(change.name, definition.default or "")))
     given = split_list(change.value)
     if change.operation == ConfigOperation.APPEND:

@@ -30,35 +30,23 @@ from odradek.node.controller import (
     topics,
 )
 from odradek.node.controller.balance import balance_leaders, needs_balance
-from odradek.node.controller.effective import EffectiveConfigs
-from odradek.node.controller.elections import RulesOf
-from odradek.node.controller.membership import Membership, NewTimer
+from odradek.node.controller.effective_configs import EffectiveConfigs
+from odradek.node.controller.elections import RulesOf, apply_rules, topics_with_new_rules
+from odradek.node.controller.membership import BrokerMembership, NewTimer
 from odradek.node.controller.operations import (
-    ENTRY_BYTES_MAX,
     TIMEOUT_MS,
-    WAITING_OPERATIONS_MAX,
     ControllerError,
     Operation,
-    Operations,
+    OperationQueue,
 )
-from odradek.node.controller.rule_changes import follow_rules, touched_topics
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, MetadataImage
-from odradek.node.metadata.publisher import ImageListener, Publisher
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.publisher import ImageListener, MetadataPublisher
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.raft.group import RaftGroup
-
-__all__ = [
-    "ENTRY_BYTES_MAX",
-    "TIMEOUT_MS",
-    "WAITING_OPERATIONS_MAX",
-    "Controller",
-    "ControllerError",
-    "Operation",
-]
 
 R = TypeVar("R")
 
@@ -77,18 +65,18 @@ class Controller:
         policy: EffectiveConfigs,
         random: Random,
         new_timer: NewTimer,
-        settings: ControllerSettings | None = None,
+        settings: ControllerSettings,
         probe: ControllerRequests | None = None,
     ) -> None:
         self.node_id = node_id
         self._policy = policy
         self._random = random
-        self._settings = settings or ControllerSettings()
+        self._settings = settings
         self._log: RaftGroup | None = None
-        self._publisher = Publisher()
+        self._publisher = MetadataPublisher()
         self.machine = MetadataState(self._on_image, self.on_leadership)
-        self._operations = Operations(self.machine)
-        self._membership = Membership(
+        self._operations = OperationQueue(self.machine)
+        self._membership = BrokerMembership(
             node_id,
             self._settings,
             self.machine,
@@ -100,7 +88,7 @@ class Controller:
         self._balance_timer = new_timer(self._on_balance_due)
         self._balance_due_ms: int | None = None
         self._balancing: asyncio.Task[None] | None = None
-        self.told_leader_id: int | None = None
+        self.reported_leader_id: int | None = None
         """On a node that is only a broker: the active controller."""
         self.on_leadership_change: Callable[[], None] = lambda: None
 
@@ -120,7 +108,7 @@ class Controller:
     def active_controller_id(self) -> int | None:
         """The node that leads the metadata group as far as known here, None for nobody."""
         if self._log is None:
-            return self.told_leader_id
+            return self.reported_leader_id
         return self.node_id if self.is_active else self._operations.leader_id
 
     @property
@@ -147,18 +135,18 @@ class Controller:
         and not of how it came about."""
         self._publisher.open()
 
-    async def found(self, cluster_id: str, levels: Mapping[str, int] | None = None) -> None:
+    async def bootstrap(self, cluster_id: str, levels: Mapping[str, int] | None = None) -> None:
         """Names a new cluster, with these feature levels; checks the name of an existing one.
 
         Raises `ClusterMismatchError`.
         """
-        founding = features.FOUNDING_LEVELS if levels is None else levels
-        await self.run(lambda image: brokers.found_cluster(image, cluster_id, founding))
+        initial = features.BOOTSTRAP_LEVELS if levels is None else levels
+        await self.run(lambda image: brokers.bootstrap_cluster(image, cluster_id, initial))
 
     async def start(self, cluster_id: str, broker: BrokerImage) -> None:
         """The start of a node that is its whole cluster: listens, founds, registers. Raises `ClusterMismatchError`."""
         self.open()
-        await self.found(cluster_id)
+        await self.bootstrap(cluster_id)
         await self.register_broker(brokers.Registration(broker, cluster_id))
 
     def expect_others(self) -> None:
@@ -184,7 +172,7 @@ class Controller:
     async def create_topics(
         self, new: Sequence[topics.NewTopic], *, validate_only: bool = False, timeout_ms: int = TIMEOUT_MS
     ) -> list[topics.TopicOutcome]:
-        def create(image: MetadataImage) -> Steps[Result[list[topics.TopicOutcome]]]:
+        def create(image: MetadataImage) -> Steps[ControllerResult[list[topics.TopicOutcome]]]:
             return topics.create_topics(
                 image,
                 new,
@@ -202,12 +190,12 @@ class Controller:
 
     async def create_partitions(
         self,
-        more: Sequence[topics.MorePartitions],
+        more: Sequence[topics.NewPartitions],
         *,
         validate_only: bool = False,
         timeout_ms: int = TIMEOUT_MS,
     ) -> list[topics.TopicOutcome]:
-        def grow(image: MetadataImage) -> Steps[Result[list[topics.TopicOutcome]]]:
+        def grow(image: MetadataImage) -> Steps[ControllerResult[list[topics.TopicOutcome]]]:
             return topics.create_partitions(image, more, self._random)
 
         return await self._run_or_try(grow, validate_only, timeout_ms)
@@ -282,7 +270,7 @@ class Controller:
 
     async def alter_reassignments(
         self,
-        moves: Sequence[reassignment.Move],
+        moves: Sequence[reassignment.NewReassignment],
         *,
         allow_replication_factor_change: bool = True,
         timeout_ms: int = TIMEOUT_MS,
@@ -315,25 +303,30 @@ class Controller:
     # -- parts
 
     async def run(self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS) -> R:
-        """See `Operations.run`."""
+        """See `OperationQueue.run`."""
         return await self._operations.run(operation, timeout_ms)
 
     async def _run_or_try(
-        self, operation: Callable[[MetadataImage], Steps[Result[R]]], validate_only: bool, timeout_ms: int
+        self,
+        operation: Callable[[MetadataImage], Steps[ControllerResult[R]]],
+        validate_only: bool,
+        timeout_ms: int,
     ) -> R:
         if validate_only:
             return (await slices.run(operation(self.image))).response
         return await self.run(operation, timeout_ms)
 
-    def _with_rules(self, image: MetadataImage, change: Steps[Result[R]]) -> Steps[Result[R]]:
+    def _with_rules(
+        self, image: MetadataImage, change: Steps[ControllerResult[R]]
+    ) -> Steps[ControllerResult[R]]:
         """With what changed configs mean for partitions at once, in the same entry."""
         result = yield from change
-        names = yield from touched_topics(result.records)
+        names = yield from topics_with_new_rules(result.records)
         if names is not None and not names:
             return result
         after = yield from self.machine.preview(image, result.records)
-        followed = yield from follow_rules(after, names, self.rules_of(after))
-        return Result([*result.records, *followed], result.response)
+        followed = yield from apply_rules(after, names, self.rules_of(after))
+        return ControllerResult([*result.records, *followed], result.response)
 
     def _on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._publisher.publish(delta, image)

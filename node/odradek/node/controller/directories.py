@@ -22,8 +22,8 @@ from operator import attrgetter
 from odradek.common.slices import Steps, in_order
 from odradek.node.controller.elections import (
     EligibleBrokers,
+    PartitionTarget,
     RulesOf,
-    Target,
     has_directory,
     next_state,
     unclean_if_allowed,
@@ -31,7 +31,7 @@ from odradek.node.controller.elections import (
 from odradek.node.controller.isr import broker_epoch_error
 from odradek.node.metadata.image import LOST_DIRECTORY, MetadataImage, PartitionImage
 from odradek.node.metadata.partition_changes import PartitionChanges
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -71,16 +71,16 @@ class AssignReplicasOutcome:
 
 def assign_replicas(
     image: MetadataImage, request: AssignReplicas, rules_of: RulesOf
-) -> Steps[Result[AssignReplicasOutcome]]:
+) -> Steps[ControllerResult[AssignReplicasOutcome]]:
     """One outcome per assignment, by topic id and partition; the last of several for one replica counts."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
-        return Result([], AssignReplicasOutcome(ErrorCode.STALE_BROKER_EPOCH))
+        return ControllerResult([], AssignReplicasOutcome(ErrorCode.STALE_BROKER_EPOCH))
     eligible_brokers = EligibleBrokers.of(image)
     broker_id = request.broker_id
     changes = PartitionChanges()
     outcomes: list[DirectoryOutcome] = []
-    place = attrgetter("topic_id", "partition")
-    for (topic_id, number), same in groupby((yield from in_order(request.assignments, place)), place):
+    key = attrgetter("topic_id", "partition")
+    for (topic_id, number), same in groupby((yield from in_order(request.assignments, key)), key):
         for one in same:
             directory = one.directory
             yield
@@ -106,14 +106,16 @@ def assign_replicas(
             if broker_id in start.isr and len(start.replicas) > 1 and directory != LOST_DIRECTORY:
                 outcomes.append(DirectoryOutcome(directory, topic_id, number, ErrorCode.INELIGIBLE_REPLICA))
                 continue
-        target = Target(_isr_with(image, start, broker_id, directory), directories={broker_id: directory})
+        target = PartitionTarget(
+            _isr_with(image, start, broker_id, directory), directories={broker_id: directory}
+        )
         rules = rules_of(topic.name)
         after = next_state(start, eligible_brokers, rules, target, unclean_if_allowed(rules))
         if after is start and start != before:
             after = start._replace(partition_epoch=before.partition_epoch + 1)
         changes.add(topic_id, number, before, after)
         outcomes.append(DirectoryOutcome(directory, topic_id, number))
-    return Result(changes.records, AssignReplicasOutcome(outcomes=outcomes))
+    return ControllerResult(changes.records, AssignReplicasOutcome(outcomes=outcomes))
 
 
 def _isr_with(

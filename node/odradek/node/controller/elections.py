@@ -37,21 +37,21 @@ from odradek.node.metadata.image import (
     BrokerImage,
     MetadataImage,
     PartitionImage,
+    ResourceType,
     TopicImage,
 )
-from odradek.node.metadata.partition_changes import PartitionChanges
-from odradek.node.metadata.records import Record, Result
+from odradek.node.metadata.partition_changes import Ids, PartitionChanges
+from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.proto.kafka.errors import ErrorCode
 
 ELR_FEATURE: Final = "eligible.leader.replicas.version"
 
+_RULE_CONFIGS: Final = frozenset(("min.insync.replicas", "unclean.leader.election.enable"))
 _RESERVED_DIRECTORIES: Final = 100
 """Ids below this number name no directory."""
 
-Ids = tuple[int, ...]
 
-
-class Election(Enum):
+class ElectionType(Enum):
     """Which leader is wanted: any clean one, the preferred one if possible, or any at all."""
 
     CLEAN = "clean"
@@ -70,7 +70,7 @@ RulesOf = Callable[[str], TopicRules]
 """The rules of a topic by its name."""
 
 
-class Target(NamedTuple):
+class PartitionTarget(NamedTuple):
     """What a partition should come to; None is as before. `directories` are ids by broker. `ineligible` may lack
     committed records."""
 
@@ -82,7 +82,7 @@ class Target(NamedTuple):
     ineligible: int | None = None
 
 
-_NO_TARGET: Final = Target()
+_NO_TARGET: Final = PartitionTarget()
 
 
 class EligibleBrokers:
@@ -145,8 +145,8 @@ def next_state(
     before: PartitionImage,
     eligible_brokers: EligibleBrokers,
     rules: TopicRules,
-    target: Target = _NO_TARGET,
-    election: Election = Election.CLEAN,
+    target: PartitionTarget = _NO_TARGET,
+    election: ElectionType = ElectionType.CLEAN,
 ) -> PartitionImage:
     """The partition after a change; `before` itself if nothing changes."""
     replicas = before.replicas if target.replicas is None else target.replicas
@@ -212,8 +212,8 @@ class Candidates(NamedTuple):
     last_known: Ids
 
 
-def unclean_if_allowed(rules: TopicRules) -> Election:
-    return Election.UNCLEAN if rules.unclean else Election.CLEAN
+def unclean_if_allowed(rules: TopicRules) -> ElectionType:
+    return ElectionType.UNCLEAN if rules.unclean else ElectionType.CLEAN
 
 
 def change_partitions(
@@ -277,13 +277,13 @@ def elect_leaders(
     rules_of: RulesOf,
     *,
     unclean: bool = False,
-) -> Steps[Result[list[ElectionOutcome]]]:
+) -> Steps[ControllerResult[list[ElectionOutcome]]]:
     """Elects the preferred leaders; if `unclean`, leaders at any price for partitions without one.
 
     `partitions`: (topic, number), each judged once; None for all, of which those that need no election are not in the
     outcome. Outcomes are by topic as asked, and by number.
     """
-    election = Election.UNCLEAN if unclean else Election.PREFERRED
+    election = ElectionType.UNCLEAN if unclean else ElectionType.PREFERRED
     eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     outcomes: list[ElectionOutcome] = []
@@ -306,7 +306,7 @@ def elect_leaders(
             error, after = _elect_one(before, election, eligible_brokers, rules)
             changes.add(topic.topic_id, number, before, after)
             outcomes.append(ElectionOutcome(name, number, error, _SENTENCES.get(error)))
-    return Result(changes.records, outcomes)
+    return ControllerResult(changes.records, outcomes)
 
 
 _SENTENCES: Final = {
@@ -317,9 +317,9 @@ _SENTENCES: Final = {
 
 
 def _elect_one(
-    before: PartitionImage, election: Election, eligible_brokers: EligibleBrokers, rules: TopicRules
+    before: PartitionImage, election: ElectionType, eligible_brokers: EligibleBrokers, rules: TopicRules
 ) -> tuple[ErrorCode, PartitionImage]:
-    if election is Election.PREFERRED:
+    if election is ElectionType.PREFERRED:
         if before.leader == before.replicas[0]:
             return ErrorCode.ELECTION_NOT_NEEDED, before
         after = next_state(before, eligible_brokers, rules, election=election)
@@ -347,11 +347,11 @@ def _by_topic(partitions: Sequence[tuple[str, int]]) -> Steps[list[tuple[str, li
     return ordered
 
 
-def _elect(current: int, among: Candidates, eligible_brokers: EligibleBrokers, election: Election) -> int:
+def _elect(current: int, among: Candidates, eligible_brokers: EligibleBrokers, election: ElectionType) -> int:
     """The leader, or NO_LEADER. One that is neither in the ISR nor eligible may lack committed records."""
     replicas, directories, isr, elr, last_known = among
     order = [current] if current in isr else []
-    if election is Election.PREFERRED and replicas[0] in isr:
+    if election is ElectionType.PREFERRED and replicas[0] in isr:
         order.insert(0, replicas[0])
     order += [broker for broker in replicas if broker in isr]
     order += [broker for broker in replicas if broker in elr]
@@ -367,7 +367,7 @@ def _elect(current: int, among: Candidates, eligible_brokers: EligibleBrokers, e
         leader = first(order, eligible_brokers.may_lead)
     if leader == NO_LEADER and eligible_brokers.uses_elr and not isr and not elr and len(last_known) == 1:
         leader = first((broker for broker in last_known if broker in replicas), eligible_brokers.may_lead)
-    if leader == NO_LEADER and election is Election.UNCLEAN:
+    if leader == NO_LEADER and election is ElectionType.UNCLEAN:
         leader = first(replicas, eligible_brokers.may_lead)
     return leader
 
@@ -389,3 +389,30 @@ def _directories(
         known = dict.fromkeys(before.replicas, UNASSIGNED_DIRECTORY)
     known.update(given or {})
     return tuple(known[one] if one in known else eligible_brokers.directory(one) for one in replicas)
+
+
+def topics_with_new_rules(records: Sequence[Record]) -> Steps[list[str] | None]:
+    """The topics whose rules the records may change; None for all topics."""
+    names: list[str] = []
+    for record in records:
+        yield
+        if isinstance(record, ConfigRecord) and any(
+            change.name in _RULE_CONFIGS for change in record.changes
+        ):
+            if record.resource_type != ResourceType.TOPIC:
+                return None
+            names.append(record.resource_name)
+    return names
+
+
+def apply_rules(image: MetadataImage, names: Iterable[str] | None, rules_of: RulesOf) -> Steps[list[Record]]:
+    """The changes of partitions in `names`, None for all; `image` and `rules_of` are those after the change."""
+    eligible_brokers = EligibleBrokers.of(image)
+    topics = image.topics_by_id.values() if names is None else (image.topics_by_name[name] for name in names)
+
+    def follow(before: PartitionImage, rules: TopicRules) -> PartitionImage:
+        if before.leader >= 0 and not before.eligible_leader_replicas:
+            return before
+        return next_state(before, eligible_brokers, rules, election=unclean_if_allowed(rules))
+
+    return (yield from change_partitions(topics, rules_of, follow))

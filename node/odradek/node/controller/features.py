@@ -28,7 +28,7 @@ from odradek.node.controller.elections import (
     next_state,
 )
 from odradek.node.metadata.image import MetadataImage, PartitionImage
-from odradek.node.metadata.records import FeatureLevelRecord, Record, Result
+from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord, Record
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import LaterReleaseError
 
@@ -59,7 +59,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
 
-FOUNDING_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
+BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
     {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 6}
 )
 """What a new cluster begins with."""
@@ -103,7 +103,7 @@ class FeaturesOutcome:
 
 def update_features(
     image: MetadataImage, updates: Sequence[FeatureUpdate], rules_of: RulesOf
-) -> Steps[Result[FeaturesOutcome]]:
+) -> Steps[ControllerResult[FeaturesOutcome]]:
     """Changes the levels of features. Without eligible leader replicas, those that there are go."""
     records: list[Record] = []
     after = dict(image.features)
@@ -111,13 +111,13 @@ def update_features(
         wrong = _wrong(update, after.get(update.name, 0))
         if wrong is not None:
             message = f"Invalid update version {update.level} for feature {update.name}. {wrong}"
-            return Result([], FeaturesOutcome(ErrorCode.INVALID_UPDATE_VERSION, message))
+            return ControllerResult([], FeaturesOutcome(ErrorCode.INVALID_UPDATE_VERSION, message))
         if after.get(update.name, 0) != update.level:
             after[update.name] = update.level
             records.append(FeatureLevelRecord(name=update.name, feature_level=update.level))
     if image.features.get(ELR_FEATURE, 0) and not after.get(ELR_FEATURE, 0):
         records += yield from _without_elr(image, after, rules_of)
-    return Result(records, FeaturesOutcome())
+    return ControllerResult(records, FeaturesOutcome())
 
 
 def _wrong(update: FeatureUpdate, current: int) -> str | None:

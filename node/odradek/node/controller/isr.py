@@ -19,14 +19,14 @@ from typing import Final
 from odradek.common.slices import Steps, in_order
 from odradek.node.controller.elections import (
     EligibleBrokers,
+    PartitionTarget,
     RulesOf,
-    Target,
     has_directory,
     next_state,
 )
 from odradek.node.metadata.image import MetadataImage, PartitionImage
 from odradek.node.metadata.partition_changes import PartitionChanges
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.proto.kafka.errors import ErrorCode
 
 RECOVERED: Final = 0
@@ -34,7 +34,7 @@ RECOVERING: Final = 1
 
 
 @dataclass(frozen=True, slots=True)
-class IsrMember:
+class IsrChangeMember:
     """`broker_epoch` is what the leader heard from the replica, -1 if it did not say."""
 
     broker_id: int
@@ -42,14 +42,14 @@ class IsrMember:
 
 
 @dataclass(frozen=True, slots=True)
-class IsrProposal:
+class IsrChange:
     """The ISR that the leader of one partition wants, and the epochs that it knows."""
 
     topic_id: bytes
     partition: int
     leader_epoch: int
     partition_epoch: int
-    new_isr: Sequence[IsrMember]
+    new_isr: Sequence[IsrChangeMember]
     leader_recovery_state: int = RECOVERED
 
 
@@ -59,11 +59,11 @@ class AlterPartitions:
 
     broker_id: int
     broker_epoch: int
-    proposals: Sequence[IsrProposal]
+    proposals: Sequence[IsrChange]
 
 
 @dataclass(frozen=True, slots=True)
-class IsrOutcome:
+class IsrChangeOutcome:
     """`state` is the partition after the request, where `error` is NONE."""
 
     topic_id: bytes
@@ -77,48 +77,48 @@ class AlterPartitionsOutcome:
     """`error` is for the request as a whole; then there are no `outcomes`."""
 
     error: ErrorCode = ErrorCode.NONE
-    outcomes: list[IsrOutcome] = field(default_factory=list)
+    outcomes: list[IsrChangeOutcome] = field(default_factory=list)
 
 
 def alter_partitions(
     image: MetadataImage, request: AlterPartitions, rules_of: RulesOf
-) -> Steps[Result[AlterPartitionsOutcome]]:
+) -> Steps[ControllerResult[AlterPartitionsOutcome]]:
     """Judges every proposal alone; one outcome per proposal, by topic id and partition. A second proposal for one
     partition is refused."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
-        return Result([], AlterPartitionsOutcome(ErrorCode.STALE_BROKER_EPOCH))
+        return ControllerResult([], AlterPartitionsOutcome(ErrorCode.STALE_BROKER_EPOCH))
     eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     previous = None
-    outcomes: list[IsrOutcome] = []
+    outcomes: list[IsrChangeOutcome] = []
     for proposal in (yield from in_order(request.proposals, lambda one: (one.topic_id, one.partition))):
         yield
-        place = (proposal.topic_id, proposal.partition)
+        key = (proposal.topic_id, proposal.partition)
         topic = image.topics_by_id.get(proposal.topic_id)
         if topic is None:
-            outcomes.append(IsrOutcome(*place, ErrorCode.UNKNOWN_TOPIC_ID))
+            outcomes.append(IsrChangeOutcome(*key, ErrorCode.UNKNOWN_TOPIC_ID))
             continue
         if not 0 <= proposal.partition < len(topic.partitions):
-            outcomes.append(IsrOutcome(*place, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
+            outcomes.append(IsrChangeOutcome(*key, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
             continue
         before = topic.partitions[proposal.partition]
         error = ErrorCode.INVALID_REQUEST
-        if place != previous:
+        if key != previous:
             error = _error(image, eligible_brokers, before, request.broker_id, proposal)
-        previous = place
+        previous = key
         if error is not ErrorCode.NONE:
-            outcomes.append(IsrOutcome(*place, error))
+            outcomes.append(IsrChangeOutcome(*key, error))
             continue
         isr = tuple(member.broker_id for member in proposal.new_isr)
-        target = Target(isr=before.isr if set(isr) == set(before.isr) else isr)
+        target = PartitionTarget(isr=before.isr if set(isr) == set(before.isr) else isr)
         after = next_state(before, eligible_brokers, rules_of(topic.name), target)
-        changes.add(*place, before, after)
+        changes.add(*key, before, after)
         # A reassignment that this proposal ended let replicas go: there is a new epoch, perhaps a new leader.
         if after.leader_epoch != before.leader_epoch:
-            outcomes.append(IsrOutcome(*place, ErrorCode.NEW_LEADER_ELECTED))
+            outcomes.append(IsrChangeOutcome(*key, ErrorCode.NEW_LEADER_ELECTED))
         else:
-            outcomes.append(IsrOutcome(*place, state=after))
-    return Result(changes.records, AlterPartitionsOutcome(outcomes=outcomes))
+            outcomes.append(IsrChangeOutcome(*key, state=after))
+    return ControllerResult(changes.records, AlterPartitionsOutcome(outcomes=outcomes))
 
 
 def broker_epoch_error(image: MetadataImage, broker_id: int, epoch: int) -> str | None:
@@ -136,7 +136,7 @@ def _error(
     eligible_brokers: EligibleBrokers,
     partition: PartitionImage,
     broker_id: int,
-    proposal: IsrProposal,
+    proposal: IsrChange,
 ) -> ErrorCode:
     if proposal.leader_epoch > partition.leader_epoch:
         return ErrorCode.NOT_CONTROLLER
@@ -163,7 +163,7 @@ def _error(
     return ErrorCode.NONE
 
 
-def _is_eligible(image: MetadataImage, partition: PartitionImage, member: IsrMember) -> bool:
+def _is_eligible(image: MetadataImage, partition: PartitionImage, member: IsrChangeMember) -> bool:
     broker_id = member.broker_id
     broker = image.brokers.get(broker_id)
     if broker is None or not broker.is_active or member.broker_epoch not in (-1, broker.epoch):

@@ -29,12 +29,12 @@ from odradek.node.controller.brokers import (
     UnregisterOutcome,
 )
 from odradek.node.controller.elections import RulesOf
-from odradek.node.controller.operations import ControllerError, Operations, not_controller
-from odradek.node.controller.sessions import Session, Sessions
+from odradek.node.controller.operations import ControllerError, OperationQueue, not_controller
+from odradek.node.controller.sessions import BrokerSession, BrokerSessions
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import BrokerImage, MetadataImage
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.proto.kafka.errors import ErrorCode
@@ -45,7 +45,7 @@ log = logging.getLogger(__name__)
 NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]
 
 
-class Trial(NamedTuple):
+class _PendingTakeover(NamedTuple):
     """A registration that waits to see whether the process that has its number is alive."""
 
     broker_id: int
@@ -53,14 +53,14 @@ class Trial(NamedTuple):
     over: asyncio.Future[int]
 
 
-class Membership:
+class BrokerMembership:
     def __init__(
         self,
         node_id: int,
         settings: ControllerSettings,
         state: MetadataState,
         rules_of: Callable[[MetadataImage], RulesOf],
-        operations: Operations,
+        operations: OperationQueue,
         new_timer: NewTimer,
         probe: ControllerRequests | None,
     ) -> None:
@@ -70,13 +70,13 @@ class Membership:
         self._rules_of = rules_of
         self._operations = operations
         self._probe = probe
-        self._sessions = Sessions(settings.session_timeout_ms, settings.heartbeat_interval_ms)
+        self._sessions = BrokerSessions(settings.session_timeout_ms, settings.heartbeat_interval_ms)
         self._timer = new_timer(self._on_due)
         self._tasks: set[asyncio.Task[None]] = set()
         self._probed: set[int] = set()
         self._leaving: dict[int, asyncio.Task[None]] = {}
-        self._trials: list[Trial] = []
-        self._owes_settling = False
+        self._takeovers: list[_PendingTakeover] = []
+        self._has_deferred_shrinks = False
 
     # -- leadership
 
@@ -97,15 +97,15 @@ class Membership:
         """Not active any more: nothing of the soft state holds."""
         self._timer.cancel()
         self._sessions.clear()
-        self._owes_settling = False
+        self._has_deferred_shrinks = False
         for task in self._tasks:
             task.cancel()
         self._tasks.clear()
         self._probed.clear()
-        trials, self._trials = self._trials, []
-        for trial in trials:
-            if not trial.over.done():
-                trial.over.set_exception(not_controller())
+        takeovers, self._takeovers = self._takeovers, []
+        for takeover in takeovers:
+            if not takeover.over.done():
+                takeover.over.set_exception(not_controller())
 
     # -- what brokers ask
 
@@ -117,10 +117,10 @@ class Membership:
             return refused
         wanted = registration.broker
         is_alone = self.settings.is_alone and wanted.broker_id == self._node_id
-        if not is_alone and not await self._claim(wanted.broker_id, wanted.incarnation_id):
+        if not is_alone and not await self._may_take_over(wanted.broker_id, wanted.incarnation_id):
             return _duplicate(wanted.broker_id)
 
-        def register(image: MetadataImage) -> Steps[Result[RegistrationOutcome]]:
+        def register(image: MetadataImage) -> Steps[ControllerResult[RegistrationOutcome]]:
             self._note_unheard(image)
             return brokers.register_broker(
                 image,
@@ -151,7 +151,7 @@ class Membership:
         broker_id = heartbeat.broker_id
         broker = image.brokers.get(broker_id)
         if broker is None or broker.epoch != heartbeat.broker_epoch or self.settings.is_alone:
-            return finish(self._judge(image, heartbeat)).response
+            return finish(self._process_heartbeat(image, heartbeat)).response
         known = self._sessions.get(broker_id)
         is_first = known is None or not known.heard
         session = self._sessions.touch(
@@ -162,14 +162,17 @@ class Membership:
             heartbeat.lease_ms,
         )
         self._timer.announce(self._sessions.next_deadline_ms())
-        if session.trial is not None:
-            self._end_trials(broker_id)
-        if is_first and self._owes_settling:
-            self._start(self._settle(broker_id))
+        if session.takeover is not None:
+            self._resume_takeovers(broker_id)
+        if is_first and self._has_deferred_shrinks:
+            self._start(self._shrink_deferred(broker_id))
         self._note_state(broker_id, session)
-        if broker.unwritable and session.writers_sought_at != (image.applied_index, self._sessions.heard()):
-            session.writers_sought_at = (image.applied_index, self._sessions.heard())
-            self._start(self._seek_writers(broker_id, session))
+        if broker.unwritable and session.unwritable_checked_at != (
+            image.applied_index,
+            self._sessions.heard(),
+        ):
+            session.unwritable_checked_at = (image.applied_index, self._sessions.heard())
+            self._start(self._leave_if_unwritable(broker_id, session))
         if heartbeat.want_shut_down and broker.is_active:
             if broker_id not in self._leaving or self._leaving[broker_id].done():
                 self._leaving[broker_id] = self._start(self._shut_down(broker, heartbeat, session))
@@ -178,7 +181,7 @@ class Membership:
             heartbeat = replace(heartbeat, want_shut_down=False, want_fence=False)
         while True:
             outcome = await self._outcome(broker, heartbeat, session)
-            session.is_let_go = session.is_let_go or outcome.should_shut_down
+            session.is_shutdown_granted = session.is_shutdown_granted or outcome.should_shut_down
             if outcome.is_fenced:
                 return outcome
             # The answer renews a lease, which nobody may give who has been replaced meanwhile.
@@ -194,30 +197,32 @@ class Membership:
         return outcome
 
     async def _outcome(
-        self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: Session
+        self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: BrokerSession
     ) -> HeartbeatOutcome:
         """From the image, unless the heartbeat changes something or must wait for a fence."""
         image, broker_id = self._state.image, broker.broker_id
-        knows_of_fence = session.fenced_at is not None and heartbeat.metadata_offset >= session.fenced_at
+        knows_of_fence = session.fence_index is not None and heartbeat.metadata_offset >= session.fence_index
 
         def asked(image: MetadataImage) -> BrokerHeartbeat:
             """A broker stays fenced until it has applied its fence. Before, it believes that it still leads."""
             is_early = image.brokers.get(broker_id, broker).fenced and not knows_of_fence
             return replace(heartbeat, want_fence=True) if is_early else heartbeat
 
-        outcome = brokers.plain_outcome(
-            image, asked(image), may_go=self._may_go(image, heartbeat), is_alone=False
+        outcome = brokers.outcome_if_unchanged(
+            image, asked(image), may_shut_down=self._may_shut_down(image, heartbeat), is_alone=False
         )
         if outcome is None or self._operations.is_fencing(broker_id):
             outcome = await self._operations.run(
-                lambda image: self._judge(image, asked(image)),
+                lambda image: self._process_heartbeat(image, asked(image)),
                 is_urgent=True,
                 fences=broker_id if brokers.asks_for_fence(broker, heartbeat) else None,
             )
             self._note_state(broker_id, session)
         return outcome
 
-    async def _shut_down(self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: Session) -> None:
+    async def _shut_down(
+        self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: BrokerSession
+    ) -> None:
         with suppress(ControllerError):  # the next heartbeat asks again
             await self._outcome(broker, heartbeat, session)
 
@@ -251,44 +256,46 @@ class Membership:
         if session is None or broker is None or session.epoch != broker.epoch:
             return
         session.is_connection_gone = True
-        self._end_trials(broker_id)
+        self._resume_takeovers(broker_id)
         if broker.fenced:
             return
-        if session.is_let_go:
+        if session.is_shutdown_granted:
             self._start(self._fence(broker_id, broker.epoch, "it has shut down"))
         else:
             self._start_probe(broker_id, broker.epoch)
 
     # -- parts
 
-    def _note_state(self, broker_id: int, session: Session) -> None:
+    def _note_state(self, broker_id: int, session: BrokerSession) -> None:
         """Notes the entries that brokers must have applied before this one may go, or serve again."""
         image = self._state.image
         broker = image.brokers.get(broker_id)
         if broker is None:
             return
-        if broker.in_controlled_shutdown and session.leaving_at is None:
-            session.leaving_at = image.applied_index
+        if broker.in_controlled_shutdown and session.shutdown_index is None:
+            session.shutdown_index = image.applied_index
         if not broker.fenced:
-            session.fenced_at = None
-        elif session.fenced_at is None:
-            session.fenced_at = image.applied_index
+            session.fence_index = None
+        elif session.fence_index is None:
+            session.fence_index = image.applied_index
 
-    def _may_go(self, image: MetadataImage, heartbeat: BrokerHeartbeat) -> bool:
+    def _may_shut_down(self, image: MetadataImage, heartbeat: BrokerHeartbeat) -> bool:
         active = (broker.broker_id for broker in image.brokers.values() if broker.is_active)
-        return heartbeat.want_shut_down and self._sessions.may_go(heartbeat.broker_id, active)
+        return heartbeat.want_shut_down and self._sessions.may_shut_down(heartbeat.broker_id, active)
 
-    def _judge(self, image: MetadataImage, heartbeat: BrokerHeartbeat) -> Steps[Result[HeartbeatOutcome]]:
+    def _process_heartbeat(
+        self, image: MetadataImage, heartbeat: BrokerHeartbeat
+    ) -> Steps[ControllerResult[HeartbeatOutcome]]:
         return brokers.on_heartbeat(
             image,
             heartbeat,
             self._rules_of(image),
             heard=self._sessions.heard(),
-            may_go=self._may_go(image, heartbeat),
+            may_shut_down=self._may_shut_down(image, heartbeat),
             is_alone=self.settings.is_alone,
         )
 
-    async def _claim(self, broker_id: int, incarnation_id: bytes) -> bool:
+    async def _may_take_over(self, broker_id: int, incarnation_id: bytes) -> bool:
         """Whether a process may have a number that another one is registered with; waits for a trial to end."""
         now_ms = 0
         while True:
@@ -296,63 +303,64 @@ class Membership:
             if broker is None or broker.incarnation_id == incarnation_id:
                 return True
             now_ms = max(now_ms, self._timer.monotonic_ms())
-            claim = self._sessions.claim(broker_id, incarnation_id, now_ms)
-            if claim.retry_ms is None:
-                return claim.is_granted
+            decision = self._sessions.decide_takeover(broker_id, incarnation_id, now_ms)
+            if decision.retry_ms is None:
+                return decision.is_granted
             over: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-            self._trials.append(Trial(broker_id, claim.retry_ms, over))
-            self._timer.announce(claim.retry_ms)
+            self._takeovers.append(_PendingTakeover(broker_id, decision.retry_ms, over))
+            self._timer.announce(decision.retry_ms)
             now_ms = await over  # the alarm's time, which may be a little ahead of the clock
 
-    def _end_trials(self, broker_id: int | None, now_ms: int | None = None) -> None:
+    def _resume_takeovers(self, broker_id: int | None, now_ms: int | None = None) -> None:
         """Lets the registrations go on that wait for news of this broker, or, None, until now."""
-        waiting: list[Trial] = []
-        for trial in self._trials:
-            is_over = trial.broker_id == broker_id or (now_ms is not None and trial.until_ms <= now_ms)
-            if is_over and not trial.over.done():
-                trial.over.set_result(now_ms or 0)
-            elif not trial.over.done():
-                waiting.append(trial)
-        self._trials = waiting
+        waiting: list[_PendingTakeover] = []
+        for takeover in self._takeovers:
+            is_over = takeover.broker_id == broker_id or (now_ms is not None and takeover.until_ms <= now_ms)
+            if is_over and not takeover.over.done():
+                takeover.over.set_result(now_ms or 0)
+            elif not takeover.over.done():
+                waiting.append(takeover)
+        self._takeovers = waiting
 
     def _note_unheard(self, image: MetadataImage) -> None:
         """ISRs may be left larger than they should be, until everybody was heard of."""
         heard = self._sessions.heard()
         if any(broker.broker_id not in heard for broker in image.brokers.values() if broker.is_active):
-            self._owes_settling = True
+            self._has_deferred_shrinks = True
 
-    async def _settle(self, broker_id: int) -> None:
+    async def _shrink_deferred(self, broker_id: int) -> None:
         heard = self._sessions.heard()
         image = self._state.image
         if all(broker.broker_id in heard for broker in image.brokers.values() if broker.is_active):
-            self._owes_settling = False
+            self._has_deferred_shrinks = False
         with suppress(ControllerError):  # the leaders then shrink their ISRs themselves
             await self._operations.run(
-                lambda image: brokers.settle_heard(image, broker_id, self._rules_of(image)), is_urgent=True
+                lambda image: brokers.shrink_deferred_isrs(image, broker_id, self._rules_of(image)),
+                is_urgent=True,
             )
 
-    async def _seek_writers(self, broker_id: int, session: Session) -> None:
+    async def _leave_if_unwritable(self, broker_id: int, session: BrokerSession) -> None:
         """Another member of an ISR may have become able to write."""
 
-        def leave(image: MetadataImage) -> Steps[Result[None]]:
+        def leave(image: MetadataImage) -> Steps[ControllerResult[None]]:
             full, heard = image.brokers.get(broker_id), self._sessions.heard()
             if full is None:
-                return Result([], None)
-            return Result(
-                (yield from brokers.leave_to_writers(image, full, self._rules_of(image), heard)), None
+                return ControllerResult([], None)
+            return ControllerResult(
+                (yield from brokers.leave_if_unwritable(image, full, self._rules_of(image), heard)), None
             )
 
         try:
             await self._operations.run(leave)
         except ControllerError:
-            session.writers_sought_at = None
+            session.unwritable_checked_at = None
 
     def _on_due(self, now_ms: int) -> int | None:
-        self._end_trials(None, now_ms)
+        self._resume_takeovers(None, now_ms)
         due_ms = self._sessions.next_deadline_ms()
         if due_ms is not None and now_ms - due_ms > self.settings.heartbeat_interval_ms:
             # This process did not run when the session lapsed; what was sent meanwhile has not been read yet.
-            self._sessions.forgive(now_ms)
+            self._sessions.extend_after_pause(now_ms)
         for broker_id, epoch in self._sessions.pop_lapsed(now_ms):
             broker = self._state.image.brokers.get(broker_id)
             if broker is not None and broker.epoch == epoch and not broker.fenced:
@@ -360,7 +368,7 @@ class Membership:
             else:
                 # An entry in flight may unfence it. An urgent operation at each lapse would starve long ordinary ones.
                 self._sessions.watch(broker_id, now_ms)
-        deadlines = [trial.until_ms for trial in self._trials]
+        deadlines = [takeover.until_ms for takeover in self._takeovers]
         session_ms = self._sessions.next_deadline_ms()
         if session_ms is not None:
             deadlines.append(session_ms)
@@ -382,12 +390,12 @@ class Membership:
         if session.is_connection_gone or not session.heard:  # else it was heard of since
             await self._fence(broker_id, epoch, "its listener refuses connections")
 
-    async def _fence(self, broker_id: int, epoch: int, certainly: str | None) -> None:
-        """`certainly`: why the broker is gone; None if its session has lapsed, unless it is heard of meanwhile."""
+    async def _fence(self, broker_id: int, epoch: int, reason: str | None) -> None:
+        """`reason`: why the broker is gone; None if its session has lapsed, unless it is heard of meanwhile."""
 
-        def fence(image: MetadataImage) -> Steps[Result[bool]]:
-            if certainly is None and not self._sessions.is_lapsed(broker_id, self._timer.monotonic_ms()):
-                return Result([], False)
+        def fence(image: MetadataImage) -> Steps[ControllerResult[bool]]:
+            if reason is None and not self._sessions.is_lapsed(broker_id, self._timer.monotonic_ms()):
+                return ControllerResult([], False)
             self._note_unheard(image)
             return (
                 yield from brokers.fence_broker(
@@ -398,7 +406,7 @@ class Membership:
         is_fenced = is_settled = False
         try:
             is_fenced = await self._operations.run(fence, is_urgent=True, fences=broker_id)
-            is_settled = is_fenced or certainly is not None
+            is_settled = is_fenced or reason is not None
         except ControllerError as error:
             log.debug("broker %d was not fenced: %s", broker_id, error)
         except Exception:  # the boundary of this task: the session lapses once more
@@ -406,16 +414,16 @@ class Membership:
         session = self._sessions.get(broker_id)
         if is_fenced:
             log.log(
-                logging.INFO if session is not None and session.is_let_go else logging.WARNING,
+                logging.INFO if session is not None and session.is_shutdown_granted else logging.WARNING,
                 "broker %d is fenced: %s",
                 broker_id,
-                certainly or "it sent no heartbeat within its session timeout",
+                reason or "it sent no heartbeat within its session timeout",
             )
         if session is None or session.epoch != epoch:
             return
         if is_settled:
             self._sessions.remove(broker_id)
-            self._end_trials(broker_id)
+            self._resume_takeovers(broker_id)
         else:
             self._sessions.watch(broker_id, self._timer.monotonic_ms())
             self._timer.announce(self._sessions.next_deadline_ms())

@@ -25,7 +25,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import EMPTY_FRAME, Record, Result, append_records
+from odradek.node.metadata.records import EMPTY_FRAME, ControllerResult, Record, append_records
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.group import RaftGroup
 from odradek.raft.ports import ProposalQueueFullError, ProposalTooLargeError, RaftError
@@ -42,11 +42,11 @@ WAITING_OPERATIONS_MAX: Final = 10_000
 TIMEOUT_MS: Final = 60_000
 
 _Answers = list[tuple[asyncio.Future[Any], Any]]
-Operation = Callable[[MetadataImage], Result[R] | Steps[Result[R]]]
+Operation = Callable[[MetadataImage], ControllerResult[R] | Steps[ControllerResult[R]]]
 
 
 @dataclass(slots=True)
-class _Waiting:
+class _QueuedOperation:
     operation: Operation[Any]
     future: asyncio.Future[Any]
     fences: int | None
@@ -67,16 +67,16 @@ class ControllerError(Exception):
         super().__init__(message)
 
 
-class Operations:
+class OperationQueue:
     """`machine` is the state machine of the metadata group; `attach` takes the opened group."""
 
     def __init__(self, machine: MetadataState) -> None:
         self._machine = machine
         self._log: RaftGroup | None = None
-        self._urgent: deque[_Waiting] = deque()
-        self._ordinary: deque[_Waiting] = deque()
-        self._judging: asyncio.Future[None] | None = None
-        self._judged: _Answers = []
+        self._urgent: deque[_QueuedOperation] = deque()
+        self._ordinary: deque[_QueuedOperation] = deque()
+        self._building: asyncio.Future[None] | None = None
+        self._responses: _Answers = []
         """For the entry that is being made."""
         self._fenced: set[int | None] = set()
         """By the entry that is being made or in flight."""
@@ -132,7 +132,7 @@ class Operations:
                 ErrorCode.REQUEST_TIMED_OUT, "too many metadata changes are waiting: try again later"
             )
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
-        queue.append(_Waiting(operation, future, fences))
+        queue.append(_QueuedOperation(operation, future, fences))
         self._drain()
         if future.done():
             return future.result()
@@ -146,9 +146,9 @@ class Operations:
 
     def fail_waiting(self) -> None:
         """Leadership is lost: what was not proposed never will be."""
-        if self._judging is not None:
-            self._judging.cancel()
-        failed, self._judged = self._judged, []
+        if self._building is not None:
+            self._building.cancel()
+        failed, self._responses = self._responses, []
         for queue in (self._urgent, self._ordinary):
             failed += [(one.future, None) for one in queue]
             queue.clear()
@@ -157,18 +157,18 @@ class Operations:
 
     def _drain(self) -> None:
         """Starts the next entry unless one is being made or in flight."""
-        if not self._in_flight and (self._judging is None or self._judging.done()):
-            self._judging = slices.spawn(self._propose_next())
-        if self._urgent and self._judging is not None:
-            slices.hurry(self._judging)
+        if not self._in_flight and (self._building is None or self._building.done()):
+            self._building = slices.spawn(self._propose_next())
+        if self._urgent and self._building is not None:
+            slices.hurry(self._building)
 
     def _propose_next(self) -> Steps[None]:
         while (self._urgent or self._ordinary) and not self._in_flight:
-            frame = yield from self._judge_waiting()
+            frame = yield from self._build_entry()
             if not self.is_active:
                 self.fail_waiting()
                 return
-            answers, self._judged = self._judged, []
+            answers, self._responses = self._responses, []
             if len(frame) == len(EMPTY_FRAME):
                 _answer(answers)
                 continue
@@ -176,7 +176,7 @@ class Operations:
             self._in_flight = True
             self._log.propose(bytes(frame)).add_done_callback(partial(self._on_settled, answers))
 
-    def _judge_waiting(self) -> Steps[bytearray]:
+    def _build_entry(self) -> Steps[bytearray]:
         """Runs waiting operations, each on the image that the ones before it will leave behind."""
         image = self._machine.image
         frame = bytearray(EMPTY_FRAME)
@@ -187,7 +187,7 @@ class Operations:
             waiting = queue[0]
             if waiting.is_begun or not waiting.future.done():  # its caller has not given up
                 waiting.is_begun = True
-                steps = self._judge(waiting.operation, image, unseen)
+                steps = self._evaluate(waiting.operation, image, unseen)
                 try:
                     while self.is_active and (queue is self._urgent or not self._urgent):
                         yield next(steps)
@@ -203,7 +203,7 @@ class Operations:
                 unseen = result.records
                 if unseen:
                     self._fenced.add(waiting.fences)
-                self._judged.append((waiting.future, result.response))
+                self._responses.append((waiting.future, result.response))
             queue.popleft()
             if len(frame) >= ENTRY_BYTES_ENOUGH:
                 break
@@ -213,14 +213,14 @@ class Operations:
             slices.later(slices.release(list(unseen)))
         return frame
 
-    def _judge(
+    def _evaluate(
         self, operation: Operation[R], image: MetadataImage, unseen: Sequence[Record]
-    ) -> Steps[tuple[MetadataImage, Result[R], bytearray]]:
+    ) -> Steps[tuple[MetadataImage, ControllerResult[R], bytearray]]:
         """The image with the `unseen` records, the operation's result on that image, and its encoded records."""
         if unseen:
             image = yield from self._machine.preview(image, unseen)
         result = operation(image)
-        if not isinstance(result, Result):
+        if not isinstance(result, ControllerResult):
             result = yield from result
         encoded = bytearray()
         yield from append_records(encoded, result.records)

@@ -30,7 +30,7 @@ _STEPS_MAX: Final = 500
 """Partitions of a new topic that are placed one by one: enough to vary, and some racks never come out even."""
 
 
-class Load:
+class BrokerLoad:
     """What brokers have, by id: replicas, and partitions that they lead by preference."""
 
     def __init__(
@@ -50,8 +50,8 @@ def place_replicas(
     count: int,
     replication_factor: int,
     random: Random,
-    topic: Load | None = None,
-    cluster: Load | None = None,
+    topic: BrokerLoad | None = None,
+    cluster: BrokerLoad | None = None,
 ) -> Steps[list[tuple[int, ...]]]:
     """Replicas of `count` more partitions, the preferred leader first. Raises `PlacementError`.
 
@@ -66,7 +66,7 @@ def place_replicas(
         raise PlacementError("no broker is available to lead new partitions: all are fenced")
     if len(known) == 1:
         return [(known[0].broker_id,)] * count
-    dealer = _Dealer(known, topic or Load(), cluster or Load(), random)
+    dealer = _ReplicaPlacer(known, topic or BrokerLoad(), cluster or BrokerLoad(), random)
     placements: list[tuple[int, ...]] = []
     while len(placements) < count:
         yield
@@ -77,12 +77,14 @@ def place_replicas(
     return (placements * (count // len(placements) + 1))[:count]
 
 
-class _Dealer:
+class _ReplicaPlacer:
     """Gives partition after partition to the brokers that have least."""
 
-    def __init__(self, brokers: list[BrokerImage], topic: Load, cluster: Load, random: Random) -> None:
+    def __init__(
+        self, brokers: list[BrokerImage], topic: BrokerLoad, cluster: BrokerLoad, random: Random
+    ) -> None:
         self._brokers = brokers
-        self._topic = Load(topic.replicas, topic.preferred)
+        self._topic = BrokerLoad(topic.replicas, topic.preferred)
         self._cluster = cluster
         self._random = random
         self._successors: dict[tuple[int, ...], int] = defaultdict(int)

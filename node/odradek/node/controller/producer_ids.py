@@ -13,18 +13,18 @@ from typing import Final
 
 from odradek.node.controller.isr import broker_epoch_error
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import ProducerIdsRecord, Result
+from odradek.node.metadata.records import ControllerResult, ProducerIdsRecord
 from odradek.proto.kafka.errors import ErrorCode
 
 PRODUCER_IDS_PER_BLOCK: Final = 1000
 _PRODUCER_ID_MAX: Final = 2**63 - 1
 
 
-def allocate_block(image: MetadataImage, broker_id: int, count: int) -> Result[int]:
+def allocate_block(image: MetadataImage, broker_id: int, count: int) -> ControllerResult[int]:
     """Gives `count` ids to the broker; the response is the first of them."""
     first = image.next_producer_id
     assert count > 0 and first <= _PRODUCER_ID_MAX - count, (first, count)
-    return Result([ProducerIdsRecord(broker_id=broker_id, next_producer_id=first + count)], first)
+    return ControllerResult([ProducerIdsRecord(broker_id=broker_id, next_producer_id=first + count)], first)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +36,13 @@ class ProducerIdBlock:
     count: int = 0
 
 
-def allocate_for(image: MetadataImage, broker_id: int, broker_epoch: int) -> Result[ProducerIdBlock]:
+def allocate_for(
+    image: MetadataImage, broker_id: int, broker_epoch: int
+) -> ControllerResult[ProducerIdBlock]:
     """Gives a block to a broker, which must be registered with this epoch. A controller asks as broker -1."""
     if broker_id >= 0 and broker_epoch_error(image, broker_id, broker_epoch) is not None:
-        return Result([], ProducerIdBlock(ErrorCode.STALE_BROKER_EPOCH))
+        return ControllerResult([], ProducerIdBlock(ErrorCode.STALE_BROKER_EPOCH))
     given = allocate_block(image, broker_id, PRODUCER_IDS_PER_BLOCK)
-    return Result(given.records, ProducerIdBlock(first=given.response, count=PRODUCER_IDS_PER_BLOCK))
+    return ControllerResult(
+        given.records, ProducerIdBlock(first=given.response, count=PRODUCER_IDS_PER_BLOCK)
+    )

@@ -21,22 +21,21 @@ from typing import NamedTuple
 from odradek.common.slices import Steps, collect, in_order
 from odradek.node.controller.elections import (
     EligibleBrokers,
+    PartitionTarget,
     RulesOf,
-    Target,
     TopicRules,
     find_partitions,
     next_state,
     unclean_if_allowed,
 )
+from odradek.node.controller.refusal import RefusedError
 from odradek.node.metadata.image import MetadataImage, PartitionImage
-from odradek.node.metadata.partition_changes import PartitionChanges
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.partition_changes import Ids, PartitionChanges
+from odradek.node.metadata.records import ControllerResult
 from odradek.proto.kafka.errors import ErrorCode
 
-Ids = tuple[int, ...]
 
-
-class Move(NamedTuple):
+class NewReassignment(NamedTuple):
     """Where a partition should be. `replicas`: the wanted ones, the preferred leader first; None cancels."""
 
     topic: str
@@ -53,7 +52,7 @@ class ReassignmentOutcome:
 
 
 @dataclass(frozen=True, slots=True)
-class Reassignment:
+class OngoingReassignment:
     """One that is under way. `replicas` are all at present, those to be removed among them."""
 
     topic: str
@@ -61,13 +60,6 @@ class Reassignment:
     replicas: Ids
     adding: Ids
     removing: Ids
-
-
-class _Refused(Exception):
-    def __init__(self, error: ErrorCode, message: str) -> None:
-        self.error = error
-        self.message = message
-        super().__init__(message)
 
 
 class _Plan(NamedTuple):
@@ -79,11 +71,11 @@ class _Plan(NamedTuple):
 
 def alter_reassignments(
     image: MetadataImage,
-    moves: Sequence[Move],
+    moves: Sequence[NewReassignment],
     rules_of: RulesOf,
     *,
     allow_replication_factor_change: bool = True,
-) -> Steps[Result[list[ReassignmentOutcome]]]:
+) -> Steps[ControllerResult[list[ReassignmentOutcome]]]:
     """Judges every partition alone; one outcome per distinct partition, ordered by topic as asked and number.
 
     A partition that is named twice is refused.
@@ -91,7 +83,7 @@ def alter_reassignments(
     eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     outcomes: list[ReassignmentOutcome] = []
-    grouped: dict[str, list[Move]] = {}
+    grouped: dict[str, list[NewReassignment]] = {}
     for move in moves:
         yield
         grouped.setdefault(move.topic, []).append(move)
@@ -104,9 +96,9 @@ def alter_reassignments(
             try:
                 if topic is None or not 0 <= number < len(topic.partitions):
                     message = f"there is no partition {number} of topic '{name}'"
-                    raise _Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
+                    raise RefusedError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message)
                 if len(asked) > 1:
-                    raise _Refused(
+                    raise RefusedError(
                         ErrorCode.INVALID_REQUEST, "the partition is in the request more than once"
                     )
                 before = topic.partitions[number]
@@ -116,19 +108,19 @@ def alter_reassignments(
                 else:
                     _check_wanted(image, before, wanted, allow_replication_factor_change)
                     after = _begin(before, tuple(wanted), eligible_brokers, rules)
-            except _Refused as refused:
+            except RefusedError as refused:
                 outcomes.append(ReassignmentOutcome(name, number, refused.error, refused.message))
                 continue
             changes.add(topic.topic_id, number, before, after)
             outcomes.append(ReassignmentOutcome(name, number))
-    return Result(changes.records, outcomes)
+    return ControllerResult(changes.records, outcomes)
 
 
 def list_reassignments(
     image: MetadataImage, topics: Sequence[tuple[str, Sequence[int]]] | None
-) -> Steps[list[Reassignment]]:
+) -> Steps[list[OngoingReassignment]]:
     """What is under way: of the (topic, partition numbers) asked for, or, for None, everywhere."""
-    found: list[Reassignment] = []
+    found: list[OngoingReassignment] = []
     if topics is None:
         topics = yield from find_partitions(image, lambda replicas, leader, is_reassigning: is_reassigning)
     for name, numbers in topics:
@@ -137,7 +129,7 @@ def list_reassignments(
             partition = image.partition(name, number)
             if partition is not None and partition.is_reassigning:
                 found.append(
-                    Reassignment(
+                    OngoingReassignment(
                         name,
                         number,
                         partition.replicas,
@@ -160,10 +152,10 @@ def _check_wanted(
     elif unknown:
         wrong = f"the list of replicas names broker {unknown[0]}, which is not registered"
     if wrong is not None:
-        raise _Refused(ErrorCode.INVALID_REPLICA_ASSIGNMENT, wrong)
+        raise RefusedError(ErrorCode.INVALID_REPLICA_ASSIGNMENT, wrong)
     factor = len(_original(partition))
     if not allow_factor_change and len(wanted) != factor:
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"the replication factor would change from {factor} to {len(wanted)}",
         )
@@ -185,7 +177,7 @@ def _begin(
     if complete and staying.isdisjoint(complete):
         removing += complete
         staying.update(complete)
-    target = Target(
+    target = PartitionTarget(
         isr=tuple(broker for broker in before.isr if broker in staying),
         replicas=wanted + removing,
         adding=tuple(broker for broker in wanted if broker not in original),
@@ -196,7 +188,7 @@ def _begin(
 
 def _cancel(before: PartitionImage, eligible_brokers: EligibleBrokers, rules: TopicRules) -> PartitionImage:
     if not before.is_reassigning:
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.NO_REASSIGNMENT_IN_PROGRESS, "no reassignment of this partition is under way"
         )
     original = _original(before)
@@ -204,11 +196,11 @@ def _cancel(before: PartitionImage, eligible_brokers: EligibleBrokers, rules: To
     complete = {*before.isr, *before.eligible_leader_replicas}
     if complete and complete.isdisjoint(original):
         if not rules.unclean:
-            raise _Refused(
+            raise RefusedError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
                 "none of the original replicas is in sync: going back would need an unclean election",
             )
         # One of them leads now, alone in sync; if none can, the first that comes back.
         isr = () if any(eligible_brokers.is_active(broker) for broker in original) else original
-    target = Target(isr=isr, replicas=original, adding=(), removing=())
+    target = PartitionTarget(isr=isr, replicas=original, adding=(), removing=())
     return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))

@@ -28,29 +28,30 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
-TRIAL_HEARTBEATS: Final = 2
+TAKEOVER_HEARTBEATS: Final = 2
 """A broker that is silent for so many heartbeat intervals while another claims its number is taken for dead."""
-FORGIVEN_HEARTBEATS: Final = 2
+GRACE_HEARTBEATS: Final = 2
 """How long a broker has to be heard of after a time in which this process did not run."""
 
 
 @dataclass(slots=True)
-class Session:
-    """One broker. `heard`: it sent something to this controller. `leaving_at`: the entry of its controlled shutdown."""
+class BrokerSession:
+    """One broker. `heard`: it sent something to this controller.
+    `shutdown_index`: the entry of its controlled shutdown."""
 
     epoch: int
     lapses_ms: int
     heard_ms: int = -1
     metadata_offset: int = -1
     is_connection_gone: bool = False
-    leaving_at: int | None = None
-    fenced_at: int | None = None
+    shutdown_index: int | None = None
+    fence_index: int | None = None
     """While it is fenced: an entry at or after the one that fenced it."""
-    writers_sought_at: tuple[int, frozenset[int]] | None = None
+    unwritable_checked_at: tuple[int, frozenset[int]] | None = None
     """(entry, brokers heard of) when the controller last looked for replicas to relieve its unwritable directories."""
-    is_let_go: bool = False
+    is_shutdown_granted: bool = False
     is_being_fenced: bool = False
-    trial: tuple[bytes, int] | None = None
+    takeover: tuple[bytes, int] | None = None
     """(incarnation that claims the number, since when)"""
 
     @property
@@ -59,33 +60,33 @@ class Session:
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class TakeoverDecision:
     """What becomes of a claim. `retry_ms`: not decided before this time, unless something is heard earlier."""
 
     is_granted: bool
     retry_ms: int | None = None
 
 
-class Sessions:
+class BrokerSessions:
     """`timeout_ms`: the shortest session. `heartbeat_ms`: how often a broker that is well is heard."""
 
     def __init__(self, timeout_ms: int, heartbeat_ms: int) -> None:
         self._timeout_ms = timeout_ms
         self._heartbeat_ms = heartbeat_ms
-        self._by_broker: dict[int, Session] = {}
+        self._by_broker: dict[int, BrokerSession] = {}
         self._heap: list[tuple[int, int]] = []  # (deadline, broker); may be out of date, then it is put back
 
     def __len__(self) -> int:
         return len(self._by_broker)
 
-    def get(self, broker_id: int) -> Session | None:
+    def get(self, broker_id: int) -> BrokerSession | None:
         return self._by_broker.get(broker_id)
 
     def begin(self, brokers: Iterable[tuple[int, int, int]], now_ms: int) -> None:
         """This controller has become active: (broker id, epoch, length of the lease) of all that are not fenced."""
         self.clear()
         for broker_id, epoch, lease_ms in brokers:
-            self._put(broker_id, Session(epoch, now_ms + max(self._timeout_ms, lease_ms)))
+            self._put(broker_id, BrokerSession(epoch, now_ms + max(self._timeout_ms, lease_ms)))
 
     def clear(self) -> None:
         self._by_broker.clear()
@@ -93,7 +94,7 @@ class Sessions:
 
     def open(self, broker_id: int, epoch: int, now_ms: int) -> None:
         """A broker was registered, which counts as having heard of it. It is fenced, and has no lease."""
-        session = Session(epoch, now_ms + self._timeout_ms, heard_ms=now_ms)
+        session = BrokerSession(epoch, now_ms + self._timeout_ms, heard_ms=now_ms)
         self._put(broker_id, session)
 
     def remove(self, broker_id: int) -> None:
@@ -101,11 +102,11 @@ class Sessions:
 
     def touch(
         self, broker_id: int, epoch: int, metadata_offset: int, now_ms: int, lease_ms: int = 0
-    ) -> Session:
+    ) -> BrokerSession:
         """A heartbeat with the right epoch came."""
         session = self._by_broker.get(broker_id)
         if session is None or session.epoch != epoch:
-            session = Session(epoch, 0)
+            session = BrokerSession(epoch, 0)
             self._put(broker_id, session)
         session.lapses_ms = now_ms + max(self._timeout_ms, lease_ms)
         session.heard_ms = now_ms
@@ -156,42 +157,46 @@ class Sessions:
             session.lapses_ms = max(session.lapses_ms, now_ms + self._heartbeat_ms)
             heapq.heappush(self._heap, (session.lapses_ms, broker_id))
 
-    def forgive(self, now_ms: int) -> None:
+    def extend_after_pause(self, now_ms: int) -> None:
         """Nothing could be heard until now: nobody's session lapses within the next heartbeats."""
         for session in self._by_broker.values():
-            session.lapses_ms = max(session.lapses_ms, now_ms + FORGIVEN_HEARTBEATS * self._heartbeat_ms)
+            session.lapses_ms = max(session.lapses_ms, now_ms + GRACE_HEARTBEATS * self._heartbeat_ms)
 
-    def claim(self, broker_id: int, incarnation_id: bytes, now_ms: int) -> Claim:
+    def decide_takeover(self, broker_id: int, incarnation_id: bytes, now_ms: int) -> TakeoverDecision:
         """Another process than the registered one, which is not fenced, claims its number."""
         session = self._by_broker.get(broker_id)
         if (
             session is None
             or not session.heard
             or session.is_connection_gone
-            or session.is_let_go
+            or session.is_shutdown_granted
             or session.lapses_ms <= now_ms
         ):
-            return Claim(is_granted=True)
-        if session.trial is None or session.trial[0] != incarnation_id:
-            session.trial = (incarnation_id, now_ms)
-        since_ms = session.trial[1]
+            return TakeoverDecision(is_granted=True)
+        if session.takeover is None or session.takeover[0] != incarnation_id:
+            session.takeover = (incarnation_id, now_ms)
+        since_ms = session.takeover[1]
         if session.heard_ms > since_ms:
-            session.trial = None
-            return Claim(is_granted=False)
-        until_ms = since_ms + TRIAL_HEARTBEATS * self._heartbeat_ms
-        return Claim(is_granted=True) if now_ms >= until_ms else Claim(is_granted=False, retry_ms=until_ms)
+            session.takeover = None
+            return TakeoverDecision(is_granted=False)
+        until_ms = since_ms + TAKEOVER_HEARTBEATS * self._heartbeat_ms
+        return (
+            TakeoverDecision(is_granted=True)
+            if now_ms >= until_ms
+            else TakeoverDecision(is_granted=False, retry_ms=until_ms)
+        )
 
-    def may_go(self, broker_id: int, active: Iterable[int]) -> bool:
+    def may_shut_down(self, broker_id: int, active: Iterable[int]) -> bool:
         """Whether the other active brokers know that this one leads nothing any more."""
         session = self._by_broker.get(broker_id)
-        if session is None or session.leaving_at is None:
+        if session is None or session.shutdown_index is None:
             return True
         return all(
-            other.metadata_offset >= session.leaving_at
+            other.metadata_offset >= session.shutdown_index
             for broker in active
             if broker != broker_id and (other := self._by_broker.get(broker)) is not None and other.heard
         )
 
-    def _put(self, broker_id: int, session: Session) -> None:
+    def _put(self, broker_id: int, session: BrokerSession) -> None:
         self._by_broker[broker_id] = session
         heapq.heappush(self._heap, (session.lapses_ms, broker_id))

@@ -25,13 +25,13 @@ class ControllerSettings:
     back to it; none, as in Kafka since it has no setting for it (4.0).
     """
 
-    is_alone: bool = True
-    session_timeout_ms: int = 2_000
-    heartbeat_interval_ms: int = 250
-    balances_leaders: bool = True
+    is_alone: bool
+    session_timeout_ms: int
+    heartbeat_interval_ms: int
+    balances_leaders: bool
+    balance_interval_ms: int
+    coordinator_shards: int
     imbalance_percentage: int = 0
-    balance_interval_ms: int = 300_000
-    coordinator_shards: int = 8
 
     @classmethod
     def of(cls, config: NodeConfig) -> Self:

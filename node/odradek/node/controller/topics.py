@@ -18,7 +18,8 @@ from random import Random
 from typing import Final
 
 from odradek.common.slices import Steps, collect
-from odradek.node.controller.placement import Load, PlacementError, place_replicas
+from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas
+from odradek.node.controller.refusal import RefusedError
 from odradek.node.metadata.image import (
     MetadataImage,
     PartitionImage,
@@ -29,11 +30,11 @@ from odradek.node.metadata.image import (
 )
 from odradek.node.metadata.records import (
     ConfigRecord,
+    ControllerResult,
     PartitionRun,
     PartitionsRecord,
     Record,
     RemoveTopicRecord,
-    Result,
     TopicRecord,
     runs_of,
 )
@@ -79,7 +80,7 @@ class TopicDefaults:
 
 
 @dataclass(frozen=True, slots=True)
-class MorePartitions:
+class NewPartitions:
     """Grow `name` to `count` partitions. `assignments` places the new ones; None: the controller does."""
 
     name: str
@@ -91,57 +92,48 @@ CheckConfigs = Callable[[Mapping[str, str]], str | None]
 """The sentence that says what is wrong with a topic's configs, or None."""
 
 
-class _Refused(Exception):
-    """Ends the judgement of one topic inside this module."""
-
-    def __init__(self, error: ErrorCode, message: str) -> None:
-        self.error = error
-        self.message = message
-        super().__init__(message)
-
-
 def create_topics(
     image: MetadataImage,
     topics: Sequence[NewTopic],
     defaults: TopicDefaults,
     check_configs: CheckConfigs,
     random: Random,
-) -> Steps[Result[list[TopicOutcome]]]:
+) -> Steps[ControllerResult[list[TopicOutcome]]]:
     """Creates what can be created; one outcome per distinct name, in the order of the request."""
     repeated = yield from _repeated(topic.name for topic in topics)
     records: list[Record] = []
     outcomes: list[TopicOutcome] = []
     new_names: dict[str, str] = {}
     too_many = (yield from _partitions_asked(topics, defaults)) > PARTITIONS_PER_REQUEST_MAX
-    judged: set[str] = set()
+    seen: set[str] = set()
     load = _load_of(image)
     for topic in topics:
         yield
-        if topic.name in judged:
+        if topic.name in seen:
             continue
-        judged.add(topic.name)
+        seen.add(topic.name)
         try:
             if topic.name in repeated:
-                raise _Refused(
+                raise RefusedError(
                     ErrorCode.INVALID_REQUEST, f"topic '{topic.name}' is in the request more than once"
                 )
             _check_new_name(image, topic.name, new_names)
             if too_many:
                 raise _too_many_partitions()
             created, outcome = yield from _create(image, topic, defaults, check_configs, random, load)
-        except _Refused as refused:
+        except RefusedError as refused:
             outcomes.append(TopicOutcome(topic.name, refused.error, refused.message))
             continue
         if may_collide(topic.name):
             new_names[collision_key(topic.name)] = topic.name
         records.extend(created)
         outcomes.append(outcome)
-    return Result(records, outcomes)
+    return ControllerResult(records, outcomes)
 
 
 def delete_topics(
     image: MetadataImage, names: Sequence[str], topic_ids: Sequence[bytes]
-) -> Steps[Result[list[TopicOutcome]]]:
+) -> Steps[ControllerResult[list[TopicOutcome]]]:
     """Deletes by name and by id; one outcome per distinct name and id, in the order names, ids.
 
     A topic that is named twice, by whatever means, is not deleted.
@@ -177,12 +169,12 @@ def delete_topics(
         else:
             message = "there is no topic with this id"
             outcomes.append(TopicOutcome(None, ErrorCode.UNKNOWN_TOPIC_ID, message, topic_id))
-    return Result(records, outcomes)
+    return ControllerResult(records, outcomes)
 
 
 def create_partitions(
-    image: MetadataImage, topics: Sequence[MorePartitions], random: Random
-) -> Steps[Result[list[TopicOutcome]]]:
+    image: MetadataImage, topics: Sequence[NewPartitions], random: Random
+) -> Steps[ControllerResult[list[TopicOutcome]]]:
     """Grows topics; one outcome per distinct name, in the order of the request."""
     repeated = yield from _repeated(topic.name for topic in topics)
     records: list[Record] = []
@@ -193,17 +185,17 @@ def create_partitions(
         yield
         try:
             if topic.name in repeated:
-                raise _Refused(
+                raise RefusedError(
                     ErrorCode.INVALID_REQUEST, f"topic '{topic.name}' is in the request more than once"
                 )
             record, added = yield from _grow(image, topic, budget, random, load)
-        except _Refused as refused:
+        except RefusedError as refused:
             outcomes.append(TopicOutcome(topic.name, refused.error, refused.message))
             continue
         budget -= added
         records.append(record)
         outcomes.append(TopicOutcome(topic.name, topic_id=record.topic_id, num_partitions=topic.count))
-    return Result(records, outcomes)
+    return ControllerResult(records, outcomes)
 
 
 def new_topic_id(random: Random) -> bytes:
@@ -225,26 +217,26 @@ def _partitions_asked(topics: Sequence[NewTopic], defaults: TopicDefaults) -> St
     return sum(counts)
 
 
-def _too_many_partitions() -> _Refused:
-    return _Refused(
+def _too_many_partitions() -> RefusedError:
+    return RefusedError(
         ErrorCode.POLICY_VIOLATION, f"a request creates at most {PARTITIONS_PER_REQUEST_MAX} partitions"
     )
 
 
 def _check_new_name(image: MetadataImage, name: str, new_names: Mapping[str, str]) -> None:
     if name == METADATA_LOG_NAME:
-        raise _Refused(ErrorCode.INVALID_REQUEST, f"topic '{name}' belongs to the cluster itself")
+        raise RefusedError(ErrorCode.INVALID_REQUEST, f"topic '{name}' belongs to the cluster itself")
     wrong = name_error(name)
     if wrong is not None:
-        raise _Refused(ErrorCode.INVALID_TOPIC_EXCEPTION, wrong)
+        raise RefusedError(ErrorCode.INVALID_TOPIC_EXCEPTION, wrong)
     if name in image.topics_by_name or name in INTERNAL_TOPIC_IDS:
-        raise _Refused(ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' already exists")
+        raise RefusedError(ErrorCode.TOPIC_ALREADY_EXISTS, f"topic '{name}' already exists")
     if may_collide(name):
         key = collision_key(name)
         existing = image.collisions.get(key)
         other = existing[0] if existing else new_names.get(key)
         if other is not None:
-            raise _Refused(
+            raise RefusedError(
                 ErrorCode.INVALID_TOPIC_EXCEPTION,
                 f"topic '{name}' collides with topic '{other}': '.' and '_' are the same in metric names",
             )
@@ -256,7 +248,7 @@ def _create(
     defaults: TopicDefaults,
     check_configs: CheckConfigs,
     random: Random,
-    load: Load,
+    load: BrokerLoad,
 ) -> Steps[tuple[list[Record], TopicOutcome]]:
     """`load` is what brokers have, those topics of the request included that come before."""
     configs = _configs(topic, check_configs)
@@ -285,32 +277,32 @@ def _configs(topic: NewTopic, check_configs: CheckConfigs) -> dict[str, str]:
     configs: dict[str, str] = {}
     for name, value in topic.configs.items():
         if value is None:
-            raise _Refused(ErrorCode.INVALID_CONFIG, f"{name} needs a value")
+            raise RefusedError(ErrorCode.INVALID_CONFIG, f"{name} needs a value")
         configs[name] = value
     if configs:
         wrong = check_configs(configs)
         if wrong is not None:
-            raise _Refused(ErrorCode.INVALID_CONFIG, wrong)
+            raise RefusedError(ErrorCode.INVALID_CONFIG, wrong)
     return configs
 
 
 def _placements(
-    image: MetadataImage, topic: NewTopic, defaults: TopicDefaults, random: Random, load: Load
+    image: MetadataImage, topic: NewTopic, defaults: TopicDefaults, random: Random, load: BrokerLoad
 ) -> Steps[list[tuple[int, ...]]]:
     if topic.assignments:
         if topic.num_partitions != -1 or topic.replication_factor != -1:
-            raise _Refused(
+            raise RefusedError(
                 ErrorCode.INVALID_REQUEST,
                 "with a manual assignment the number of partitions and the replication factor must be -1",
             )
         return (yield from _manual(image, topic.assignments))
     if topic.num_partitions == 0 or topic.num_partitions < -1:
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.INVALID_PARTITIONS,
             f"the number of partitions is {topic.num_partitions}: expected 1 or more, or -1",
         )
     if topic.replication_factor == 0 or topic.replication_factor < -1:
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.INVALID_REPLICATION_FACTOR,
             f"the replication factor is {topic.replication_factor}: expected 1 or more, or -1",
         )
@@ -319,7 +311,7 @@ def _placements(
     try:
         return (yield from place_replicas(image.brokers.values(), count, factor, random, cluster=load))
     except PlacementError as error:
-        raise _Refused(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
+        raise RefusedError(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
 
 
 def _manual(image: MetadataImage, assignments: Assignments) -> Steps[list[tuple[int, ...]]]:
@@ -327,12 +319,12 @@ def _manual(image: MetadataImage, assignments: Assignments) -> Steps[list[tuple[
     for index, brokers in assignments:
         yield
         if index in by_index:
-            raise _Refused(
+            raise RefusedError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"partition {index} is assigned more than once"
             )
         by_index[index] = tuple(brokers)
     if set(by_index) != set(range(len(by_index))):
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"assigned partitions must be numbered 0 to {len(by_index) - 1} without a gap",
         )
@@ -357,23 +349,25 @@ def _check_replicas(image: MetadataImage, index: int, replicas: Sequence[int], e
     elif not any(image.brokers[broker].is_active for broker in replicas):
         wrong = f"has only fenced brokers: {list(replicas)}"
     if wrong is not None:
-        raise _Refused(ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"the assignment of partition {index} {wrong}")
+        raise RefusedError(
+            ErrorCode.INVALID_REPLICA_ASSIGNMENT, f"the assignment of partition {index} {wrong}"
+        )
 
 
 def _grow(
-    image: MetadataImage, topic: MorePartitions, budget: int, random: Random, load: Load
+    image: MetadataImage, topic: NewPartitions, budget: int, random: Random, load: BrokerLoad
 ) -> Steps[tuple[PartitionsRecord, int]]:
     existing = image.topics_by_name.get(topic.name)
     if existing is None and topic.name in INTERNAL_TOPIC_IDS:
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.INVALID_TOPIC_EXCEPTION, "an internal topic has one partition for each shard"
         )
     if existing is None:
-        raise _Refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{topic.name}'")
+        raise RefusedError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{topic.name}'")
     before = len(existing.partitions)
     added = topic.count - before
     if added <= 0:
-        raise _Refused(
+        raise RefusedError(
             ErrorCode.INVALID_PARTITIONS,
             f"topic '{topic.name}' has {before} partitions: {topic.count} would not be an increase",
         )
@@ -381,17 +375,17 @@ def _grow(
         raise _too_many_partitions()
     factor = len(existing.partitions[0].replicas)
     if topic.assignments is None:
-        own = Load()
+        own = BrokerLoad()
         for partition in existing.partitions:
             own.add(partition.replicas)
             yield
         try:
             placements = yield from place_replicas(image.brokers.values(), added, factor, random, own, load)
         except PlacementError as error:
-            raise _Refused(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
+            raise RefusedError(ErrorCode.INVALID_REPLICATION_FACTOR, str(error)) from None
     else:
         if len(topic.assignments) != added:
-            raise _Refused(
+            raise RefusedError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
                 f"{len(topic.assignments)} assignments for {added} new partitions",
             )
@@ -405,8 +399,8 @@ def _grow(
     return record, added
 
 
-def _load_of(image: MetadataImage) -> Load:
-    load = Load()
+def _load_of(image: MetadataImage) -> BrokerLoad:
+    load = BrokerLoad()
     for (replicas, _, _), count in image.layouts.items():
         load.add(replicas, count)
     return load

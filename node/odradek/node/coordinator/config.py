@@ -6,13 +6,11 @@ therefore registers them. The voters follow the last such registration, and thei
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from odradek.node.config import NodeConfig
 from odradek.node.metadata.image import MetadataImage
 
-DAY_MS = 24 * 60 * 60 * 1000
 _FIELDS: Final = {
     "group.min.session.timeout.ms": ("min_session_timeout_ms", 1),
     "group.max.session.timeout.ms": ("max_session_timeout_ms", 1),
@@ -27,27 +25,26 @@ _FIELDS: Final = {
 """By setting: the field, and the factor to its unit."""
 
 
-@dataclass(slots=True)
 class CoordinatorConfig:
     """All shards of a node share one."""
 
-    min_session_timeout_ms: int = 6_000
-    max_session_timeout_ms: int = 1_800_000
-    max_size: int = 2_147_483_647
-    initial_rebalance_delay_ms: int = 3_000
+    min_session_timeout_ms: int
+    max_session_timeout_ms: int
+    max_size: int
+    initial_rebalance_delay_ms: int
     new_member_join_timeout_ms: int = 300_000  # internal in Kafka too: a parked first join lives no longer
-    offset_metadata_max_bytes: int = 4_096
-    offsets_retention_ms: int = 7 * DAY_MS
-    offsets_retention_check_interval_ms: int = 600_000
-    transaction_max_timeout_ms: int = 900_000
-    transactional_id_expiration_ms: int = 7 * DAY_MS
+    offset_metadata_max_bytes: int
+    offsets_retention_ms: int
+    offsets_retention_check_interval_ms: int
+    transaction_max_timeout_ms: int
+    transactional_id_expiration_ms: int
 
     def follow(self, config: NodeConfig, image: MetadataImage) -> None:
-        tellers = (broker for broker in image.brokers.values() if broker.coordinator_settings)
-        last = max(tellers, key=lambda broker: broker.epoch, default=None)
-        told = dict(text.partition("=")[::2] for text in last.coordinator_settings) if last else {}
+        registered = (broker for broker in image.brokers.values() if broker.coordinator_settings)
+        last = max(registered, key=lambda broker: broker.epoch, default=None)
+        values = dict(text.partition("=")[::2] for text in last.coordinator_settings) if last else {}
         for name, (field, factor) in _FIELDS.items():
-            text = told.get(name, "")
+            text = values.get(name, "")
             setattr(self, field, factor * int(text if text.isdecimal() else str(config.value(name))))
 
 

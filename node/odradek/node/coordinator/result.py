@@ -38,7 +38,7 @@ class MachineContext(NamedTuple):
     A topic that is merely missing in `image` may be newer than the image."""
 
 
-class Reply(NamedTuple):
+class TokenReply(NamedTuple):
     token: Token
     value: object
 
@@ -52,8 +52,8 @@ class Result(Generic[R_co]):
 
     def __init__(self) -> None:
         self.records: list[Message] = []
-        self.replies: list[Reply] = []
+        self.replies: list[TokenReply] = []
         self.then: list[object] = []
 
     def reply(self, token: Token, value: object) -> None:
-        self.replies.append(Reply(token, value))
+        self.replies.append(TokenReply(token, value))

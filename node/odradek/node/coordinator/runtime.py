@@ -99,7 +99,7 @@ class Shard:
         self._replay = _replayer(self._machines)
         self._next_token: Token = 0
         self._due: dict[Token, Deferred[Any]] = {}
-        self._term_of_life = 0  # counts how often the live half was made or dropped: what is older is void
+        self._load_epoch = 0  # counts how often the live half was made or dropped: what is older is void
         self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
         self._is_on_deadline = False
         self._reads_until_ms = 0
@@ -143,16 +143,18 @@ class Shard:
         """What the shard answers; NONE: it works."""
         if self.is_leading:
             return ErrorCode.NONE
-        is_elected = self.leader_id == self._runtime.node_id if self.log else not self._runtime.told_leaders
+        is_elected = (
+            self.leader_id == self._runtime.node_id if self.log else not self._runtime.reported_leaders
+        )
         if is_elected and not self._runtime.is_stopped:
             return ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
         return ErrorCode.NOT_COORDINATOR
 
     @property
     def leader_id(self) -> int | None:
-        told = self._runtime.told_leaders
+        reported = self._runtime.reported_leaders
         if self.log is None:
-            return told[self.index] if told else None
+            return reported[self.index] if reported else None
         return self.log.leader_id
 
     @property
@@ -177,7 +179,7 @@ class Shard:
         machine = self.machine(kind)
         result = operation(machine, command, token, self._runtime.now())
         if isinstance(result, Result):
-            self._carry_out(machine, result)
+            self._execute(machine, result)
         else:
             self._begin(self._complete(machine, result))
         return answer
@@ -188,7 +190,7 @@ class Shard:
     def on_image(self, delta: MetadataDelta) -> None:
         if self.is_leading:
             for machine in self._machines:
-                self._carry_out(machine, machine.on_image(delta, self._runtime.now()))
+                self._execute(machine, machine.on_image(delta, self._runtime.now()))
 
     async def confirm(self) -> ErrorCode:
         """NONE when the stored half has all that any coordinator acknowledged before; otherwise the error of `read`.
@@ -197,7 +199,7 @@ class Shard:
         """
         while self.is_leading or self._runtime.monotonic_ms() < self._reads_until_ms:
             assert self.log is not None
-            was_leading, life = self.is_leading, self._term_of_life
+            was_leading, epoch = self.is_leading, self._load_epoch
             try:
                 # A leader has applied all that was acknowledged, so it need not wait for a large entry.
                 await self.log.read_index(applied=not was_leading)
@@ -206,7 +208,7 @@ class Shard:
                     return ErrorCode.NOT_COORDINATOR
                 await asyncio.sleep(_READ_RETRY_S)  # the successor is being elected
                 continue
-            if not was_leading or life == self._term_of_life:
+            if not was_leading or epoch == self._load_epoch:
                 return ErrorCode.NONE
         return self.error
 
@@ -223,29 +225,29 @@ class Shard:
     def on_deadline(self, now_ms: int) -> None:
         """`now_ms` is the alarm's: it may be ahead of the clock by the fraction that a timer fires early."""
         if self.is_leading and not self._is_on_deadline:
-            self._begin(self._meet_deadlines(now_ms))
+            self._begin(self._run_deadlines(now_ms))
 
     def stop(self) -> None:
         self._drop()
 
     def _begin(self, steps: Steps[None]) -> None:
         """Work on the live half, which ends with it. Most work has one step, and needs no future."""
-        life = self._term_of_life
+        epoch = self._load_epoch
         for _ in steps:
-            spawn(self._while_alive(steps, life))
+            spawn(self._while_loaded(steps, epoch))
             break
 
-    def _while_alive(self, steps: Steps[None], life: int) -> Steps[None]:
+    def _while_loaded(self, steps: Steps[None], epoch: int) -> Steps[None]:
         with suppress(StopIteration):
-            while life == self._term_of_life:
+            while epoch == self._load_epoch:
                 next(steps)
                 yield
 
     def _complete(self, machine: Machine, command: Steps[Result[object]]) -> Steps[None]:
-        self._carry_out(machine, (yield from command))
+        self._execute(machine, (yield from command))
 
-    def _meet_deadlines(self, now_ms: int) -> Steps[None]:
-        life, self._is_on_deadline = self._term_of_life, True
+    def _run_deadlines(self, now_ms: int) -> Steps[None]:
+        epoch, self._is_on_deadline = self._load_epoch, True
         try:
             for machine in self._machines:
                 while (deadline_ms := machine.next_deadline_ms) is not None and deadline_ms <= now_ms:
@@ -253,14 +255,14 @@ class Shard:
                     if now.monotonic_ms - now_ms > LATE_MS:
                         return  # the process was stopped: the alarm lets the members be heard first
                     now_ms = max(now_ms, now.monotonic_ms)
-                    self._carry_out(machine, machine.on_deadline(now._replace(monotonic_ms=now_ms)))
+                    self._execute(machine, machine.on_deadline(now._replace(monotonic_ms=now_ms)))
                     yield
         finally:
-            if life == self._term_of_life:
+            if epoch == self._load_epoch:
                 self._is_on_deadline = False
                 self._runtime.schedule(self)
 
-    def _carry_out(self, machine: Machine, result: Result[object]) -> None:
+    def _execute(self, machine: Machine, result: Result[object]) -> None:
         if not result.records:
             self._settle(machine, result)
         else:
@@ -278,30 +280,30 @@ class Shard:
             except EncodeError as error:
                 committed = asyncio.get_running_loop().create_future()
                 committed.set_exception(ProposalTooLargeError(str(error)))
-            committed.add_done_callback(partial(self._on_proposed, machine, result, self._term_of_life))
+            committed.add_done_callback(partial(self._on_proposed, machine, result, self._load_epoch))
             self._unproposed.popleft()
             if self._unproposed:
                 yield
 
     def _on_proposed(
-        self, machine: Machine, result: Result[object], life: int, future: asyncio.Future[int]
+        self, machine: Machine, result: Result[object], epoch: int, future: asyncio.Future[int]
     ) -> None:
         error = None if future.cancelled() else future.exception()
-        if life != self._term_of_life:
+        if epoch != self._load_epoch:
             return  # everything due then has been answered
         if error is None and not future.cancelled():
             self._settle(machine, result)
             self._runtime.schedule(self)
             return
         assert self.log is not None
-        if self.log.is_leader and error is not None and self._go_on_without(machine, result, error):
+        if self.log.is_leader and error is not None and self._undo_refused(machine, result, error):
             return
         log.warning("coordinator shard %d reloads its groups after an error: %r", self.index, error)
         self._drop()
         if self.log.is_leader:
             self._lead()
 
-    def _go_on_without(self, machine: Machine, result: Result[object], error: BaseException) -> bool:
+    def _undo_refused(self, machine: Machine, result: Result[object], error: BaseException) -> bool:
         """The log refused an entry while this node leads it: too large, or too much under way. Nothing was
         written, so only what depended on this entry fails.
         """
@@ -313,14 +315,14 @@ class Shard:
             return False
         log.warning("coordinator shard %d: a change was rejected: %s", self.index, error)
         self._answer([(self._due.pop(token), code) for token, _ in result.replies])
-        self._carry_out(machine, follow_up)
+        self._execute(machine, follow_up)
         return True
 
     def _settle(self, machine: Machine, result: Result[object]) -> None:
         for stored in result.then:
             follow_up = machine.on_committed(stored, self._runtime.now())
             if follow_up.records or follow_up.replies or follow_up.then:
-                self._carry_out(machine, follow_up)
+                self._execute(machine, follow_up)
         if result.replies:
             self._answer([(self._due.pop(token), value) for token, value in result.replies])
 
@@ -345,10 +347,10 @@ class Shard:
             results.append((machine, result))
         self.is_leading = True
         for machine, result in results:
-            self._carry_out(machine, result)
+            self._execute(machine, result)
 
     def _drop(self) -> None:
-        self._term_of_life += 1
+        self._load_epoch += 1
         self.is_leading = self._is_on_deadline = False
         self._unproposed.clear()
         for machine in self._machines:
@@ -382,7 +384,7 @@ class CoordinatorRuntime:
         self._deadlines: Timers[int] = Timers()
         self._timer = DeadlineTimer(loop, self._on_due)
         self.is_stopped = False
-        self.told_leaders: list[int | None] | None = None
+        self.reported_leaders: list[int | None] | None = None
         """By shard, on a node that is only a broker. Its shards have no logs and stay empty."""
         self.on_leadership_change: Callable[[], None] = lambda: None
 

@@ -13,7 +13,7 @@ from odradek.common.slices import Steps, run
 from odradek.node.gateway.own_requests import drained
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
-from odradek.node.transactions.states import Producer
+from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import (
     EndTxnRequest,
@@ -34,7 +34,7 @@ _REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND)
 
 class Transaction(NamedTuple):
     transactional_id: str
-    producer: Producer
+    producer: ProducerIdAndEpoch
     sequences: dict[tuple[str, int], int]
     """Of the next batch of each partition; 0 for the others. `publish` advances them."""
 
@@ -63,7 +63,7 @@ class TransactionRequests(NamedTuple):
         given = await self._ask(
             InitProducerIdRequest(transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
         )
-        return Transaction(transactional_id, Producer(given.producer_id, given.producer_epoch), {})
+        return Transaction(transactional_id, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
 
     async def send_offsets(
         self, transaction: Transaction, member: Member, offsets: Iterable[tuple[str, int, int]]
@@ -95,7 +95,7 @@ class TransactionRequests(NamedTuple):
                 transactional_id=name, producer_id=producer_id, producer_epoch=epoch, committed=commits
             )
         )
-        return Transaction(name, Producer(given.producer_id, given.producer_epoch), {})
+        return Transaction(name, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
 
     async def _ask(self, request: Message) -> Any:
         """Not `Router.send`, which would report a commit as fenced although an earlier attempt may have succeeded."""

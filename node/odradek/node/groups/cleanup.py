@@ -18,7 +18,7 @@ from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.rebalance import DEAD, EMPTY, STABLE, Rebalances
 from odradek.node.groups.commands import CommittedOffset
-from odradek.node.groups.pending import withdrawal
+from odradek.node.groups.pending import clearing_record
 from odradek.node.groups.records import NO_TIMESTAMP, GroupTombstone, OffsetTombstone
 from odradek.node.groups.stored import STEP_ITEMS, StoredGroups, offset_tombstone
 from odradek.proto.kafka.schema import ZERO_UUID
@@ -30,7 +30,7 @@ _Job = Iterator[int]
 """Yields what it has done since the last yield, in offsets. A step may end there."""
 
 
-class Cleanup:
+class OffsetCleanup:
     # Those of the current step.
     _now: MachineContext
     _out: Result[None]
@@ -119,7 +119,7 @@ class Cleanup:
             ]
             if gone:
                 tombstone = offset_tombstone(group_id, gone)
-                self._out.records += [finish(withdrawal(tombstone)), tombstone]
+                self._out.records += [finish(clearing_record(tombstone)), tombstone]
             yield len(some)
 
     def _delete_topic(self, group: ClassicGroup, topic: str, ids: set[bytes]) -> _Job:

@@ -82,7 +82,7 @@ class SyncResult(NamedTuple):
     protocol_name: str | None = None
 
 
-class Heartbeat(NamedTuple):
+class MemberHeartbeat(NamedTuple):
     group_id: str
     generation: int
     member_id: str

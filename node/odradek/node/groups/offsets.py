@@ -31,7 +31,7 @@ from odradek.node.groups.commands import (
     DeleteOffsets,
     DeleteOffsetsResult,
 )
-from odradek.node.groups.pending import PendingOffsets, withdrawal
+from odradek.node.groups.pending import PendingOffsets, clearing_record
 from odradek.node.groups.records import (
     MAX_TIMESTAMP,
     NO_TIMESTAMP,
@@ -144,7 +144,7 @@ class GroupOffsets:
             yield from group.read_subscriptions()
             before = group.protocol_type, group.subscribed_topics
             tombstone, errors = yield from _prepare_deletion(command, copy(group))
-            withdrawn = yield from withdrawal(tombstone)
+            withdrawn = yield from clearing_record(tombstone)
             yield from group.read_subscriptions()
             if group.is_in(DEAD) or before != (group.protocol_type, group.subscribed_topics):
                 continue
@@ -213,11 +213,11 @@ def prepare_commit(
 ) -> Steps[PreparedCommit]:
     topics: dict[tuple[str, bytes], OffsetCommitRecord.Topic] = {}
     errors = [ErrorCode.NONE] * len(command.offsets)
-    for place, offset in enumerate(command.offsets):
-        if place and place % STEP_ITEMS == 0:
+    for position, offset in enumerate(command.offsets):
+        if position and position % STEP_ITEMS == 0:
             yield
         if len(offset.metadata) > config.offset_metadata_max_bytes:
-            errors[place] = ErrorCode.OFFSET_METADATA_TOO_LARGE
+            errors[position] = ErrorCode.OFFSET_METADATA_TOO_LARGE
             continue
         key = (offset.topic, offset.topic_id)
         topic = topics.get(key)

@@ -96,10 +96,10 @@ class PendingOffsets:
         for group_id, keys in self._by_producer.get(producer_id, (0, {}))[1].items():
             for count, key in enumerate(keys, 1):
                 queue = self._by_group.get(group_id, {}).get(key, ())
-                for place, pending in enumerate(queue):
+                for position, pending in enumerate(queue):
                     if pending.producer_id == producer_id:
-                        older = () if marker.is_commit else queue[:place]
-                        self._set(group_id, key, older + queue[place + 1 :])
+                        older = () if marker.is_commit else queue[:position]
+                        self._set(group_id, key, older + queue[position + 1 :])
                 if count % _STEP_ITEMS == 0:
                     yield
         self._by_producer.pop(producer_id, None)
@@ -135,7 +135,7 @@ class PendingOffsets:
         return chain(ended, _records(groups))
 
 
-def withdrawal(tombstone: OffsetTombstone) -> Steps[OffsetCommitRecord]:
+def clearing_record(tombstone: OffsetTombstone) -> Steps[OffsetCommitRecord]:
     """The record that makes `tombstone` remove pending offsets too, if it precedes it in the same entry.
 
     A tombstone alone leaves them, as expiry needs it. A commit replaces them. This one has no offsets and names no

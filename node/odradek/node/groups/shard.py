@@ -24,7 +24,7 @@ from odradek.node.coordinator.timers import Timers
 from odradek.node.groups.classic.group import ClassicGroup
 from odradek.node.groups.classic.protocol import AssignmentStored, ClassicProtocol, StaticMemberStored
 from odradek.node.groups.classic.rebalance import DEAD, EXPIRY, JOIN, SESSION, SYNC, Rebalances, TimerKey
-from odradek.node.groups.cleanup import Cleanup
+from odradek.node.groups.cleanup import OffsetCleanup
 from odradek.node.groups.commands import (
     CommitOffsets,
     CommitResult,
@@ -33,11 +33,11 @@ from odradek.node.groups.commands import (
     DeleteOffsetsResult,
     GroupDescription,
     GroupListing,
-    Heartbeat,
     JoinGroup,
     JoinResult,
     LeaveGroup,
     LeaveResult,
+    MemberHeartbeat,
     SyncGroup,
     SyncResult,
 )
@@ -51,7 +51,7 @@ from odradek.node.groups.records import (
     PendingOffsetsRecord,
     Record,
 )
-from odradek.node.groups.stored import StoredGroups, TopicOffsets, live_group
+from odradek.node.groups.stored import StoredGroups, TopicOffsets, load_group
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -80,16 +80,16 @@ class GroupShard(Machine):
         self.stored = StoredGroups()
         self._new_member_id = new_member_id
         self._cleanup_ms = 0  # since when the jobs of the cleanup are due
-        self._new_live_half()
+        self._reset_leader_state()
 
-    def _new_live_half(self) -> None:
+    def _reset_leader_state(self) -> None:
         config = self._config
         self.groups: dict[str, ClassicGroup] = {}
         self._timers: Timers[TimerKey] = Timers()
         self._rebalances = Rebalances(config, self.groups, self._timers)
         self._protocol = ClassicProtocol(config, self.groups, self._rebalances, self._new_member_id)
         self._offsets = GroupOffsets(self.groups, self._rebalances)
-        self._cleanup = Cleanup(config, self.groups, self.stored, self._rebalances)
+        self._cleanup = OffsetCleanup(config, self.groups, self.stored, self._rebalances)
 
     # The stored half, on every replica
 
@@ -108,7 +108,7 @@ class GroupShard(Machine):
         out: Result[None] = Result()
         now, with_members = clock(), []
         for group_id, stored in self.stored.groups.copy().items():
-            group = self.groups[group_id] = yield from live_group(group_id, stored, now.wall_ms)
+            group = self.groups[group_id] = yield from load_group(group_id, stored, now.wall_ms)
             self._rebalances.check_expiry_soon(group, now)
             if group.members:
                 with_members.append(group)
@@ -132,7 +132,7 @@ class GroupShard(Machine):
 
     def resign(self) -> Iterator[None]:
         freeing = chain(self._cleanup.release(), self._timers.release(), _emptied(self.groups))
-        self._new_live_half()
+        self._reset_leader_state()
         return freeing
 
     # Time
@@ -265,7 +265,7 @@ class GroupShard(Machine):
 
     # Questions and heartbeats: nothing is written
 
-    def heartbeat(self, command: Heartbeat, now_ms: int) -> ErrorCode:
+    def heartbeat(self, command: MemberHeartbeat, now_ms: int) -> ErrorCode:
         """`now_ms` is monotonic."""
         return self._protocol.heartbeat(command, now_ms)
 

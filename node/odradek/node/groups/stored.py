@@ -19,7 +19,7 @@ from typing import Final
 
 from odradek.common.slices import Steps, release
 from odradek.node.coordinator.records import encode_pieces
-from odradek.node.groups.classic.group import ClassicGroup, GroupState, Member
+from odradek.node.groups.classic.group import ClassicGroup, ClassicMember, GroupState
 from odradek.node.groups.commands import CommittedOffset, GroupProtocol
 from odradek.node.groups.pending import PendingOffsets
 from odradek.node.groups.records import (
@@ -279,7 +279,7 @@ def group_record(group: ClassicGroup, assignments: dict[str, bytes] | None = Non
     )
 
 
-def live_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[ClassicGroup]:
+def load_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[ClassicGroup]:
     """The group as its last record left it: Stable with its members, or Empty. Its sessions are the caller's
     to start.
     """
@@ -289,7 +289,7 @@ def live_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[Cl
         return group
     for m in record.members:
         group.add(
-            Member(
+            ClassicMember(
                 m.member_id,
                 m.instance_id,
                 m.client_id,
@@ -307,7 +307,6 @@ def live_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[Cl
     group.generation = record.generation
     group.leader_id = record.leader_id
     group.state = GroupState.STABLE if group.members else GroupState.EMPTY
-    group.previous_state = group.state
     if record.state_timestamp_ms >= 0:
         group.state_timestamp_ms = record.state_timestamp_ms
     group.refresh_subscriptions()

@@ -48,7 +48,7 @@ Configs = Mapping[str, str]
 NO_CONFIGS: Final[Configs] = {}
 
 
-class Endpoint(NamedTuple):
+class ListenerEndpoint(NamedTuple):
     """Where clients of one listener reach a broker, and the security protocol's name there."""
 
     host: str
@@ -65,7 +65,7 @@ class BrokerImage:
     broker_id: int
     epoch: int
     incarnation_id: bytes
-    endpoints: Mapping[str, Endpoint]
+    endpoints: Mapping[str, ListenerEndpoint]
     rack: str | None = None
     fenced: bool = False
     in_controlled_shutdown: bool = False
@@ -111,11 +111,11 @@ class PartitionImage(NamedTuple):
         return self.replicas, self.leader, self.is_reassigning
 
 
-def assigned_directory(place: PartitionImage, node_id: int) -> bytes:
+def assigned_directory(partition_image: PartitionImage, node_id: int) -> bytes:
     """The id of the log directory in which the metadata has the replica of a node."""
-    if not place.directories:
+    if not partition_image.directories:
         return UNASSIGNED_DIRECTORY
-    return place.directories[place.replicas.index(node_id)]
+    return partition_image.directories[partition_image.replicas.index(node_id)]
 
 
 class TopicImage:

@@ -21,7 +21,7 @@ ImageListener = Callable[[MetadataDelta, MetadataImage], None]
 """`on_image(delta, image)`: `image` is the image after `delta`."""
 
 
-class Publisher:
+class MetadataPublisher:
     def __init__(self) -> None:
         self._listeners: list[ImageListener] = []
         self._current = EMPTY_IMAGE

@@ -22,7 +22,7 @@ from itertools import groupby
 from typing import Final, Generic, Self, TypeVar
 
 from odradek.common.slices import Steps, collect
-from odradek.node.metadata.image import PARTITIONS_PER_STEP, BrokerImage, Endpoint, PartitionImage
+from odradek.node.metadata.image import PARTITIONS_PER_STEP, BrokerImage, ListenerEndpoint, PartitionImage
 from odradek.node.metadata.tables import (
     AclsRecord,
     ControllerRecord,
@@ -122,7 +122,7 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
             epoch=index if self.broker_epoch == -1 else self.broker_epoch,
             incarnation_id=self.incarnation_id,
             endpoints={
-                point.name: Endpoint(point.host, point.port, point.security_protocol)
+                point.name: ListenerEndpoint(point.host, point.port, point.security_protocol)
                 for point in self.endpoints
             },
             rack=self.rack,
@@ -329,7 +329,7 @@ _TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
 
 
 @dataclass(frozen=True, slots=True)
-class Result(Generic[R]):
+class ControllerResult(Generic[R]):
     """What a pure operation of the controller returns: records to agree on, and the answer once they are.
 
     The operation itself changes nothing. Without records it answers from what was agreed on before it.

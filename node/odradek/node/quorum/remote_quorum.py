@@ -66,7 +66,7 @@ class RemoteQuorum:
         self._peers = peers
         self._controller = controller
         self._coordinators = coordinators
-        coordinators.told_leaders = [None] * config.coordinator_shards
+        coordinators.reported_leaders = [None] * config.coordinator_shards
         self._on_new_controller = on_new_controller
         self._leads: dict[int, dict[int, int]] = {}
         """By controller that answers: the terms of the groups that it leads."""
@@ -195,9 +195,9 @@ class RemoteQuorum:
             term, leader = max((led.get(group, -1), one) for one, led in self._leads.items())
             self._terms[group] = max(self._terms[group], term)
             leaders.append(leader if term == self._terms[group] else None)
-        self._coordinators.told_leaders = leaders[1:]
-        if self._controller.told_leader_id != leaders[0]:
-            self._controller.told_leader_id = leaders[0]
+        self._coordinators.reported_leaders = leaders[1:]
+        if self._controller.reported_leader_id != leaders[0]:
+            self._controller.reported_leader_id = leaders[0]
             if leaders[0] is not None:
                 log.info("node %d is the active controller", leaders[0])
                 self._on_new_controller()

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.controller.controller import ControllerError
+from odradek.node.controller.operations import ControllerError
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.core.status import MemberStatus

@@ -58,7 +58,7 @@ class CoordinatorProxy:
 
     @property
     def is_needed(self) -> bool:
-        brokers, told = self._controller.image.brokers, self._coordinators.told_leaders
+        brokers, told = self._controller.image.brokers, self._coordinators.reported_leaders
         leaders = self._coordinators.leaders()
         return any(told is not None if one is None else one not in brokers for one in leaders)
 

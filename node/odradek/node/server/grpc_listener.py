@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.listeners import cannot_listen, format_address
-from odradek.node.metadata.image import Endpoint
+from odradek.node.metadata.image import ListenerEndpoint
 from odradek.node.net.own_host import EVERYWHERE, own_host
 from odradek.node.node import Node
 
@@ -58,15 +58,15 @@ def bind_grpc_listener(
     return server
 
 
-def grpc_endpoints(config: NodeConfig, server: GrpcServer) -> dict[str, Endpoint]:
+def grpc_endpoints(config: NodeConfig, server: GrpcServer) -> dict[str, ListenerEndpoint]:
     """As the node registers them, by listener name. Nodes of an earlier release forward calls to GRPC_NODES."""
     # Why that host: what `advertised.listeners` names may be for clients alone.
     hosts = {voter.node_id: voter.host for voter in config.quorum_voters}
     nodes = _reachable(config, server, hosts.get(config.node_id, "")), server.port
     protocol = config.security_of(GRPC_LISTENER).protocol
     return {
-        GRPC_LISTENER: Endpoint(*_advertised(config, server), protocol),
-        GRPC_NODES_LISTENER: Endpoint(*nodes, protocol),
+        GRPC_LISTENER: ListenerEndpoint(*_advertised(config, server), protocol),
+        GRPC_NODES_LISTENER: ListenerEndpoint(*nodes, protocol),
     }
 
 

@@ -21,7 +21,7 @@ from odradek.node.log_dirs.identity import METADATA_FOLDER, Identity, format_uui
 from odradek.node.log_dirs.lost_records import topics_that_may_lack_records
 from odradek.node.log_dirs.missing_logs import look_for_missing_logs
 from odradek.node.metadata.delta import MetadataDelta
-from odradek.node.metadata.image import BrokerImage, Endpoint, MetadataImage
+from odradek.node.metadata.image import BrokerImage, ListenerEndpoint, MetadataImage
 from odradek.node.net.listener import Listener
 from odradek.node.net.own_host import EVERYWHERE, own_host
 from odradek.node.node import Node
@@ -42,7 +42,7 @@ async def find_cluster(node: Node, disk: Disk, identity: Identity) -> Identity:
         if controller.is_active:
             # Leadership may be lost before the others have agreed: then the next leader founds the cluster.
             with contextlib.suppress(ControllerError):
-                await controller.found(founded)
+                await controller.bootstrap(founded)
         else:
             await asyncio.sleep(FOUNDING_RETRY_S)
         await node.current()
@@ -56,15 +56,15 @@ async def find_cluster(node: Node, disk: Disk, identity: Identity) -> Identity:
     return identity._replace(cluster_id=cluster_id)
 
 
-def advertised_endpoints(config: NodeConfig, listeners: Sequence[Listener]) -> dict[str, Endpoint]:
-    endpoints: dict[str, Endpoint] = {}
+def advertised_endpoints(config: NodeConfig, listeners: Sequence[Listener]) -> dict[str, ListenerEndpoint]:
+    endpoints: dict[str, ListenerEndpoint] = {}
     for bound in listeners:
         advertised = config.advertised_listeners.get(bound.name)
         host = (advertised.host if advertised else "") or bound.host
         if host in EVERYWHERE:
             host = own_host(config)
         port = (advertised.port if advertised else 0) or bound.port
-        endpoints[bound.name] = Endpoint(host, port, config.security_map.get(bound.name, "PLAINTEXT"))
+        endpoints[bound.name] = ListenerEndpoint(host, port, config.security_map.get(bound.name, "PLAINTEXT"))
     return endpoints
 
 
@@ -72,7 +72,7 @@ async def register_broker(
     node: Node,
     disk: Disk,
     identity: Identity,
-    endpoints: Mapping[str, Endpoint],
+    endpoints: Mapping[str, ListenerEndpoint],
     lost_directories: Collection[str],
 ) -> None:
     """Afterwards the replicas follow the metadata, and `node.lifecycle` may begin. Raises ConfigError."""

@@ -25,7 +25,7 @@ from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.requests.router import CATCH_UP_S, NoAnswerError, Router, after
 from odradek.node.runtime.attempts import attempt_until_done
 from odradek.node.transactions.shard import TransactionShard
-from odradek.node.transactions.states import State, Transaction
+from odradek.node.transactions.states import TxnMetadata, TxnState
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 
@@ -47,7 +47,7 @@ class _Queued(NamedTuple):
     """The partitions that have confirmed the marker."""
 
 
-class Markers:
+class MarkerSender:
     """`catch_up` returns when this node has applied all metadata that was committed before."""
 
     def __init__(
@@ -61,7 +61,7 @@ class Markers:
         self._senders: defaultdict[int, list[asyncio.Task[None]]] = defaultdict(list)
         self._delays = RateLimitedLog(log)
 
-    def send(self, transactional_id: str, transaction: Transaction) -> None:
+    def send(self, transactional_id: str, transaction: TxnMetadata) -> None:
         if (earlier := self._tasks.pop(transactional_id, None)) is not None:
             earlier.cancel()
         self._tasks[transactional_id] = asyncio.create_task(self._send_all(transactional_id, transaction))
@@ -73,7 +73,7 @@ class Markers:
             for task in senders:
                 task.cancel()
 
-    async def _send_all(self, transactional_id: str, transaction: Transaction) -> None:
+    async def _send_all(self, transactional_id: str, transaction: TxnMetadata) -> None:
         await asyncio.sleep(0)  # the response to EndTxn leaves first
         shard, warn_at = self._coordinators.shard(transactional_id), after(_WARN_AFTER_S)
         left = [
@@ -110,14 +110,14 @@ class Markers:
             yield
         return parts
 
-    async def _write(self, transaction: Transaction, leader: int | None, keys: list[Key]) -> list[Key]:
+    async def _write(self, transaction: TxnMetadata, leader: int | None, keys: list[Key]) -> list[Key]:
         """Returns the partitions that may still lack the marker."""
         if leader is None:
             return await self._not_deleted(keys)
         marker = WriteTxnMarkersRequest.WritableTxnMarker(
             producer_id=transaction.producer.producer_id,
             producer_epoch=transaction.producer.epoch,
-            transaction_result=transaction.state is State.PREPARE_COMMIT,
+            transaction_result=transaction.state is TxnState.PREPARE_COMMIT,
             coordinator_epoch=transaction.number,
             topics=[
                 WriteTxnMarkersRequest.WritableTxnMarkerTopic(

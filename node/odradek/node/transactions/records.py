@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from odradek.node.transactions.states import NO_PARTITIONS, Partitions, Producer, State, Transaction
+from odradek.node.transactions.states import (
+    NO_PARTITIONS,
+    Partitions,
+    ProducerIdAndEpoch,
+    TxnMetadata,
+    TxnState,
+)
 from odradek.proto.kafka.schema import Message, Struct, array, boolean, int8, int16, int32, int64, string
 
 
 class TransactionRecord(Message, key=5, versions="0", flexible="0+"):
-    """See `Transaction`."""
+    """See `TxnMetadata`."""
 
     class Topic(Struct):
         topic: str = string("0+")
@@ -32,7 +38,7 @@ class TransactionTombstone(Message, key=6, versions="0", flexible="0+"):
     transactional_id: str = string("0+")
 
 
-def record_of(transactional_id: str, transaction: Transaction) -> TransactionRecord:
+def record_of(transactional_id: str, transaction: TxnMetadata) -> TransactionRecord:
     return TransactionRecord(
         transactional_id=transactional_id,
         producer_id=transaction.producer.producer_id,
@@ -50,11 +56,11 @@ def record_of(transactional_id: str, transaction: Transaction) -> TransactionRec
     )
 
 
-def transaction_of(record: TransactionRecord) -> Transaction:
-    return Transaction(
-        Producer(record.producer_id, record.producer_epoch),
-        Producer(record.previous_producer_id, record.previous_producer_epoch),
-        State(record.state),
+def transaction_of(record: TransactionRecord) -> TxnMetadata:
+    return TxnMetadata(
+        ProducerIdAndEpoch(record.producer_id, record.producer_epoch),
+        ProducerIdAndEpoch(record.previous_producer_id, record.previous_producer_epoch),
+        TxnState(record.state),
         record.number,
         _partitions(record.topics),
         record.timeout_ms,

@@ -37,11 +37,11 @@ from odradek.node.transactions.states import (
     UNKNOWN,
     WAIT,
     Delay,
-    Event,
     Partitions,
-    Request,
-    State,
-    Transaction,
+    TxnEvent,
+    TxnMetadata,
+    TxnRequest,
+    TxnState,
 )
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
@@ -56,16 +56,16 @@ _REFUSED_MS: Final = 100
 _MARKERS, _PARKED, _TIMEOUT, _COMPLETE, _EXPIRY = range(5)
 
 
-class Answer(NamedTuple):
+class TxnResponse(NamedTuple):
     outcome: ErrorCode | Delay
     """Never WAIT."""
-    transaction: Transaction = UNKNOWN
+    transaction: TxnMetadata = UNKNOWN
     is_written: bool = False
     """A record was committed with it. Otherwise it may be that of a leader which has been replaced."""
 
 
 class _Parked(NamedTuple):
-    request: Request
+    request: TxnRequest
     token: Token
     until_ms: int
 
@@ -88,18 +88,18 @@ class TransactionShard(Machine):
 
     RECORD_TYPES = (TransactionRecord, TransactionTombstone)
 
-    def __init__(self, config: CoordinatorConfig, send_markers: Callable[[str, Transaction], None]) -> None:
+    def __init__(self, config: CoordinatorConfig, send_markers: Callable[[str, TxnMetadata], None]) -> None:
         self._config = config
         self._send_markers = send_markers
-        self.stored: dict[str, Transaction] = {}
-        self._new_live_half()
+        self.stored: dict[str, TxnMetadata] = {}
+        self._reset_leader_state()
 
-    def _new_live_half(self) -> None:
+    def _reset_leader_state(self) -> None:
         self._timers: Timers[tuple[int, str]] = Timers()
         self._writing: set[str] = set()
         self._parked: dict[str, list[_Parked]] = {}
         self._open: dict[str, _Open] = {}
-        self._marked: dict[str, tuple[Transaction, int]] = {}  # stored as prepared; when its markers ended
+        self._marked: dict[str, tuple[TxnMetadata, int]] = {}  # stored as prepared; when its markers ended
         self._inherited: dict[str, Partitions] = {}  # what earlier leaders have reserved
 
     # The stored half
@@ -131,7 +131,7 @@ class TransactionShard(Machine):
 
     def resign(self) -> Iterator[None]:
         freeing = chain(self._timers.release(), _emptied(self._open))
-        self._new_live_half()
+        self._reset_leader_state()
         return freeing
 
     @property
@@ -151,7 +151,7 @@ class TransactionShard(Machine):
             pass  # the end of the write sets the other timers again
         elif kind == _PARKED:
             self._advance(transactional_id, now, out)
-        elif kind == _TIMEOUT and transaction.state is State.ONGOING:
+        elif kind == _TIMEOUT and transaction.state is TxnState.ONGOING:
             self._write(transactional_id, states.timed_out(transaction, now.wall_ms), out)
         elif kind == _COMPLETE and transactional_id in self._marked:
             self._write(transactional_id, transaction, out)
@@ -165,7 +165,7 @@ class TransactionShard(Machine):
         self._timers.cancel((_EXPIRY, transactional_id))
         if transactional_id in self._marked:
             self._timers.set((_COMPLETE, transactional_id), now_ms + COMPLETE_MS)
-        if transaction.state is State.ONGOING:
+        if transaction.state is TxnState.ONGOING:
             known = self._opened(transactional_id, transaction, now)
             self._timers.set((_TIMEOUT, transactional_id), max(known.deadline_ms, not_before_ms))
             return
@@ -179,14 +179,14 @@ class TransactionShard(Machine):
 
     # Commands
 
-    def ask(self, request: Request, token: Token, now: MachineContext) -> Result[Answer]:
-        out: Result[Answer] = Result()
+    def ask(self, request: TxnRequest, token: Token, now: MachineContext) -> Result[TxnResponse]:
+        out: Result[TxnResponse] = Result()
         parked = _Parked(request, token, now.monotonic_ms + PARKED_MS_MAX)
         self._parked.setdefault(request.transactional_id, []).append(parked)
         self._advance(request.transactional_id, now, out)
         return out
 
-    def complete(self, marked: tuple[str, Transaction], token: Token, now: MachineContext) -> Result[None]:
+    def complete(self, marked: tuple[str, TxnMetadata], token: Token, now: MachineContext) -> Result[None]:
         """Every partition of this prepared transaction has its marker."""
         out: Result[None] = Result()
         transactional_id, transaction = marked
@@ -197,7 +197,7 @@ class TransactionShard(Machine):
         out.reply(token, None)
         return out
 
-    def describe(self, transactional_id: str) -> Transaction:
+    def describe(self, transactional_id: str) -> TxnMetadata:
         stored, marked = self.stored.get(transactional_id, UNKNOWN), self._marked.get(transactional_id)
         if marked is not None and stored.has_markers_of(marked[0]):
             return states.completed(stored, marked[1])
@@ -217,31 +217,34 @@ class TransactionShard(Machine):
             after, outcome = states.decide(transaction, parked.request, now.wall_ms)
             if outcome is states.OK and self._may_be_late(transaction, parked.request, now):
                 after, outcome = transaction, BUSY
-            elif outcome is states.OK and parked.request.event is Event.ADD:
+            elif outcome is states.OK and parked.request.event is TxnEvent.ADD:
                 self._opened(transactional_id, after, now).connection_id = parked.request.connection_id
             if outcome is WAIT and now.monotonic_ms < parked.until_ms:
                 transaction = after
                 waiting.append(parked)
                 continue
-            if outcome is not WAIT or parked.request.event is not Event.ADD:
+            if outcome is not WAIT or parked.request.event is not TxnEvent.ADD:
                 transaction = after
             answers.append((parked.token, BUSY if outcome is WAIT else outcome, transaction))
         if is_written := transaction != before:
             self._write(transactional_id, transaction, out)
         for token, outcome, seen in answers:
-            out.reply(token, Answer(outcome, seen, is_written))
+            out.reply(token, TxnResponse(outcome, seen, is_written))
         if waiting:
             self._parked[transactional_id] = waiting
             self._timers.set((_PARKED, transactional_id), waiting[0].until_ms)
 
-    def _may_be_late(self, before: Transaction, request: Request, now: MachineContext) -> bool:
+    def _may_be_late(self, before: TxnMetadata, request: TxnRequest, now: MachineContext) -> bool:
         """An EndTxn of V1 does not say which transaction it means (KAFKA-17754).
 
         A client closes a connection whose request has timed out, and repeats the request on a new one. So a late
         EndTxn is the last request of a connection that is older than the open transaction and has had no part in it.
         It is refused once. A client that still uses that connection asks again.
         """
-        if request.event not in (Event.COMMIT_V1, Event.ABORT_V1) or before.state is not State.ONGOING:
+        if (
+            request.event not in (TxnEvent.COMMIT_V1, TxnEvent.ABORT_V1)
+            or before.state is not TxnState.ONGOING
+        ):
             return False
         known = self._opened(request.transactional_id, before, now)
         if request.connected_ms is None or request.connected_ms >= known.since_ms:
@@ -251,7 +254,7 @@ class TransactionShard(Machine):
         known.refused_id = request.connection_id
         return True
 
-    def _opened(self, transactional_id: str, transaction: Transaction, now: MachineContext) -> _Open:
+    def _opened(self, transactional_id: str, transaction: TxnMetadata, now: MachineContext) -> _Open:
         known = self._open.get(transactional_id)
         if known is None or known.number != transaction.number:
             left_ms = transaction.timeout_ms - max(0, now.wall_ms - transaction.start_ms)
@@ -261,7 +264,7 @@ class TransactionShard(Machine):
 
     # Records
 
-    def _write(self, transactional_id: str, transaction: Transaction, out: Result[object]) -> None:
+    def _write(self, transactional_id: str, transaction: TxnMetadata, out: Result[object]) -> None:
         self._writing.add(transactional_id)
         if transaction is UNKNOWN:
             out.records.append(TransactionTombstone(transactional_id=transactional_id))
@@ -294,7 +297,7 @@ class TransactionShard(Machine):
         return Result()
 
 
-def _emptied(by_id: dict[str, Transaction] | dict[str, _Open]) -> Steps[None]:
+def _emptied(by_id: dict[str, TxnMetadata] | dict[str, _Open]) -> Steps[None]:
     while by_id:
         by_id.popitem()
         yield

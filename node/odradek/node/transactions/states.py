@@ -29,7 +29,7 @@ EPOCH_MAX: Final = 32_766
 NUMBER_MAX: Final = 2**31 - 1
 
 
-class State(IntEnum):
+class TxnState(IntEnum):
     """With Kafka's numbers."""
 
     EMPTY = 0
@@ -45,21 +45,21 @@ class State(IntEnum):
         return self.name.title().replace("_", "")
 
 
-class Producer(NamedTuple):
+class ProducerIdAndEpoch(NamedTuple):
     producer_id: int
     epoch: int
 
 
-NO_PRODUCER: Final = Producer(-1, -1)
+NO_PRODUCER: Final = ProducerIdAndEpoch(-1, -1)
 
 
-class Transaction(NamedTuple):
+class TxnMetadata(NamedTuple):
     """A transactional id with its latest transaction. Times are wall clock ms."""
 
-    producer: Producer
-    previous: Producer = NO_PRODUCER
+    producer: ProducerIdAndEpoch
+    previous: ProducerIdAndEpoch = NO_PRODUCER
     """What the producer had before, while it may not have heard of the bump. A fenced producer is not kept."""
-    state: State = State.EMPTY
+    state: TxnState = TxnState.EMPTY
     number: int = 0
     partitions: Partitions = NO_PARTITIONS
     timeout_ms: int = 0
@@ -72,9 +72,9 @@ class Transaction(NamedTuple):
     @property
     def is_prepared(self) -> bool:
         """The outcome is decided, and markers are due."""
-        return self.state is State.PREPARE_COMMIT or self.state is State.PREPARE_ABORT
+        return self.state is TxnState.PREPARE_COMMIT or self.state is TxnState.PREPARE_ABORT
 
-    def has_markers_of(self, other: Transaction) -> bool:
+    def has_markers_of(self, other: TxnMetadata) -> bool:
         return (
             self.is_prepared
             and other.is_prepared
@@ -82,8 +82,8 @@ class Transaction(NamedTuple):
         )
 
 
-class Event(Enum):
-    """An event that ends with AGAIN is the same request from `Transaction.previous`."""
+class TxnEvent(Enum):
+    """An event that ends with AGAIN is the same request from `TxnMetadata.previous`."""
 
     INIT = auto()
     INIT_AGAIN = auto()
@@ -97,10 +97,10 @@ class Event(Enum):
     ABORT_AGAIN = auto()
 
 
-class Request(NamedTuple):
-    event: Event
+class TxnRequest(NamedTuple):
+    event: TxnEvent
     transactional_id: str
-    producer: Producer
+    producer: ProducerIdAndEpoch
     """NO_PRODUCER in the InitProducerId of a new instance."""
     partitions: Partitions = NO_PARTITIONS
     timeout_ms: int = 0
@@ -117,8 +117,8 @@ class Delay(Enum):
     NEEDS_PRODUCER_ID = auto()
 
 
-Decision = tuple[Transaction, ErrorCode | Delay]
-_Action = Callable[[Transaction, Request, int], Decision]
+Decision = tuple[TxnMetadata, ErrorCode | Delay]
+_Action = Callable[[TxnMetadata, TxnRequest, int], Decision]
 
 OK: Final = ErrorCode.NONE
 WAIT: Final = Delay.WAIT
@@ -128,19 +128,21 @@ ABSENT: Final = ErrorCode.TRANSACTION_ABORTABLE
 BUSY: Final = ErrorCode.CONCURRENT_TRANSACTIONS
 
 
-def _renew(before: Transaction, request: Request, now_ms: int) -> Decision:
+def _renew(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     bumped = before._replace(producer=_bumped(before.producer), previous=request.producer)
     after, outcome = _resume(bumped, request, now_ms)
     return (after if outcome is OK else before), outcome
 
 
-def _resume(before: Transaction, request: Request, now_ms: int) -> Decision:
-    empty = before._replace(state=State.EMPTY, timeout_ms=request.timeout_ms, start_ms=-1, update_ms=now_ms)
+def _resume(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
+    empty = before._replace(
+        state=TxnState.EMPTY, timeout_ms=request.timeout_ms, start_ms=-1, update_ms=now_ms
+    )
     after, outcome = _usable(empty, request, now_ms)
     return (after if outcome is OK else before), outcome
 
 
-def _usable(before: Transaction, request: Request, now_ms: int) -> Decision:
+def _usable(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     """The response gives the producer its epoch. If epochs or numbers are used up, it gets a new id."""
     if before.producer.producer_id >= 0 and before.producer.epoch <= EPOCH_MAX and before.number < NUMBER_MAX:
         return before, OK
@@ -148,87 +150,89 @@ def _usable(before: Transaction, request: Request, now_ms: int) -> Decision:
         return before, WAIT  # the markers need the old id
     if request.spare_producer_id < 0:
         return before, Delay.NEEDS_PRODUCER_ID
-    return before._replace(producer=Producer(request.spare_producer_id, 0), number=0, update_ms=now_ms), OK
+    return before._replace(
+        producer=ProducerIdAndEpoch(request.spare_producer_id, 0), number=0, update_ms=now_ms
+    ), OK
 
 
-def _fence(before: Transaction, request: Request, now_ms: int) -> Decision:
-    return _prepared(before, State.PREPARE_ABORT, now_ms, previous=request.producer), WAIT
+def _fence(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
+    return _prepared(before, TxnState.PREPARE_ABORT, now_ms, previous=request.producer), WAIT
 
 
-def _begin(before: Transaction, request: Request, now_ms: int) -> Decision:
+def _begin(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     if before.number == NUMBER_MAX:
         return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING  # clients go on with InitProducerId
     return _begun(before, request.partitions, now_ms), OK
 
 
-def _reserve(before: Transaction, request: Request, now_ms: int) -> Decision:
+def _reserve(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     if before.number == NUMBER_MAX or _contains(before.next_partitions, request.partitions):
         return before, WAIT
     return before._replace(next_partitions=_joined(before.next_partitions, request.partitions)), WAIT
 
 
-def _extend(before: Transaction, request: Request, now_ms: int) -> Decision:
+def _extend(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     if _contains(before.partitions, request.partitions):
         return before, OK
     return before._replace(partitions=_joined(before.partitions, request.partitions), update_ms=now_ms), OK
 
 
-def _verify(before: Transaction, request: Request, now_ms: int) -> Decision:
+def _verify(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     return before, OK if _contains(before.partitions, request.partitions) else ABSENT
 
 
-def _end_v1(before: Transaction, request: Request, now_ms: int) -> Decision:
-    state = State.PREPARE_COMMIT if request.event is Event.COMMIT_V1 else State.PREPARE_ABORT
+def _end_v1(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
+    state = TxnState.PREPARE_COMMIT if request.event is TxnEvent.COMMIT_V1 else TxnState.PREPARE_ABORT
     return before._replace(state=state, update_ms=now_ms), OK
 
 
-def _end(before: Transaction, request: Request, now_ms: int) -> Decision:
-    state = State.PREPARE_COMMIT if request.event is Event.COMMIT else State.PREPARE_ABORT
+def _end(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
+    state = TxnState.PREPARE_COMMIT if request.event is TxnEvent.COMMIT else TxnState.PREPARE_ABORT
     after = _prepared(before, state, now_ms, previous=before.producer)
     return _usable(after if after.partitions else completed(after, now_ms), request, now_ms)
 
 
 # fmt: off
-TABLE: Final[Mapping[Event, tuple[_Action | ErrorCode | Delay, ...]]] = {
+TABLE: Final[Mapping[TxnEvent, tuple[_Action | ErrorCode | Delay, ...]]] = {
     #                   Empty    Ongoing  PrepareCommit  PrepareAbort  CompleteCommit  CompleteAbort
-    Event.INIT:         (_renew,  _fence,  WAIT,          WAIT,         _renew,         _renew),
-    Event.INIT_AGAIN:   (_resume, FENCED,  WAIT,          WAIT,         _resume,        _resume),
-    Event.ADD:          (_begin,  _extend, _reserve,      _reserve,     _begin,         _begin),
-    Event.VERIFY:       (ABSENT,  _verify, BUSY,          BUSY,         ABSENT,         ABSENT),
-    Event.COMMIT_V1:    (INVALID, _end_v1, OK,            INVALID,      OK,             INVALID),
-    Event.ABORT_V1:     (INVALID, _end_v1, INVALID,       OK,           INVALID,        OK),
-    Event.COMMIT:       (INVALID, _end,    WAIT,          WAIT,         INVALID,        INVALID),
-    Event.COMMIT_AGAIN: (FENCED,  FENCED,  _usable,       INVALID,      _usable,        INVALID),
-    Event.ABORT:        (_end,    _end,    WAIT,          WAIT,         _end,           _end),
-    Event.ABORT_AGAIN:  (FENCED,  FENCED,  INVALID,       _usable,      INVALID,        _usable),
+    TxnEvent.INIT:         (_renew,  _fence,  WAIT,          WAIT,         _renew,         _renew),
+    TxnEvent.INIT_AGAIN:   (_resume, FENCED,  WAIT,          WAIT,         _resume,        _resume),
+    TxnEvent.ADD:          (_begin,  _extend, _reserve,      _reserve,     _begin,         _begin),
+    TxnEvent.VERIFY:       (ABSENT,  _verify, BUSY,          BUSY,         ABSENT,         ABSENT),
+    TxnEvent.COMMIT_V1:    (INVALID, _end_v1, OK,            INVALID,      OK,             INVALID),
+    TxnEvent.ABORT_V1:     (INVALID, _end_v1, INVALID,       OK,           INVALID,        OK),
+    TxnEvent.COMMIT:       (INVALID, _end,    WAIT,          WAIT,         INVALID,        INVALID),
+    TxnEvent.COMMIT_AGAIN: (FENCED,  FENCED,  _usable,       INVALID,      _usable,        INVALID),
+    TxnEvent.ABORT:        (_end,    _end,    WAIT,          WAIT,         _end,           _end),
+    TxnEvent.ABORT_AGAIN:  (FENCED,  FENCED,  INVALID,       _usable,      INVALID,        _usable),
 }
 # fmt: on
 _AGAIN: Final = {
-    Event.INIT: Event.INIT_AGAIN,
-    Event.COMMIT: Event.COMMIT_AGAIN,
-    Event.ABORT: Event.ABORT_AGAIN,
+    TxnEvent.INIT: TxnEvent.INIT_AGAIN,
+    TxnEvent.COMMIT: TxnEvent.COMMIT_AGAIN,
+    TxnEvent.ABORT: TxnEvent.ABORT_AGAIN,
 }
 
-UNKNOWN: Final = Transaction(NO_PRODUCER)
+UNKNOWN: Final = TxnMetadata(NO_PRODUCER)
 """Of a transactional id that has no state."""
 
 
-def decide(before: Transaction, request: Request, now_ms: int) -> Decision:
+def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     """The state after the request, and its outcome. The state is the same object if nothing has changed."""
     event = request.event
-    if event is Event.INIT and (request.producer == NO_PRODUCER or before is UNKNOWN):
+    if event is TxnEvent.INIT and (request.producer == NO_PRODUCER or before is UNKNOWN):
         pass
     elif before is UNKNOWN:
         return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING
     elif request.producer == before.previous != NO_PRODUCER and event in _AGAIN:
-        if event is Event.COMMIT and before.has_timed_out:
+        if event is TxnEvent.COMMIT and before.has_timed_out:
             return before, FENCED  # Kafka Streams recovers from this error, but ends at INVALID (KAFKA-20785)
         event = _AGAIN[event]
-    elif request.producer.producer_id != before.producer.producer_id and event is not Event.INIT:
+    elif request.producer.producer_id != before.producer.producer_id and event is not TxnEvent.INIT:
         return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING
     elif request.producer != before.producer or request.producer.epoch > EPOCH_MAX:
         return before, FENCED
-    if before.next_partitions and event not in (Event.ADD, Event.VERIFY):
+    if before.next_partitions and event not in (TxnEvent.ADD, TxnEvent.VERIFY):
         return (
             before,
             WAIT,
@@ -237,36 +241,36 @@ def decide(before: Transaction, request: Request, now_ms: int) -> Decision:
     return (before, cell) if isinstance(cell, ErrorCode | Delay) else cell(before, request, now_ms)
 
 
-def timed_out(before: Transaction, now_ms: int) -> Transaction:
+def timed_out(before: TxnMetadata, now_ms: int) -> TxnMetadata:
     """The producer can write and commit no more. It may abort or initialize again, because it has no successor."""
-    return _prepared(before, State.PREPARE_ABORT, now_ms, previous=before.producer)._replace(
+    return _prepared(before, TxnState.PREPARE_ABORT, now_ms, previous=before.producer)._replace(
         has_timed_out=True
     )
 
 
-def completed(before: Transaction, now_ms: int) -> Transaction:
+def completed(before: TxnMetadata, now_ms: int) -> TxnMetadata:
     """Every partition has its marker."""
     if before.next_partitions:
         return _begun(before, before.next_partitions, now_ms)
-    state = State.COMPLETE_COMMIT if before.state is State.PREPARE_COMMIT else State.COMPLETE_ABORT
+    state = TxnState.COMPLETE_COMMIT if before.state is TxnState.PREPARE_COMMIT else TxnState.COMPLETE_ABORT
     return before._replace(state=state, partitions=NO_PARTITIONS, update_ms=now_ms)
 
 
-def _begun(before: Transaction, partitions: Partitions, now_ms: int) -> Transaction:
+def _begun(before: TxnMetadata, partitions: Partitions, now_ms: int) -> TxnMetadata:
     number, timeout_ms = before.number + 1, before.timeout_ms
-    return Transaction(
-        before.producer, NO_PRODUCER, State.ONGOING, number, partitions, timeout_ms, now_ms, now_ms
+    return TxnMetadata(
+        before.producer, NO_PRODUCER, TxnState.ONGOING, number, partitions, timeout_ms, now_ms, now_ms
     )
 
 
-def _prepared(before: Transaction, state: State, now_ms: int, previous: Producer) -> Transaction:
+def _prepared(before: TxnMetadata, state: TxnState, now_ms: int, previous: ProducerIdAndEpoch) -> TxnMetadata:
     return before._replace(
         producer=_bumped(before.producer), previous=previous, state=state, update_ms=now_ms
     )
 
 
-def _bumped(producer: Producer) -> Producer:
-    return Producer(producer.producer_id, producer.epoch + 1)
+def _bumped(producer: ProducerIdAndEpoch) -> ProducerIdAndEpoch:
+    return ProducerIdAndEpoch(producer.producer_id, producer.epoch + 1)
 
 
 def _contains(all_: Partitions, some: Partitions) -> bool:

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from odradek.node.requests.router import NoAnswerError, Router, after
-from odradek.node.transactions.states import Partitions, Producer
+from odradek.node.transactions.states import Partitions, ProducerIdAndEpoch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import AddPartitionsToTxnRequest
 from odradek.proto.kafka.record_batch import BatchHeader
@@ -30,14 +30,14 @@ _FINAL: Final = {
 
 
 class Verified(NamedTuple):
-    producer: Producer
+    producer: ProducerIdAndEpoch
     partitions: Partitions
     error: ErrorCode
     number: int = -1
 
 
 async def verify(
-    router: Router, transactional_id: str, producer: Producer, partitions: Partitions, *, adds: bool
+    router: Router, transactional_id: str, producer: ProducerIdAndEpoch, partitions: Partitions, *, adds: bool
 ) -> Verified:
     """`adds`: protocol V2. The partitions succeed or fail together."""
     request = AddPartitionsToTxnRequest(include_numbers=True)

@@ -1,11 +1,13 @@
 """At which of its endpoints another broker is asked."""
 
 from odradek.node.cluster.broker_endpoints import BrokerEndpoints
-from odradek.node.metadata.image import BrokerImage, Endpoint
+from odradek.node.metadata.image import BrokerImage, ListenerEndpoint
 
 
 def broker(*names):
-    endpoints = {name: Endpoint(name.lower(), port, "PLAINTEXT") for port, name in enumerate(names, 1)}
+    endpoints = {
+        name: ListenerEndpoint(name.lower(), port, "PLAINTEXT") for port, name in enumerate(names, 1)
+    }
     return BrokerImage(2, 7, bytes(16), endpoints)
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from odradek.node.config import ConfigError, load_config
 from odradek.node.config.describe import broker_entries
-from odradek.node.controller.configs import ConfigChange
+from odradek.node.controller.configs import AlterConfigOp
 from odradek.node.metadata.records import ConfigRecord
 from odradek.node.metadata.tables import ScramRecord
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
@@ -63,7 +63,7 @@ def test_an_assignment_without_its_equals_sign(rest):
         RenewDelegationTokenRequest(hmac=b"hunter2"),
         EnvelopeRequest(request_data=b"hunter2"),
         IncrementalAlterConfigsRequest.AlterableConfig(value=MARK),
-        ConfigChange("a", 0, MARK),
+        AlterConfigOp("a", 0, MARK),
         ConfigRecord.of(4, "1", {"a": MARK}),
         ScramRecord(credentials=[ScramRecord.Credential(stored_key=b"hunter2", server_key=b"hunter2")]),
     ],

@@ -1,6 +1,7 @@
 """A controller of several nodes, active, on a log that commits by itself and with time that the test moves."""
 
 import asyncio
+from dataclasses import replace
 from random import Random
 
 from tests.support.in_process.image_world import broker, shown
@@ -13,8 +14,8 @@ from odradek.node.controller.brokers import (
     Registration,
 )
 from odradek.node.controller.controller import Controller
-from odradek.node.controller.effective import EffectiveConfigs
-from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrProposal
+from odradek.node.controller.effective_configs import EffectiveConfigs
+from odradek.node.controller.isr import AlterPartitions, IsrChange, IsrChangeMember
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.topics import NewTopic
 
@@ -68,7 +69,7 @@ class ActiveWorld:
             EffectiveConfigs(config),
             Random(7),
             self.clock.new_timer,
-            ControllerSettings(is_alone=False, session_timeout_ms=2_000, heartbeat_interval_ms=250),
+            replace(ControllerSettings.of(NodeConfig()), is_alone=False),
             self.listeners,
         )
         self.log = MemoryLog(self.controller.machine)
@@ -80,7 +81,7 @@ class ActiveWorld:
 
     async def start(self):
         self.controller.on_leadership(True, 1)
-        await self.controller.found("c")
+        await self.controller.bootstrap("c")
         for broker_id in (1, 2, 3):
             await self.register(broker_id)
             await self.beat(broker_id)
@@ -125,12 +126,12 @@ class ActiveWorld:
         """The leader of a partition of t proposes an ISR."""
         topic = self.image.topics_by_name["t"]
         partition = topic.partitions[number]
-        proposal = IsrProposal(
+        proposal = IsrChange(
             topic.topic_id,
             number,
             partition.leader_epoch,
             partition.partition_epoch,
-            [IsrMember(member) for member in members],
+            [IsrChangeMember(member) for member in members],
         )
         leader = self.image.brokers[partition.leader]
         request = AlterPartitions(leader.broker_id, leader.epoch, [proposal])

@@ -9,11 +9,11 @@ from odradek.node.controller.brokers import (
     ClusterMismatchError,
     HeartbeatOutcome,
     Registration,
+    bootstrap_cluster,
     fence_broker,
-    found_cluster,
     on_heartbeat,
     register_broker,
-    settle_heard,
+    shrink_deferred_isrs,
     unregister_broker,
 )
 from odradek.node.controller.elections import ELR_FEATURE, TopicRules, elect_leaders
@@ -22,9 +22,9 @@ from odradek.proto.kafka.errors import ErrorCode
 
 
 def test_a_log_with_a_cluster_keeps_it(image):
-    assert not found_cluster(image, "a-cluster", {}).records
+    assert not bootstrap_cluster(image, "a-cluster", {}).records
     with pytest.raises(ClusterMismatchError, match="belongs to cluster a-cluster"):
-        found_cluster(image, "other", {})
+        bootstrap_cluster(image, "other", {})
 
 
 def rules(topic):
@@ -252,7 +252,7 @@ def test_a_member_with_a_new_disk_does_not_push_the_others_out_of_the_isr(order)
         if new_disk:
             world.heard = frozenset((2,))
             world.unfence(2)
-            world.run(lambda image: settle_heard(image, 2, world.rules_of))
+            world.run(lambda image: shrink_deferred_isrs(image, 2, world.rules_of))
     world.unfence(1)
     assert world.at("t").leader == 1
 

@@ -2,7 +2,7 @@ import pytest
 
 from odradek.common.slices import finish
 from odradek.node.controller import configs
-from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
+from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ConfigRecord, PartitionRun, TopicRecord
 from odradek.proto.kafka.errors import ErrorCode
@@ -36,7 +36,7 @@ class World:
         return result.response
 
     def topic(self, *changes, replace=False):
-        entry = ConfigAlteration(TOPIC, "t", [ConfigChange(*change) for change in changes])
+        entry = ConfigAlteration(TOPIC, "t", [AlterConfigOp(*change) for change in changes])
         (outcome,) = self.alter(entry, replace=replace)
         assert (outcome.message is None) == (outcome.error is ErrorCode.NONE)
         return outcome.error
@@ -87,8 +87,8 @@ def test_changes_that_are_refused(world, change, error):
 
 
 def test_a_resource_twice_in_a_request_is_refused_every_time(world):
-    one = ConfigAlteration(TOPIC, "t", [ConfigChange("retention.ms", SET, "5")])
-    two = ConfigAlteration(GROUP, "g", [ConfigChange("consumer.session.timeout.ms", SET, "50000")])
+    one = ConfigAlteration(TOPIC, "t", [AlterConfigOp("retention.ms", SET, "5")])
+    two = ConfigAlteration(GROUP, "g", [AlterConfigOp("consumer.session.timeout.ms", SET, "50000")])
     outcomes = world.alter(one, two, one)
     assert [outcome.error for outcome in outcomes] == [
         ErrorCode.INVALID_REQUEST,
@@ -120,12 +120,12 @@ def test_resources_that_cannot_be_changed(world, kind, name, error):
 
 @pytest.mark.parametrize(("kind", "name", "config"), [(BROKER, "1", "node.id"), (METRICS, "m", "nope")])
 def test_some_bad_configs_are_bad_requests_as_in_kafka(world, kind, name, config):
-    (outcome,) = world.alter(ConfigAlteration(kind, name, [ConfigChange(config, SET, "2")]))
+    (outcome,) = world.alter(ConfigAlteration(kind, name, [AlterConfigOp(config, SET, "2")]))
     assert outcome.error is ErrorCode.INVALID_REQUEST
 
 
 def test_a_change_that_changes_nothing_writes_nothing(world):
-    entry = ConfigAlteration(TOPIC, "t", [ConfigChange("retention.ms", SET, "5")])
+    entry = ConfigAlteration(TOPIC, "t", [AlterConfigOp("retention.ms", SET, "5")])
     first = finish(configs.incremental_alter_configs(world.image, [entry], world.rules))
     assert first.records == [ConfigRecord.of(TOPIC, "t", {"retention.ms": "5"})]
     world.alter(entry)

@@ -6,9 +6,11 @@ from random import Random
 from tests.unit.node.controller.active_world import ActiveWorld
 
 from odradek.common.slices import finish
-from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation
+from odradek.node.config import NodeConfig
+from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation
 from odradek.node.controller.controller import Controller
-from odradek.node.controller.topics import MorePartitions, NewTopic
+from odradek.node.controller.settings import ControllerSettings
+from odradek.node.controller.topics import NewPartitions, NewTopic
 from odradek.node.metadata.image import ResourceType
 
 
@@ -20,7 +22,7 @@ async def test_listeners_hear_nothing_of_the_past(effective, stepped, make_broke
     await controller.create_topics([NewTopic("t")])
     await controller.delete_topics(["t"], [])
     await controller.create_topics([NewTopic("t")])
-    again = Controller(1, effective, Random(8), make_timer)
+    again = Controller(1, effective, Random(8), make_timer, ControllerSettings.of(NodeConfig()))
     heard = []
     again.subscribe(lambda delta, image: heard.append(len(delta.deleted_topics)))
     again.attach(stepped(again.machine))
@@ -35,7 +37,7 @@ async def test_listeners_hear_nothing_of_the_past(effective, stepped, make_broke
 
 
 def settled(name, value):
-    return ConfigAlteration(ResourceType.TOPIC, "t", [ConfigChange(name, ConfigOperation.SET, value)])
+    return ConfigAlteration(ResourceType.TOPIC, "t", [AlterConfigOp(name, ConfigOperation.SET, value)])
 
 
 async def test_a_config_that_changes_the_rules_changes_partitions_with_it():
@@ -104,5 +106,5 @@ async def test_small_entries_that_are_slow_to_replay_lead_to_one_snapshot(contro
     monkeypatch.setattr("odradek.node.controller.state._REPLAY_COST_MAX", 0)
     await controller.create_topics([NewTopic("wide", 10_000)])
     for count in range(10_001, 10_150):
-        await controller.create_partitions([MorePartitions("wide", count, [[1]])])
+        await controller.create_partitions([NewPartitions("wide", count, [[1]])])
     assert len(controller._log.snapshots) == 1

@@ -3,15 +3,18 @@ from tests.support.in_process.image_world import ImageWorld, broker, directory
 
 from odradek.common.slices import finish
 from odradek.node.controller.elections import (
-    Election,
+    ElectionType,
     EligibleBrokers,
-    Target,
+    PartitionTarget,
     TopicRules,
+    apply_rules,
     change_partitions,
     elect_leaders,
     next_state,
+    topics_with_new_rules,
 )
 from odradek.node.metadata.image import PartitionImage
+from odradek.node.metadata.records import ConfigRecord, RemoveTopicRecord
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -24,8 +27,8 @@ def eligible_brokers(*fenced, elr=True):
 
 def test_the_minimum_is_never_more_than_the_replicas():
     one = PartitionImage((1,), (1,), 1)
-    assert next_state(one, eligible_brokers(), TopicRules(3), Target(isr=(1,))) is one
-    gone = next_state(one, eligible_brokers(1), TopicRules(3), Target(isr=()))
+    assert next_state(one, eligible_brokers(), TopicRules(3), PartitionTarget(isr=(1,))) is one
+    gone = next_state(one, eligible_brokers(1), TopicRules(3), PartitionTarget(isr=()))
     assert (gone.leader, gone.isr, gone.eligible_leader_replicas, gone.last_known_elr) == (-1, (), (1,), (1,))
 
 
@@ -48,7 +51,7 @@ def test_the_last_known_leader_leads_only_when_nobody_is_left_in_isr_and_elr():
 
 def test_without_eligible_replicas_the_last_member_stays_in_the_isr():
     alone = PartitionImage((1, 2, 3), (1,), 1)
-    gone = next_state(alone, eligible_brokers(1, elr=False), TopicRules(2), Target(isr=()))
+    gone = next_state(alone, eligible_brokers(1, elr=False), TopicRules(2), PartitionTarget(isr=()))
     assert (gone.leader, gone.isr, gone.eligible_leader_replicas) == (-1, (1,), ())
     assert next_state(gone, eligible_brokers(elr=False), TopicRules(2)).leader == 1
 
@@ -56,9 +59,9 @@ def test_without_eligible_replicas_the_last_member_stays_in_the_isr():
 def test_an_unclean_election_takes_anybody_and_forgets_who_knew_more():
     lost = PartitionImage((1, 2, 3), (1,), -1, eligible_leader_replicas=(3,))
     assert next_state(lost, eligible_brokers(1, 3), TopicRules(2)) is lost
-    led = next_state(lost, eligible_brokers(1, 3), TopicRules(2), election=Election.UNCLEAN)
+    led = next_state(lost, eligible_brokers(1, 3), TopicRules(2), election=ElectionType.UNCLEAN)
     assert (led.leader, led.isr, led.eligible_leader_replicas) == (2, (2,), ())
-    clean = next_state(lost, eligible_brokers(1), TopicRules(2), election=Election.UNCLEAN)
+    clean = next_state(lost, eligible_brokers(1), TopicRules(2), election=ElectionType.UNCLEAN)
     assert clean.leader == 3  # a clean leader comes first, whatever is allowed
 
 
@@ -69,10 +72,10 @@ def test_a_reassignment_ends_when_all_wanted_replicas_are_in_sync():
     )
     world = ImageWorld((1, 2, 3, 4))
     voters = EligibleBrokers.of(world.image)
-    assert next_state(moving, voters, TopicRules(2), Target(isr=(1, 2))).adding_replicas == (4,)
-    partly = next_state(moving, voters, TopicRules(2), Target(isr=(1, 4)))
+    assert next_state(moving, voters, TopicRules(2), PartitionTarget(isr=(1, 2))).adding_replicas == (4,)
+    partly = next_state(moving, voters, TopicRules(2), PartitionTarget(isr=(1, 4)))
     assert partly.adding_replicas == (4,)  # 2 is wanted too
-    done = next_state(moving, voters, TopicRules(2), Target(isr=(1, 2, 3, 4)))
+    done = next_state(moving, voters, TopicRules(2), PartitionTarget(isr=(1, 2, 3, 4)))
     assert (done.replicas, done.isr, done.adding_replicas, done.removing_replicas) == (
         (4, 2),
         (2, 4),
@@ -90,7 +93,7 @@ def test_partitions_are_changed_by_object():
 
     def change(before, rules):
         asked.append(before)
-        return next_state(before, eligible_brokers(), rules, Target(isr=before.isr[:1]))
+        return next_state(before, eligible_brokers(), rules, PartitionTarget(isr=before.isr[:1]))
 
     changes = finish(change_partitions([topic], world.rules_of, change))
     assert len(asked) == 2
@@ -149,3 +152,29 @@ def test_a_topic_may_allow_unclean_elections(unclean):
     world.propose("t", (1,))
     world.fence(1)
     assert world.at("t").leader == (2 if unclean else -1)
+
+
+def test_which_topics_a_change_touches():
+    assert finish(topics_with_new_rules([RemoveTopicRecord(topic_id=bytes(16))])) == []
+    assert finish(topics_with_new_rules([ConfigRecord.of(2, "t", {"retention.ms": "1"})])) == []
+    small = ConfigRecord.of(2, "t", {"min.insync.replicas": "1"})
+    unclean = ConfigRecord.of(2, "u", {"unclean.leader.election.enable": None})
+    assert finish(topics_with_new_rules([small, unclean])) == ["t", "u"]
+    assert (
+        finish(topics_with_new_rules([small, ConfigRecord.of(4, "", {"min.insync.replicas": None})])) is None
+    )
+
+
+def test_a_smaller_minimum_ends_eligibility_at_once():
+    world = ImageWorld()
+    world.create("t", (1, 2))
+    world.create("u", (1, 2))
+    world.propose("t", (1,))
+    world.propose("u", (1,))
+    world.rules = world.rules._replace(min_insync_replicas=1)
+    world.commit(finish(apply_rules(world.image, {"t"}, world.rules_of)))
+    assert not world.at("t").eligible_leader_replicas
+    assert world.at("u").eligible_leader_replicas == (2,)
+    world.commit(finish(apply_rules(world.image, None, world.rules_of)))
+    assert not world.at("u").eligible_leader_replicas
+    assert not finish(apply_rules(world.image, None, world.rules_of))

@@ -7,7 +7,7 @@ from tests.support.in_process.image_world import ImageWorld
 
 from odradek.node.controller.elections import ELR_FEATURE
 from odradek.node.controller.features import (
-    FOUNDING_LEVELS,
+    BOOTSTRAP_LEVELS,
     METADATA_VERSION,
     SUPPORTED,
     FeaturesOutcome,
@@ -76,5 +76,5 @@ def test_without_the_feature_there_are_no_eligible_replicas_and_nobody_is_locked
 
 
 def test_a_new_cluster_begins_with_what_this_release_knows():
-    for name, level in FOUNDING_LEVELS.items():
+    for name, level in BOOTSTRAP_LEVELS.items():
         assert level in range(SUPPORTED[name].lowest, SUPPORTED[name].highest + 1)

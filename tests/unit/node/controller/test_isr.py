@@ -7,8 +7,8 @@ from odradek.common.slices import finish
 from odradek.node.controller.isr import (
     RECOVERING,
     AlterPartitions,
-    IsrMember,
-    IsrProposal,
+    IsrChange,
+    IsrChangeMember,
     alter_partitions,
     broker_epoch_error,
 )
@@ -18,8 +18,8 @@ from odradek.proto.kafka.errors import ErrorCode
 def proposal(world, **fields):
     """What the leader of t-0 may propose, with what makes it wrong."""
     partition = world.at("t")
-    members = [IsrMember(one, world.image.brokers[one].epoch) for one in (1, 2)]
-    good = IsrProposal(
+    members = [IsrChangeMember(one, world.image.brokers[one].epoch) for one in (1, 2)]
+    good = IsrChange(
         world.image.topics_by_name["t"].topic_id,
         0,
         partition.leader_epoch,
@@ -49,7 +49,7 @@ def world():
 
 def test_the_isr_as_it_is_changes_nothing(world):
     entries = len(world.entries)
-    members = [IsrMember(one) for one in (3, 2, 1)]
+    members = [IsrChangeMember(one) for one in (3, 2, 1)]
     (outcome,) = asked(world, proposal(world, new_isr=members)).outcomes
     assert outcome.state == world.at("t")
     assert len(world.entries) == entries
@@ -65,13 +65,13 @@ def test_epochs_tell_whether_the_controller_or_the_leader_is_behind(world):
 def test_what_a_leader_may_not_propose(world):
     assert error(world, proposal(world), broker_id=2) is ErrorCode.INVALID_REQUEST
     for members in ((), (2, 3), (1, 9), (1, 2, 2)):
-        wrong = proposal(world, new_isr=[IsrMember(one) for one in members])
+        wrong = proposal(world, new_isr=[IsrChangeMember(one) for one in members])
         assert error(world, wrong) is ErrorCode.INVALID_REQUEST, members
     assert error(world, proposal(world, leader_recovery_state=RECOVERING)) is ErrorCode.INVALID_REQUEST
 
 
 def test_only_a_broker_that_is_there_can_be_in_sync(world):
-    members = [IsrMember(1), IsrMember(2, world.image.brokers[2].epoch - 1)]
+    members = [IsrChangeMember(1), IsrChangeMember(2, world.image.brokers[2].epoch - 1)]
     assert error(world, proposal(world, new_isr=members)) is ErrorCode.INELIGIBLE_REPLICA
     world.fence(2)
     assert error(world, proposal(world)) is ErrorCode.INELIGIBLE_REPLICA
@@ -87,7 +87,7 @@ def test_every_proposal_is_judged_alone(world):
     world.create("u", (1, 2), (1, 2))
     there = world.image.topics_by_name["u"].topic_id
     small = replace(
-        proposal(world), topic_id=there, leader_epoch=0, partition_epoch=0, new_isr=[IsrMember(1)]
+        proposal(world), topic_id=there, leader_epoch=0, partition_epoch=0, new_isr=[IsrChangeMember(1)]
     )
     outcome = asked(
         world,

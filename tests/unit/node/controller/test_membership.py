@@ -6,8 +6,8 @@ from tests.support.in_process.image_world import broker, directory
 from tests.unit.node.controller.active_world import ActiveWorld
 
 from odradek.node.controller.brokers import Registration
-from odradek.node.controller.controller import ControllerError
-from odradek.node.metadata.records import Result
+from odradek.node.controller.operations import ControllerError
+from odradek.node.metadata.records import ControllerResult
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import NotLeaderError
 
@@ -216,7 +216,7 @@ async def test_heartbeats_and_fences_do_not_wait_for_a_long_operation(world):
     def long(image):
         while not is_over:
             yield
-        return Result([], image.brokers[3].fenced)
+        return ControllerResult([], image.brokers[3].fenced)
 
     running = asyncio.ensure_future(world.controller.run(long))
     await world.settle()

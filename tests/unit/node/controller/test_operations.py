@@ -7,7 +7,7 @@ import pytest
 from odradek.node.controller.operations import ENTRY_BYTES_MAX, WAITING_OPERATIONS_MAX, ControllerError
 from odradek.node.controller.topics import NewTopic
 from odradek.node.metadata.image import ResourceType
-from odradek.node.metadata.records import ConfigRecord, Result
+from odradek.node.metadata.records import ConfigRecord, ControllerResult
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.ports import NotLeaderError, ProposalQueueFullError, ProposalTooLargeError
 
@@ -117,7 +117,7 @@ async def test_a_broken_operation_is_its_callers_problem(controller):
 
 async def test_a_huge_change_travels_alone(controller):
     def write(value):
-        return lambda image: Result([ConfigRecord.of(ResourceType.GROUP, "g", {"x": value})], None)
+        return lambda image: ControllerResult([ConfigRecord.of(ResourceType.GROUP, "g", {"x": value})], None)
 
     log = await hold(controller)
     first = asyncio.ensure_future(controller.run(write("first")))
@@ -157,7 +157,7 @@ async def test_what_waits_when_leadership_is_lost_is_never_begun(controller):
 async def test_an_operation_that_was_judged_in_an_earlier_term_is_not_proposed(controller):
     def long(image):
         yield from [None] * 15_000
-        return Result([ConfigRecord.of(ResourceType.GROUP, "g", {"x": "1"})], None)
+        return ControllerResult([ConfigRecord.of(ResourceType.GROUP, "g", {"x": "1"})], None)
 
     log = await hold(controller)
     running = asyncio.ensure_future(controller.run(long))

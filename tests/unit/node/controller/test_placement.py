@@ -4,7 +4,7 @@ from random import Random
 import pytest
 
 from odradek.common.slices import finish
-from odradek.node.controller.placement import Load, PlacementError, place_replicas
+from odradek.node.controller.placement import BrokerLoad, PlacementError, place_replicas
 
 
 def test_without_a_live_broker_nobody_can_lead(make_broker, random):
@@ -58,7 +58,7 @@ def test_brokers_get_the_same_of_a_topic(make_broker, racks, factors, count):
 
 
 def check_topic(brokers, factor, count):
-    random, topic = Random(count), Load()
+    random, topic = Random(count), BrokerLoad()
     for more in (count, 7):  # and when it grows
         for placement in finish(
             place_replicas(brokers, more, factor, random, topic if topic.replicas else None)
@@ -70,7 +70,7 @@ def check_topic(brokers, factor, count):
 
 def test_a_broker_alone_in_its_rack_has_every_partition_and_leads_no_more_than_others(make_broker):
     brokers = [make_broker(number, rack) for number, rack in enumerate("abbcc", start=1)]
-    topic = Load()
+    topic = BrokerLoad()
     for placement in finish(place_replicas(brokers, 20, 3, Random(1))):
         topic.add(placement)
     assert [topic.replicas[number] for number in range(1, 6)] == [20, 10, 10, 10, 10]
@@ -79,5 +79,5 @@ def test_a_broker_alone_in_its_rack_has_every_partition_and_leads_no_more_than_o
 
 def test_a_broker_that_is_new_gets_its_share_of_new_partitions(make_broker, random):
     brokers = [make_broker(number) for number in (1, 2, 3)]
-    topic = Load({1: 6, 2: 6}, {1: 6, 2: 6})
+    topic = BrokerLoad({1: 6, 2: 6}, {1: 6, 2: 6})
     assert finish(place_replicas(brokers, 6, 1, random, topic)) == [(3,)] * 6

@@ -7,7 +7,7 @@ import pytest
 from tests.support.in_process.image_world import ImageWorld
 
 from odradek.common.slices import finish
-from odradek.node.controller.reassignment import Reassignment, alter_reassignments, list_reassignments
+from odradek.node.controller.reassignment import OngoingReassignment, alter_reassignments, list_reassignments
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -123,7 +123,7 @@ def test_what_is_under_way_is_listed(world):
     world.create("u", (1,), (1,))
     move(world, 4, 1)
     world.run(lambda image: alter_reassignments(image, [Wanted("u", 1, (2,))], world.rules_of))
-    of_t = Reassignment("t", 0, (4, 1, 2, 3), (4,), (2, 3))
-    of_u = Reassignment("u", 1, (2, 1), (2,), (1,))
+    of_t = OngoingReassignment("t", 0, (4, 1, 2, 3), (4,), (2, 3))
+    of_u = OngoingReassignment("u", 1, (2, 1), (2,), (1,))
     assert finish(list_reassignments(world.image, None)) == [of_t, of_u]
     assert finish(list_reassignments(world.image, [("u", [0, 1, 9]), ("v", [0])])) == [of_u]

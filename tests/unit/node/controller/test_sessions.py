@@ -1,17 +1,17 @@
-from odradek.node.controller.sessions import Claim, Sessions
+from odradek.node.controller.sessions import BrokerSessions, TakeoverDecision
 
 OTHER = b"o" * 16
 
 
 def sessions():
     """Sessions of a second, heartbeats of a tenth, brokers 1 and 2 at 0."""
-    made = Sessions(1_000, 100)
+    made = BrokerSessions(1_000, 100)
     made.begin([(1, 11, 0), (2, 12, 0)], 0)
     return made
 
 
 def test_no_session_ends_before_the_lease_of_its_broker():
-    made = Sessions(1_000, 100)
+    made = BrokerSessions(1_000, 100)
     made.begin([(1, 11, 1_500), (2, 12, 500)], 0)
     assert made.pop_lapsed(1_499) == [(2, 12)]
     made.touch(1, 11, 0, 1_400, 1_500)
@@ -35,8 +35,8 @@ def test_a_broker_that_was_not_fenced_after_all_is_watched_again():
 
 def test_another_epoch_is_another_session():
     made = sessions()
-    made.touch(1, 11, 7, 100).is_let_go = True
-    assert not made.touch(1, 20, 3, 200).is_let_go
+    made.touch(1, 11, 7, 100).is_shutdown_granted = True
+    assert not made.touch(1, 20, 3, 200).is_shutdown_granted
     made.open(2, 21, 300)
     session = made.get(2)
     assert session is not None
@@ -61,33 +61,33 @@ def test_who_is_known_to_be_alive():
 
 def test_a_number_whose_broker_is_gone_is_free_at_once():
     made = sessions()
-    assert made.claim(9, OTHER, 0) == Claim(True)  # never seen
-    assert made.claim(1, OTHER, 0) == Claim(True)  # not heard of by this controller
+    assert made.decide_takeover(9, OTHER, 0) == TakeoverDecision(True)  # never seen
+    assert made.decide_takeover(1, OTHER, 0) == TakeoverDecision(True)  # not heard of by this controller
     made.touch(1, 11, 0, 10).is_connection_gone = True
-    assert made.claim(1, OTHER, 20) == Claim(True)
-    made.touch(1, 11, 0, 30).is_let_go = True
-    assert made.claim(1, OTHER, 40) == Claim(True)
+    assert made.decide_takeover(1, OTHER, 20) == TakeoverDecision(True)
+    made.touch(1, 11, 0, 30).is_shutdown_granted = True
+    assert made.decide_takeover(1, OTHER, 40) == TakeoverDecision(True)
     made.touch(2, 12, 0, 50)
-    assert made.claim(2, OTHER, 1_050) == Claim(True)
+    assert made.decide_takeover(2, OTHER, 1_050) == TakeoverDecision(True)
 
 
 def test_a_broker_that_is_heard_of_during_a_trial_keeps_it():
     made = sessions()
     made.touch(1, 11, 0, 90)
-    made.claim(1, OTHER, 100)
+    made.decide_takeover(1, OTHER, 100)
     made.touch(1, 11, 0, 190)
-    assert made.claim(1, OTHER, 200) == Claim(False)
+    assert made.decide_takeover(1, OTHER, 200) == TakeoverDecision(False)
     # The next attempt is the next trial, and so is another process.
-    assert made.claim(1, OTHER, 250) == Claim(False, 450)
-    assert made.claim(1, b"third" + bytes(11), 300) == Claim(False, 500)
+    assert made.decide_takeover(1, OTHER, 250) == TakeoverDecision(False, 450)
+    assert made.decide_takeover(1, b"third" + bytes(11), 300) == TakeoverDecision(False, 500)
 
 
 def test_a_broker_may_go_when_the_others_know():
     made = sessions()
-    assert made.may_go(1, [1, 2])
-    made.touch(1, 11, 40, 0).leaving_at = 50
+    assert made.may_shut_down(1, [1, 2])
+    made.touch(1, 11, 40, 0).shutdown_index = 50
     made.touch(2, 12, 49, 0)
-    assert not made.may_go(1, [1, 2])
+    assert not made.may_shut_down(1, [1, 2])
     made.touch(2, 12, 50, 10)
-    assert made.may_go(1, [1, 2])
-    assert made.may_go(1, [1, 2, 3])  # nobody has heard of 3
+    assert made.may_shut_down(1, [1, 2])
+    assert made.may_shut_down(1, [1, 2, 3])  # nobody has heard of 3

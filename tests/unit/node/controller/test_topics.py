@@ -6,7 +6,7 @@ from tests.support.in_process.image_world import ImageWorld
 
 from odradek.common.slices import finish
 from odradek.node.controller import topics
-from odradek.node.controller.topics import MorePartitions, NewTopic, TopicDefaults
+from odradek.node.controller.topics import NewPartitions, NewTopic, TopicDefaults
 from odradek.node.metadata.records import TopicRecord
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -126,7 +126,7 @@ class TestCreate:
         assert Counter(one[0] for one in placed) == {1: 4, 2: 4, 3: 4}
         assert Counter(broker for one in placed for broker in one) == {1: 8, 2: 8, 3: 8}
         grown = after(
-            image, list(finish(topics.create_partitions(image, [MorePartitions("t0", 3)], Random(1))).records)
+            image, list(finish(topics.create_partitions(image, [NewPartitions("t0", 3)], Random(1))).records)
         )
         assert {partition.replicas[0] for partition in grown.topics_by_name["t0"].partitions} == {1, 2, 3}
 
@@ -149,15 +149,15 @@ class TestGrow:
     @pytest.mark.parametrize(
         ("more", "error"),
         [
-            (MorePartitions("t", 2), ErrorCode.INVALID_PARTITIONS),
-            (MorePartitions("t", 1), ErrorCode.INVALID_PARTITIONS),
-            (MorePartitions("t", 0), ErrorCode.INVALID_PARTITIONS),
-            (MorePartitions("u", 3), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
-            (MorePartitions("t", 20_000), ErrorCode.POLICY_VIOLATION),
-            (MorePartitions("t", 4, [[1]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
-            (MorePartitions("t", 3, [[9]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
-            (MorePartitions("t", 3, [[1, 1]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
-            (MorePartitions("t", 3, [[]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
+            (NewPartitions("t", 2), ErrorCode.INVALID_PARTITIONS),
+            (NewPartitions("t", 1), ErrorCode.INVALID_PARTITIONS),
+            (NewPartitions("t", 0), ErrorCode.INVALID_PARTITIONS),
+            (NewPartitions("u", 3), ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
+            (NewPartitions("t", 20_000), ErrorCode.POLICY_VIOLATION),
+            (NewPartitions("t", 4, [[1]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
+            (NewPartitions("t", 3, [[9]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
+            (NewPartitions("t", 3, [[1, 1]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
+            (NewPartitions("t", 3, [[]]), ErrorCode.INVALID_REPLICA_ASSIGNMENT),
         ],
     )
     def test_what_is_refused(self, image, after, more, error):
@@ -169,17 +169,17 @@ class TestGrow:
 
     def test_a_topic_twice_in_a_request(self, image, after):
         image = after(image, create(image, NewTopic("t", 2, 1))[0])
-        records, outcomes = self.grow(image, MorePartitions("t", 3), MorePartitions("t", 4))
+        records, outcomes = self.grow(image, NewPartitions("t", 3), NewPartitions("t", 4))
         assert not records
         assert [one.error for one in outcomes] == [ErrorCode.INVALID_REQUEST]
 
     def test_new_partitions_have_as_many_replicas_as_the_old_ones(self, make_image, make_broker, after):
         image = make_image(make_broker(1), make_broker(2), make_broker(3))
         image = after(image, create(image, NewTopic("t", 1, 2))[0])
-        image = after(image, self.grow(image, MorePartitions("t", 9))[0])
+        image = after(image, self.grow(image, NewPartitions("t", 9))[0])
         assert {len(one.replicas) for one in image.topics_by_name["t"].partitions} == {2}
         assert (
-            self.grow(image, MorePartitions("t", 10, [[1]]))[1][0].error
+            self.grow(image, NewPartitions("t", 10, [[1]]))[1][0].error
             is ErrorCode.INVALID_REPLICA_ASSIGNMENT
         )
 

@@ -7,10 +7,10 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
+from tests.support.in_process.coordinator_config import coordinator_config
 from tests.unit.raft.raft_cluster import in_virtual_time
 
 from odradek.common.slices import finish
-from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.machine import Machine
 from odradek.node.coordinator.records import encode_entry, encode_pieces
 from odradek.node.coordinator.result import Result
@@ -152,12 +152,11 @@ def write(runtime, operation, command):
 def start():
     def make(auto=True, lead=True, **config):
         numbers = count(1)
-        values = {"initial_rebalance_delay_ms": 0, **config}
         runtime = CoordinatorRuntime(
             1,
             1,
             lambda: [
-                GroupShard(CoordinatorConfig(**values), lambda prefix: f"{prefix}-{next(numbers)}"),
+                GroupShard(coordinator_config(**config), lambda prefix: f"{prefix}-{next(numbers)}"),
                 Locks(),
             ],
             asyncio.get_running_loop(),
@@ -234,7 +233,7 @@ async def test_a_shard_is_loading_until_it_leads_and_belongs_to_whom_its_log_nam
 
 async def test_leadership_that_came_before_the_log_was_attached(start):
     runtime = CoordinatorRuntime(
-        1, 1, lambda: [GroupShard(CoordinatorConfig(), str)], asyncio.get_running_loop(), lambda: 0
+        1, 1, lambda: [GroupShard(coordinator_config(), str)], asyncio.get_running_loop(), lambda: 0
     )
     machine = runtime.state_machines()[0]
     machine.on_leadership(True, 1)

@@ -6,7 +6,7 @@ import pytest
 
 from odradek.node.gateway.transactions import Transaction, TransactionError, TransactionRequests
 from odradek.node.requests.router import NoAnswerError, after
-from odradek.node.transactions.states import Producer
+from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import EndTxnResponse
 
@@ -30,4 +30,4 @@ async def test_a_commit_that_may_have_succeeded_is_not_reported_as_fenced(commit
 
     calls = TransactionRequests(SimpleNamespace(attempt=attempt), None, after(10))
     with pytest.raises(TransactionError, match=expected):
-        await calls.end(Transaction("t", Producer(1, 0), {}), commits=commits)
+        await calls.end(Transaction("t", ProducerIdAndEpoch(1, 0), {}), commits=commits)

@@ -2,10 +2,10 @@ from types import SimpleNamespace
 
 import pytest
 from tests.scenarios.group.interpreter import subscription
+from tests.support.in_process.coordinator_config import coordinator_config
 from tests.support.in_process.group_world import WALL_MS, World
 
 from odradek.common.slices import finish
-from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (
     CommitOffsets,
     DeleteGroup,
@@ -137,9 +137,7 @@ def test_deleted_topics_take_along_what_is_on_its_way(world):
     assert world.shard.committed_offsets("g") == {}
 
 
-RETENTION = CoordinatorConfig(
-    initial_rebalance_delay_ms=0, offsets_retention_ms=100_000, offsets_retention_check_interval_ms=10_000
-)
+RETENTION = coordinator_config(offsets_retention_ms=100_000, offsets_retention_check_interval_ms=10_000)
 
 
 def test_an_offset_does_not_expire_under_a_commit_on_its_way():

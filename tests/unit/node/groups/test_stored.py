@@ -13,7 +13,7 @@ from odradek.node.groups.records import (
     OffsetCommitRecord,
     OffsetTombstone,
 )
-from odradek.node.groups.stored import StoredGroup, StoredGroups, group_record, live_group, offset_tombstone
+from odradek.node.groups.stored import StoredGroup, StoredGroups, group_record, load_group, offset_tombstone
 
 
 def commit(topic, partition, offset, at_ms=1, expires_ms=-1, group_id="g"):
@@ -159,7 +159,7 @@ def test_a_live_group_is_what_its_record_says():
             for name, instance in (("a", "i"), ("b", None))
         ],
     )
-    group = finish(live_group("g", StoredGroup(record), 100))
+    group = finish(load_group("g", StoredGroup(record), 100))
     assert (group.state, group.generation, group.leader_id) == (GroupState.STABLE, 4, "b")
     assert group.static_members == {"i": "a"} and group.candidate_protocols() == ("x",)
     assert group.state_timestamp_ms == 77
@@ -167,5 +167,5 @@ def test_a_live_group_is_what_its_record_says():
 
 
 def test_a_group_of_offsets_only_is_empty_and_simple():
-    group = finish(live_group("g", StoredGroup(), 100))
+    group = finish(load_group("g", StoredGroup(), 100))
     assert (group.state, group.protocol_type, group.state_timestamp_ms) == (GroupState.EMPTY, None, 100)

@@ -2,7 +2,7 @@ from tests.support.in_process.image_world import encode_records
 
 from odradek.common.slices import finish
 from odradek.node.controller.state import MetadataState
-from odradek.node.metadata.publisher import Publisher
+from odradek.node.metadata.publisher import MetadataPublisher
 from odradek.node.metadata.records import PartitionRun, RemoveTopicRecord, TopicRecord
 
 
@@ -31,7 +31,7 @@ def apply_all(state, *records):
 
 def test_the_past_is_not_relived_at_a_start():
     """A deletion that was replayed would take the data of the topic that has the name now."""
-    publisher, heard = Publisher(), Heard()
+    publisher, heard = MetadataPublisher(), Heard()
     state = MetadataState(publisher.publish)
     publisher.subscribe(heard)
     apply_all(state, topic("a", 1), RemoveTopicRecord(topic_id=b"\x01" * 16), topic("a", 2))
@@ -44,7 +44,7 @@ def test_the_past_is_not_relived_at_a_start():
 
 
 def test_a_late_listener_gets_everything_as_one_delta():
-    publisher, early, late = Publisher(), Heard(), Heard()
+    publisher, early, late = MetadataPublisher(), Heard(), Heard()
     state = MetadataState(publisher.publish)
     publisher.open()
     publisher.subscribe(early)

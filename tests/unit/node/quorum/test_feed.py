@@ -55,7 +55,7 @@ def controller(node_id):
 class World:
     def __init__(self):
         self.nodes = {node_id: controller(node_id) for node_id in (1, 2)}
-        self.broker = WithImage(machine=MetadataState(lambda *_: None), told_leader_id=None)
+        self.broker = WithImage(machine=MetadataState(lambda *_: None), reported_leader_id=None)
         self.failures, self.snapshots, self.loses_answers = [], 0, False
         self.remote = RemoteQuorum(NodeConfig(BROKER), {}, self, self.broker, self.broker, lambda: None)
         self.lead(1, term=1)
@@ -115,7 +115,7 @@ async def test_a_broker_gets_entries_as_they_are_committed(world):
     await world.has_applied(7)
     world.commit(9)
     await world.has_applied(9)
-    assert (world.snapshots, world.broker.told_leader_id, world.broker.told_leaders) == (0, 1, [1])
+    assert (world.snapshots, world.broker.reported_leader_id, world.broker.reported_leaders) == (0, 1, [1])
     await world.until(lambda: world.nodes[1].feed.observers() == {7: (9, 0)})
 
 
@@ -135,11 +135,11 @@ async def test_a_frozen_controller_is_replaced_when_its_successor_answers(world)
     world.lead(2, term=2)
     world.commit(4, on=[2])
     await world.has_applied(4)
-    assert (world.broker.told_leader_id, world.broker.told_leaders) == (2, [2])
+    assert (world.broker.reported_leader_id, world.broker.reported_leaders) == (2, [2])
     world.nodes[2].is_down = True
     world.nodes[2].feed.wake()
-    await world.until(lambda: world.broker.told_leader_id != 2)
-    assert world.broker.told_leader_id is None, "the leader of an older term does not count again"
+    await world.until(lambda: world.broker.reported_leader_id != 2)
+    assert world.broker.reported_leader_id is None, "the leader of an older term does not count again"
 
 
 async def test_a_broker_stops_when_the_controllers_have_less_than_it_has_applied(world):

@@ -3,7 +3,7 @@ import gc
 
 import pytest
 
-from odradek.node.controller.controller import ControllerError
+from odradek.node.controller.operations import ControllerError
 from odradek.node.quorum import voters as module
 from odradek.node.quorum.voters import VoterChanges, follow
 from odradek.proto.kafka.errors import ErrorCode

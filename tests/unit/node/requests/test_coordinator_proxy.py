@@ -22,7 +22,9 @@ def image_of(*brokers, **state_of_last):
 def proxies_of(node_id, leaders, call):
     """Brokers 1 and 2. A key is in the shard of its first digit."""
     coordinators = SimpleNamespace(
-        told_leaders=leaders, leaders=lambda: leaders, shard=lambda key: SimpleNamespace(index=int(key[0]))
+        reported_leaders=leaders,
+        leaders=lambda: leaders,
+        shard=lambda key: SimpleNamespace(index=int(key[0])),
     )
     return CoordinatorProxy(SimpleNamespace(node_id=node_id, image=image_of(1, 2)), coordinators, call)
 

@@ -66,7 +66,7 @@ def hasty(monkeypatch):
 class Cluster:
     """Node 2 owns everything. It ends the first attempt with `first`, and `successor` takes over."""
 
-    node_id, brokers, is_open, told_leaders = 1, (1, 2, 3, 5), True, None
+    node_id, brokers, is_open, reported_leaders = 1, (1, 2, 3, 5), True, None
 
     def __init__(self, first, successor=3):
         self.first, self.successor, self.active_controller_id = first, successor, 2

@@ -12,7 +12,7 @@ from odradek.node.gateway.publish import RECORDS_PER_STEP
 from odradek.node.gateway.transactions import Transaction
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.node.runtime.regex import compile_pattern
-from odradek.node.transactions.states import Producer
+from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import MAX_SEQUENCE, Entry
 from odradek.v1 import record_pb2
@@ -117,7 +117,7 @@ def transaction_of(message: record_pb2.Transaction) -> Steps[Transaction]:
         sequences[one.topic, one.partition] = one.offset
         yield
     name = short_id(message.transactional_id, "transactional_id")
-    return Transaction(name, Producer(message.producer_id, message.producer_epoch), sequences)
+    return Transaction(name, ProducerIdAndEpoch(message.producer_id, message.producer_epoch), sequences)
 
 
 def put_transaction(message: record_pb2.Transaction, transaction: Transaction) -> Steps[None]:

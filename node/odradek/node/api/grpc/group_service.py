@@ -17,8 +17,11 @@ from odradek.node.api.grpc.methods import Call
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, refused
 from odradek.node.gateway.own_requests import drained
-from odradek.node.groups.classic.consumer_protocol import MalformedAssignmentError, decode_assignment
-from odradek.node.groups.classic.subscription import CONSUMER_PROTOCOL_TYPE
+from odradek.node.groups.classic.consumer_protocol import (
+    CONSUMER_PROTOCOL_TYPE,
+    MalformedAssignmentError,
+    decode_assignment,
+)
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (

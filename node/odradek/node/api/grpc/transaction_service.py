@@ -20,13 +20,13 @@ from odradek.node.gateway.own_requests import drained
 from odradek.node.gateway.transactions import Member, TransactionError, TransactionRequests
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.requests.coordinator_proxy import proxy_of
-from odradek.node.transactions.states import State
+from odradek.node.transactions.states import TxnState
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import DescribeTransactionsRequest, ListTransactionsRequest
 from odradek.v1 import transaction_service_pb2 as pb
 
 TIMEOUT_MS: Final = 60_000
-_STATES: Final = {state.title: getattr(pb, f"TRANSACTION_STATE_{state.name}") for state in State}
+_STATES: Final = {state.title: getattr(pb, f"TRANSACTION_STATE_{state.name}") for state in TxnState}
 
 
 @contextmanager
@@ -140,7 +140,7 @@ async def terminate_transaction(
     """As a new instance of the producer. That alone would also create an id, or fence a producer that is idle."""
     name = _id_of(request)
     described, _ = await _describe(call, name)
-    if described.transaction_state != State.ONGOING.title:
+    if described.transaction_state != TxnState.ONGOING.title:
         message = f"no transaction is open (the state is {described.transaction_state}): nothing was changed"
         raise refused(ErrorCode.INVALID_TXN_STATE, message, transactional_id=name)
     with _router(call) as router:

@@ -27,14 +27,15 @@ from odradek.node.gateway.consume.subscription import (
     TopicPartition,
     partition_counts,
 )
-from odradek.node.groups.classic.assignors import ASSIGNORS, place_of
+from odradek.node.groups.classic.assignors import ASSIGNORS, sort_key
 from odradek.node.groups.classic.consumer_protocol import (
+    CONSUMER_PROTOCOL_TYPE,
     MalformedAssignmentError,
     decode_assignment,
     encode_assignment,
     encode_subscription,
+    subscribed_topics_steps,
 )
-from odradek.node.groups.classic.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -200,7 +201,7 @@ class Membership:
                 decoded[metadata] = (yield from subscribed_topics_steps(metadata)) or frozenset()
                 wanted |= decoded[metadata]
             subscriptions[one.member_id] = decoded[metadata]
-            order[one.member_id] = place_of(one.member_id, one.group_instance_id)
+            order[one.member_id] = sort_key(one.member_id, one.group_instance_id)
             yield
         self.counted = yield from partition_counts(self._controller.image, wanted)
         assignments = {}

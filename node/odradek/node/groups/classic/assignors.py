@@ -16,10 +16,10 @@ Subscriptions = Mapping[str, Collection[str]]
 Assignments = dict[str, dict[str, list[int]]]
 """Partition numbers by topic, by member. Every member is in it."""
 Order = Mapping[str, tuple[bool, str]]
-"""What each member is sorted by; see `place_of`."""
+"""What each member is sorted by; see `sort_key`."""
 
 
-def place_of(member_id: str, instance_id: str | None) -> tuple[bool, str]:
+def sort_key(member_id: str, instance_id: str | None) -> tuple[bool, str]:
     """Static members come first, by their names, which stay; then the others, by the ids that they were given."""
     return (False, instance_id) if instance_id is not None else (True, member_id)
 
@@ -38,8 +38,8 @@ def assign_range(order: Order, subscriptions: Subscriptions, counts: Mapping[str
             continue
         each, more = divmod(counts[topic], len(takers))
         first = 0
-        for place, member in enumerate(takers):
-            size = each + (place < more)
+        for position, member in enumerate(takers):
+            size = each + (position < more)
             if size:
                 found[member][topic] = list(range(first, first + size))
             first += size

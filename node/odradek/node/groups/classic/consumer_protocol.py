@@ -9,8 +9,10 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 
-from odradek.common.slices import Steps, collect, in_order
+from odradek.common.slices import Steps, collect, finish, in_order
+from odradek.proto.kafka.source import ELEMENTS_PER_STEP
 
+CONSUMER_PROTOCOL_TYPE = "consumer"
 _SHORT = struct.Struct(">h")
 _INT = struct.Struct(">i")
 _HEAD = struct.Struct(">hi")
@@ -71,3 +73,33 @@ def decode_assignment(data: bytes) -> Steps[dict[str, list[int]]]:
 def _string(text: str) -> bytes:
     data = text.encode()
     return _SHORT.pack(len(data)) + data
+
+
+def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
+    """The topics, or None when the bytes are no subscription."""
+    return finish(subscribed_topics_steps(metadata))
+
+
+def subscribed_topics_steps(metadata: bytes) -> Steps[frozenset[str] | None]:
+    if len(metadata) < _HEAD.size:
+        return None
+    version, count = _HEAD.unpack_from(metadata, 0)
+    position = _HEAD.size
+    if version < 0 or count < 0 or count > (len(metadata) - position) // _SHORT.size:
+        return None
+    topics: set[str] = set()
+    for number in range(1, count + 1):
+        if number % ELEMENTS_PER_STEP == 0:
+            yield
+        if position + _SHORT.size > len(metadata):
+            return None
+        (length,) = _SHORT.unpack_from(metadata, position)
+        position += _SHORT.size
+        if length < 0 or position + length > len(metadata):
+            return None
+        try:
+            topics.add(str(metadata[position : position + length], "utf-8"))
+        except UnicodeDecodeError:
+            return None
+        position += length
+    return frozenset(topics)

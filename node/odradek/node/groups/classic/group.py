@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.coordinator.result import Token
-from odradek.node.groups.classic.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
+from odradek.node.groups.classic.consumer_protocol import CONSUMER_PROTOCOL_TYPE, subscribed_topics_steps
 from odradek.node.groups.commands import GroupDescription, GroupProtocol, JoinedMember, MemberDescription
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -49,7 +49,7 @@ TRANSITIONS: Final[dict[GroupState, frozenset[GroupState]]] = {
 
 
 @dataclass(slots=True)
-class Member:
+class ClassicMember:
     """`join_token` and `sync_token` are the parked requests. `is_new`: its first join is still parked, so it
     cannot heartbeat yet and its session does not count.
     """
@@ -104,7 +104,6 @@ class ClassicGroup:
         "new_member_added",
         "pending_joins",
         "pending_syncs",
-        "previous_state",
         "protocol_name",
         "protocol_type",
         "state",
@@ -116,13 +115,12 @@ class ClassicGroup:
     def __init__(self, group_id: str, now_wall_ms: int) -> None:
         self.group_id = group_id
         self.state = GroupState.EMPTY
-        self.previous_state = GroupState.EMPTY
         self.state_timestamp_ms = now_wall_ms
         self.generation = 0
         self.protocol_type: str | None = None
         self.protocol_name: str | None = None
         self.leader_id: str | None = None
-        self.members: dict[str, Member] = {}
+        self.members: dict[str, ClassicMember] = {}
         self.static_members: dict[str, str] = {}
         self.pending_joins: dict[str, None] = {}  # member ids given out, not yet used
         self.pending_syncs: dict[str, None] = {}  # members that joined this generation and have not synced
@@ -226,12 +224,11 @@ class ClassicGroup:
 
     def move_to(self, state: GroupState, now_wall_ms: int) -> None:
         assert state in TRANSITIONS[self.state], f"{self.group_id}: {self.state.value} -> {state.value}"
-        self.previous_state = self.state
         self.state = state
         self.state_timestamp_ms = now_wall_ms
         self.assignment_in_flight = False
 
-    def add(self, member: Member, protocol_type: str) -> None:
+    def add(self, member: ClassicMember, protocol_type: str) -> None:
         if not self.members:
             self.protocol_type = protocol_type
         assert self.protocol_type == protocol_type, (
@@ -247,7 +244,7 @@ class ClassicGroup:
         self._count_support(member, 1)
 
     def update(
-        self, member: Member, protocols: tuple[GroupProtocol, ...], timeouts_ms: tuple[int, int]
+        self, member: ClassicMember, protocols: tuple[GroupProtocol, ...], timeouts_ms: tuple[int, int]
     ) -> None:
         """`timeouts_ms`: rebalance, session."""
         self._count_support(member, -1)
@@ -255,18 +252,18 @@ class ClassicGroup:
         member.rebalance_timeout_ms, member.session_timeout_ms = timeouts_ms
         self._count_support(member, 1)
 
-    def park_join(self, member: Member, token: Token) -> None:
+    def park_join(self, member: ClassicMember, token: Token) -> None:
         assert member.join_token is None, f"{member.member_id} joins twice"
         member.join_token = token
         self.awaiting_joins += 1
 
-    def take_join(self, member: Member) -> Token | None:
+    def take_join(self, member: ClassicMember) -> Token | None:
         """The parked join, which the caller now answers."""
         token, member.join_token = member.join_token, None
         self.awaiting_joins -= token is not None
         return token
 
-    def remove(self, member_id: str) -> Member | None:
+    def remove(self, member_id: str) -> ClassicMember | None:
         """Forget a member or a pending member id. Its parked requests must have been answered."""
         member = self.members.pop(member_id, None)
         if member is not None:
@@ -282,7 +279,7 @@ class ClassicGroup:
         self.pending_syncs.pop(member_id, None)
         return member
 
-    def replace_static(self, instance_id: str, new_member_id: str) -> Member:
+    def replace_static(self, instance_id: str, new_member_id: str) -> ClassicMember:
         """The same member under a new id, with its assignment; it takes the old id's place, leadership
         included.
 
@@ -338,7 +335,7 @@ class ClassicGroup:
             if self._unread is unread:
                 self.subscribed_topics, self._unread = topics, None
 
-    def _count_support(self, member: Member, change: int) -> None:
+    def _count_support(self, member: ClassicMember, change: int) -> None:
         for name in {protocol.name for protocol in member.protocols}:
             count = self._support.get(name, 0) + change
             if count:

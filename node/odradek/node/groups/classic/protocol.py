@@ -22,18 +22,18 @@ from typing import NamedTuple
 
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import MachineContext, Result, Token
-from odradek.node.groups.classic.group import ClassicGroup, Member
+from odradek.node.groups.classic.consumer_protocol import subscribed_topics
+from odradek.node.groups.classic.group import ClassicGroup, ClassicMember
 from odradek.node.groups.classic.rebalance import COMPLETING, DEAD, EMPTY, PREPARING, STABLE, Rebalances
-from odradek.node.groups.classic.subscription import subscribed_topics
 from odradek.node.groups.commands import (
     NO_MEMBER_ID,
-    Heartbeat,
     JoinGroup,
     JoinResult,
     LeaveGroup,
     LeaveResult,
     LeavingMember,
     LeftMember,
+    MemberHeartbeat,
     SyncGroup,
     SyncResult,
 )
@@ -163,7 +163,7 @@ class ClassicProtocol:
     def _park_join(
         self,
         group: ClassicGroup,
-        member: Member,
+        member: ClassicMember,
         command: JoinGroup,
         token: Token,
         out: Result[JoinResult],
@@ -184,7 +184,7 @@ class ClassicProtocol:
         now: MachineContext,
         out: Result[JoinResult],
     ) -> None:
-        member = Member(
+        member = ClassicMember(
             member_id,
             command.instance_id,
             command.client_id,
@@ -321,7 +321,7 @@ class ClassicProtocol:
 
     # Heartbeat and leave
 
-    def heartbeat(self, command: Heartbeat, now_ms: int) -> ErrorCode:
+    def heartbeat(self, command: MemberHeartbeat, now_ms: int) -> ErrorCode:
         group = self._groups.get(command.group_id)
         if group is None:
             return ErrorCode.UNKNOWN_MEMBER_ID
@@ -365,7 +365,7 @@ class ClassicProtocol:
         return ErrorCode.NONE
 
 
-def _has_other_topics(group: ClassicGroup, member: Member, old_metadata: bytes) -> bool:
+def _has_other_topics(group: ClassicGroup, member: ClassicMember, old_metadata: bytes) -> bool:
     metadata = member.metadata(group.protocol_name)
     if not group.uses_consumer_protocol or metadata == old_metadata:
         return False

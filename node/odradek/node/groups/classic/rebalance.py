@@ -16,7 +16,7 @@ from __future__ import annotations
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.coordinator.timers import Timers
-from odradek.node.groups.classic.group import ClassicGroup, GroupState, InitialDelay, Member
+from odradek.node.groups.classic.group import ClassicGroup, ClassicMember, GroupState, InitialDelay
 from odradek.node.groups.commands import NO_MEMBER_ID, JoinResult, SyncResult
 from odradek.node.groups.stored import group_record
 from odradek.proto.kafka.errors import ErrorCode
@@ -73,10 +73,10 @@ class Rebalances:
 
     # Sessions
 
-    def extend_session(self, group: ClassicGroup, member: Member, now_ms: int) -> None:
+    def extend_session(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> None:
         self._timers.set((SESSION, group.group_id, member.member_id), now_ms + member.session_timeout_ms)
 
-    def note_activity(self, group: ClassicGroup, member: Member, at_ms: int) -> None:
+    def note_activity(self, group: ClassicGroup, member: ClassicMember, at_ms: int) -> None:
         """`extend_session` for a long request, which a heartbeat may have overtaken."""
         key = (SESSION, group.group_id, member.member_id)
         self._timers.set(key, max(at_ms + member.session_timeout_ms, self._timers.deadline_of(key) or 0))
@@ -107,7 +107,7 @@ class Rebalances:
 
     # Removal
 
-    def drop_member(self, group: ClassicGroup, member: Member, out: Result[object]) -> None:
+    def drop_member(self, group: ClassicGroup, member: ClassicMember, out: Result[object]) -> None:
         """Remove a member at once; what it had parked is told that the member is unknown, so that it may
         start anew.
         """
@@ -197,7 +197,7 @@ class Rebalances:
             group.pending_syncs[member.member_id] = None
         self._timers.set((SYNC, group.group_id, ""), now.monotonic_ms + group.rebalance_timeout_ms)
 
-    def current_generation(self, group: ClassicGroup, member: Member) -> JoinResult:
+    def current_generation(self, group: ClassicGroup, member: ClassicMember) -> JoinResult:
         """What a member that belongs to the current generation is told about it."""
         leads = group.leader_id == member.member_id
         return JoinResult(
@@ -211,7 +211,7 @@ class Rebalances:
         )
 
     def answer_join(
-        self, group: ClassicGroup, member: Member, result: JoinResult, out: Result[object]
+        self, group: ClassicGroup, member: ClassicMember, result: JoinResult, out: Result[object]
     ) -> None:
         token = group.take_join(member)
         if token is not None:
@@ -253,13 +253,13 @@ class Rebalances:
                 self.extend_session(group, member, now.monotonic_ms)
 
     def assignment(
-        self, group: ClassicGroup, member: Member, error: ErrorCode = ErrorCode.NONE
+        self, group: ClassicGroup, member: ClassicMember, error: ErrorCode = ErrorCode.NONE
     ) -> SyncResult:
         if error is not ErrorCode.NONE:
             return SyncResult(error)
         return SyncResult(error, member.assignment, group.protocol_type, group.protocol_name)
 
-    def answer_sync(self, member: Member, result: SyncResult, out: Result[object]) -> None:
+    def answer_sync(self, member: ClassicMember, result: SyncResult, out: Result[object]) -> None:
         token, member.sync_token = member.sync_token, None
         if token is not None:
             out.reply(token, result)

@@ -23,8 +23,9 @@ from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import run
 from odradek.node.cluster.data_format import DataFormat
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.controller.controller import TIMEOUT_MS, Controller, ControllerError
-from odradek.node.metadata.records import Result
+from odradek.node.controller.controller import Controller
+from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
 from odradek.node.requests.router import Router, after
 from odradek.node.security.audit import Audit
@@ -201,7 +202,7 @@ class ScramUsers:
         if first := [*_rows(self._unstored_first).values()]:
             await self._data_format.require_tables()
             await self._controller.run(
-                lambda image: Result([] if image.has_had_scram_users else [*first], None)
+                lambda image: ControllerResult([] if image.has_had_scram_users else [*first], None)
             )
 
     def stop(self) -> None:
@@ -235,7 +236,7 @@ class ScramUsers:
         try:
             await self.write_initial_users()
             if self._must_remind:
-                await self._controller.run(lambda _: Result([NO_SCRAM_USER], None))
+                await self._controller.run(lambda _: ControllerResult([NO_SCRAM_USER], None))
                 self._has_reminded = True
         except ControllerError as error:
             self._failures.warn("", "the users of odradek.scram.users are not stored yet: %s", error)

@@ -10,9 +10,10 @@ from collections.abc import Callable
 
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
-from odradek.node.controller.controller import Controller, ControllerError
+from odradek.node.controller.controller import Controller
+from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import TokenRecord
 from odradek.node.security.authentication.sasl import Login
 
@@ -61,10 +62,10 @@ class DelegationTokens:
                 with contextlib.suppress(ControllerError):
                     await self._controller.run(self._removals)
 
-    def _removals(self, image: MetadataImage) -> Steps[Result[None]]:
+    def _removals(self, image: MetadataImage) -> Steps[ControllerResult[None]]:
         rows, now_ms = [], self._wall_ms()
         for token in image.tokens.values():
             if token.expiry_ms < now_ms:
                 rows.append(TokenRecord(token_id=token.token_id, is_removed=True))
             yield
-        return Result(rows, None)
+        return ControllerResult(rows, None)

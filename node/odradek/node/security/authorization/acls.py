@@ -13,7 +13,7 @@ from odradek.common.slices import Steps
 from odradek.node.controller.features import ACL_CHANGES_LEVEL, DATA_VERSION
 from odradek.node.metadata.acl_table import NO_ACLS, AclEdits, Rule, record_of, whole_record
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import AclAction, AclPattern, AclsRecord
 
 ANY: Final = 1
@@ -133,23 +133,23 @@ def find(image: MetadataImage, wanted: AclBindingFilter) -> Steps[list[AclBindin
     return found
 
 
-def create(image: MetadataImage, acls: Sequence[AclBinding]) -> Steps[Result[None]]:
+def create(image: MetadataImage, acls: Sequence[AclBinding]) -> Steps[ControllerResult[None]]:
     """The records that add ACLs. An ACL that exists is no error."""
-    return Result((yield from _records(image, acls, AclAction.ADD)), None)
+    return ControllerResult((yield from _records(image, acls, AclAction.ADD)), None)
 
 
 def delete(
     image: MetadataImage, filters: Sequence[AclBindingFilter]
-) -> Steps[Result[list[list[AclBinding]] | None]]:
+) -> Steps[ControllerResult[list[list[AclBinding]] | None]]:
     """The ACLs that each filter matches. None, and no change, if they are too many."""
     matches, doomed = [], []
     for wanted in filters:
         matches.append((yield from find(image, wanted)))
         doomed += matches[-1]
         if len(doomed) > CHANGES_MAX:
-            return Result([], None)
+            return ControllerResult([], None)
         yield
-    return Result((yield from _records(image, doomed, AclAction.REMOVE)), matches)
+    return ControllerResult((yield from _records(image, doomed, AclAction.REMOVE)), matches)
 
 
 def _records(image: MetadataImage, acls: Sequence[AclBinding], action: AclAction) -> Steps[list[AclsRecord]]:

@@ -8,7 +8,7 @@ from kafka.coordinator.assignors.range import RangePartitionAssignor
 from kafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
 
 from odradek.common.slices import finish
-from odradek.node.groups.classic.assignors import ASSIGNORS, assign_range, assign_round_robin, place_of
+from odradek.node.groups.classic.assignors import ASSIGNORS, assign_range, assign_round_robin, sort_key
 
 TOPICS = ["a", "b", "c", "dd", "ü"]
 subscriptions = st.dictionaries(
@@ -48,7 +48,7 @@ def named(wanted, names):
 @settings(deadline=None)
 def test_range_is_kafka_pythons(wanted, partitions, names):
     order = named(wanted, names)
-    ours = finish(assign_range({one: place_of(one, order[one]) for one in wanted}, wanted, partitions))
+    ours = finish(assign_range({one: sort_key(one, order[one]) for one in wanted}, wanted, partitions))
     assert ours == theirs(RangePartitionAssignor, order, wanted, partitions)
 
 
@@ -57,14 +57,14 @@ def test_range_is_kafka_pythons(wanted, partitions, names):
 def test_round_robin_of_equal_subscriptions_is_kafka_pythons(members, topics, partitions, names):
     wanted = dict.fromkeys(members, topics)
     order = named(wanted, names)
-    ours = finish(assign_round_robin({one: place_of(one, order[one]) for one in wanted}, wanted, partitions))
+    ours = finish(assign_round_robin({one: sort_key(one, order[one]) for one in wanted}, wanted, partitions))
     assert ours == theirs(RoundRobinPartitionAssignor, order, wanted, partitions)
 
 
 @given(st.sampled_from(sorted(ASSIGNORS)), subscriptions, counts)
 @settings(deadline=None)
 def test_every_partition_goes_to_one_who_wants_it(name, wanted, partitions):
-    divided = finish(ASSIGNORS[name]({one: place_of(one, None) for one in wanted}, wanted, partitions))
+    divided = finish(ASSIGNORS[name]({one: sort_key(one, None) for one in wanted}, wanted, partitions))
     assert set(divided) == set(wanted)
     given_out = [
         (topic, number) for one in divided.values() for topic, numbers in one.items() for number in numbers
@@ -81,7 +81,7 @@ def test_every_partition_goes_to_one_who_wants_it(name, wanted, partitions):
 
 def test_round_robin_passes_over_who_does_not_want_a_topic():
     wanted = {"a": {"t"}, "b": {"t", "u"}, "c": {"u"}}
-    order = {one: place_of(one, None) for one in wanted}
+    order = {one: sort_key(one, None) for one in wanted}
     assert finish(assign_round_robin(order, wanted, {"t": 2, "u": 3})) == {
         "a": {"t": [0]},
         "b": {"t": [1], "u": [1]},

@@ -14,8 +14,8 @@ from odradek.node.groups.classic.consumer_protocol import (
     decode_assignment,
     encode_assignment,
     encode_subscription,
+    subscribed_topics,
 )
-from odradek.node.groups.classic.subscription import subscribed_topics
 
 topics = st.sets(st.text(min_size=1, max_size=20), max_size=5)
 assignments = st.dictionaries(
@@ -67,3 +67,30 @@ def test_counts_that_lie_allocate_nothing(count):
         finish(decode_assignment(struct.pack(">hihsi", 0, 1, 1, b"a", count)))
     with pytest.raises(MalformedAssignmentError):
         finish(decode_assignment(struct.pack(">hi", 0, count)))
+
+
+def test_topics_of_a_subscription_of_any_version():
+    head = b"\0\0\0\2\0\1a\0\2bc"
+    for version in range(4):
+        found = subscribed_topics(version.to_bytes(2, "big") + head + b"whatever follows")
+        assert found == frozenset({"a", "bc"})
+
+
+def test_what_is_no_subscription():
+    for data in (
+        b"",
+        b"\0\0\0\0\0",
+        b"\xff\xff\0\0\0\0",
+        b"\0\0\xff\xff\xff\xff",
+        b"\0\0\x7f\xff\xff\xff\0\1a",
+        b"\0\0\0\0\0\1\0\5a",
+        b"\0\0\0\0\0\1\xff\xff",
+        b"\0\0\0\0\0\1\0\1\xff",
+        b"\0\0\0\0\0\2\0\1a\0",
+    ):
+        assert subscribed_topics(data) is None, data
+
+
+@given(st.binary(max_size=40))
+def test_never_raises(data):
+    subscribed_topics(data)

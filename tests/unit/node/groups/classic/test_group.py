@@ -1,11 +1,11 @@
 import pytest
 
-from odradek.node.groups.classic.group import TRANSITIONS, ClassicGroup, GroupState, Member
+from odradek.node.groups.classic.group import TRANSITIONS, ClassicGroup, ClassicMember, GroupState
 from odradek.node.groups.commands import GroupProtocol
 
 
 def member(name, *protocols, instance=None, rebalance_ms=1):
-    return Member(
+    return ClassicMember(
         name, instance, name, "/h", rebalance_ms, 10, tuple(GroupProtocol(p, p.encode()) for p in protocols)
     )
 
@@ -24,7 +24,7 @@ def test_only_the_moves_of_the_protocol_are_legal():
             group.state = before
             if after in allowed:
                 group.move_to(after, 5)
-                assert (group.state, group.previous_state, group.state_timestamp_ms) == (after, before, 5)
+                assert (group.state, group.state_timestamp_ms) == (after, 5)
             else:
                 with pytest.raises(AssertionError):
                     group.move_to(after, 5)

@@ -1,16 +1,16 @@
 """Rules of single requests; whole stories are in tests/scenarios/group."""
 
 import pytest
+from tests.support.in_process.coordinator_config import coordinator_config
 from tests.support.in_process.group_world import World
 
-from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.groups.commands import (
     GroupProtocol,
-    Heartbeat,
     JoinGroup,
     JoinResult,
     LeaveGroup,
     LeavingMember,
+    MemberHeartbeat,
     SyncGroup,
 )
 from odradek.node.groups.shard import GroupShard
@@ -47,7 +47,7 @@ def world():
 def test_a_member_of_no_group_is_unknown(world):
     assert world.ask(GroupShard.join, join("m")) == JoinResult(ErrorCode.UNKNOWN_MEMBER_ID, "m")
     assert world.ask(GroupShard.sync, sync("m", 1)).error is ErrorCode.UNKNOWN_MEMBER_ID
-    assert world.shard.heartbeat(Heartbeat("g", 1, "m", None), 0) is ErrorCode.UNKNOWN_MEMBER_ID
+    assert world.shard.heartbeat(MemberHeartbeat("g", 1, "m", None), 0) is ErrorCode.UNKNOWN_MEMBER_ID
     left = world.ask(GroupShard.leave, LeaveGroup("g", (LeavingMember("m", None), LeavingMember("", "i"))))
     assert left.error is ErrorCode.NONE
     assert [m.error for m in left.members] == [ErrorCode.UNKNOWN_MEMBER_ID] * 2
@@ -68,7 +68,7 @@ def test_no_common_protocol(world):
 
 
 def test_a_full_group_takes_only_its_members():
-    world = World(CoordinatorConfig(initial_rebalance_delay_ms=0, max_size=1))
+    world = World(coordinator_config(max_size=1))
     first = stable(world)
     assert world.ask(GroupShard.join, join()) == JoinResult(ErrorCode.GROUP_MAX_SIZE_REACHED, "")
     assert world.ask(GroupShard.join, join(first.member_id)).error is ErrorCode.NONE
@@ -80,7 +80,7 @@ def test_a_group_that_is_too_large_for_a_new_limit_shrinks_at_once():
     world.do(GroupShard.join, join())
     rejoined = world.ask(GroupShard.join, join(first.member_id))
     world.ask(GroupShard.sync, sync(first.member_id, rejoined.generation))
-    world.config = CoordinatorConfig(initial_rebalance_delay_ms=0, max_size=1)
+    world.config = coordinator_config(max_size=1)
     world.restart()
     # The first one back keeps its place, and pushes the other out.
     again = world.do(GroupShard.join, join(first.member_id))

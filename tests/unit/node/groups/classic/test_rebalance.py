@@ -1,8 +1,8 @@
 """Barriers and sessions where a script would hide the point; the rest is in tests/scenarios/group."""
 
+from tests.support.in_process.coordinator_config import coordinator_config
 from tests.support.in_process.group_world import World
 
-from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import Result
 from odradek.node.groups.classic.group import GroupState
 from odradek.node.groups.commands import GroupProtocol, JoinGroup, JoinResult, SyncGroup
@@ -27,7 +27,7 @@ def join(member_id="", instance=None, rebalance_ms=30_000):
 
 def test_a_parked_first_join_ends_after_the_new_member_timeout():
     """Its sender may have given up long ago; a member that is known and waits is not ended by its session."""
-    world = World(CoordinatorConfig(initial_rebalance_delay_ms=0, new_member_join_timeout_ms=5_000))
+    world = World(coordinator_config(new_member_join_timeout_ms=5_000))
     first = world.do(GroupShard.join, join())
     world.settle()
     joined = world.answer(first)

@@ -12,8 +12,8 @@ from odradek.common.slices import Steps, collect, release
 from odradek.node.config.listeners import SECURITY_PROTOCOLS
 from odradek.node.controller.brokers import BrokerHeartbeat, Registration
 from odradek.node.controller.directories import AssignReplicas, DirectoryAssignment, DirectoryOutcome
-from odradek.node.controller.isr import AlterPartitions, IsrMember, IsrOutcome, IsrProposal
-from odradek.node.metadata.image import BrokerImage, Endpoint
+from odradek.node.controller.isr import AlterPartitions, IsrChange, IsrChangeMember, IsrChangeOutcome
+from odradek.node.metadata.image import BrokerImage, ListenerEndpoint
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.messages.cluster import UnregisterBrokerRequest, UnregisterBrokerResponse
@@ -68,7 +68,7 @@ async def alter_partition(
 ) -> AlterPartitionResponse:
     proposals = await slices.run(
         collect(
-            IsrProposal(
+            IsrChange(
                 topic_id=topic.topic_id,
                 partition=partition.partition_index,
                 leader_epoch=partition.leader_epoch,
@@ -88,7 +88,7 @@ async def alter_partition(
     )
 
 
-def _topics(outcomes: list[IsrOutcome]) -> Steps[list[AlterPartitionResponse.TopicData]]:
+def _topics(outcomes: list[IsrChangeOutcome]) -> Steps[list[AlterPartitionResponse.TopicData]]:
     topics: dict[bytes, AlterPartitionResponse.TopicData] = {}
     for one in outcomes:
         yield
@@ -134,7 +134,7 @@ async def unregister_broker(
 
 def _registration(request: BrokerRegistrationRequest) -> Registration:
     endpoints = {
-        listener.name: Endpoint(listener.host, listener.port, _protocol(listener.security_protocol))
+        listener.name: ListenerEndpoint(listener.host, listener.port, _protocol(listener.security_protocol))
         for listener in request.listeners
     }
     broker = BrokerImage(
@@ -158,13 +158,15 @@ def _protocol(number: int) -> str:
     return SECURITY_PROTOCOLS[number] if known else f"UNKNOWN_{number}"
 
 
-def _members(partition: AlterPartitionRequest.PartitionData, version: int) -> list[IsrMember]:
+def _members(partition: AlterPartitionRequest.PartitionData, version: int) -> list[IsrChangeMember]:
     if version < 3:
-        return [IsrMember(broker_id) for broker_id in partition.new_isr]
-    return [IsrMember(member.broker_id, member.broker_epoch) for member in partition.new_isr_with_epochs]
+        return [IsrChangeMember(broker_id) for broker_id in partition.new_isr]
+    return [
+        IsrChangeMember(member.broker_id, member.broker_epoch) for member in partition.new_isr_with_epochs
+    ]
 
 
-def _partition(outcome: IsrOutcome) -> AlterPartitionResponse.PartitionData:
+def _partition(outcome: IsrChangeOutcome) -> AlterPartitionResponse.PartitionData:
     state = outcome.state
     if state is None:
         return AlterPartitionResponse.PartitionData(

@@ -8,7 +8,7 @@ from typing import Any, Final
 from odradek.common import slices
 from odradek.node.config import ConfigError
 from odradek.node.config.definitions import broker_definition, plain_name
-from odradek.node.controller.configs import ConfigChange, ConfigOperation, changed
+from odradek.node.controller.configs import AlterConfigOp, ConfigOperation, changed
 from odradek.node.metadata.image import ResourceType
 from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
@@ -29,7 +29,7 @@ async def check_stores(node: Node, context: RequestContext, request: Any) -> Any
     if resource is None or not node.access.allows(context, Operation.ALTER_CONFIGS, Resource.CLUSTER):
         return None
     changes = [
-        ConfigChange(one.name, getattr(one, "config_operation", ConfigOperation.SET), one.value)
+        AlterConfigOp(one.name, getattr(one, "config_operation", ConfigOperation.SET), one.value)
         for one in resource.configs
     ]
     if broker != node.node_id:
@@ -52,7 +52,7 @@ async def check_stores(node: Node, context: RequestContext, request: Any) -> Any
 
 
 async def _ask(
-    node: Node, context: RequestContext, request: Any, broker: int, changes: list[ConfigChange]
+    node: Node, context: RequestContext, request: Any, broker: int, changes: list[AlterConfigOp]
 ) -> Any:
     """The gRPC API changes a broker through any node. That broker runs `check_stores` for a request in an Envelope."""
     changes = [one for one in changes if plain_name(one.name).startswith("ssl.")]

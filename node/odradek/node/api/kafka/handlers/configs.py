@@ -15,7 +15,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps, collect, in_order, release
 from odradek.node.config.describe import ConfigEntry, broker_entries, cluster_entries, topic_entries
 from odradek.node.config.node_config import ConfigSource, NodeConfig
-from odradek.node.controller.configs import ConfigAlteration, ConfigChange, ConfigOperation, ConfigOutcome
+from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration, ConfigOperation, ConfigOutcome
 from odradek.node.controller.resource_definitions import client_metrics_definitions, group_configs
 from odradek.node.metadata.image import Configs, ResourceType
 from odradek.node.metadata.topic_names import name_error
@@ -182,7 +182,7 @@ def _alterations(
             result.error_code, result.error_message = refusal
             continue
         changes = [
-            ConfigChange(one.name, getattr(one, "config_operation", ConfigOperation.SET), one.value)
+            AlterConfigOp(one.name, getattr(one, "config_operation", ConfigOperation.SET), one.value)
             for one in resource.configs
         ]
         alterations.append(ConfigAlteration(resource.resource_type, resource.resource_name, changes))

@@ -205,13 +205,13 @@ def _synced(result: SyncResult | ErrorCode) -> SyncGroupResponse:
 def heartbeat(
     node: Node, context: RequestContext, request: HeartbeatRequest, version: int
 ) -> HeartbeatResponse:
-    command = commands.Heartbeat(
+    command = commands.MemberHeartbeat(
         request.group_id, request.generation_id, request.member_id, request.group_instance_id
     )
     return HeartbeatResponse(error_code=heartbeat_error(node, command))
 
 
-def heartbeat_error(node: Node, command: commands.Heartbeat) -> ErrorCode:
+def heartbeat_error(node: Node, command: commands.MemberHeartbeat) -> ErrorCode:
     if not command.group_id:
         return ErrorCode.INVALID_GROUP_ID
     shard = node.coordinators.read(GroupShard, command.group_id)

@@ -6,7 +6,7 @@ from struct import Struct
 
 from odradek.node.api.kafka.handlers.groups import heartbeat_error
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
-from odradek.node.groups.commands import Heartbeat
+from odradek.node.groups.commands import MemberHeartbeat
 from odradek.node.node import Node
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
@@ -19,7 +19,7 @@ _ANSWERS = [Struct(layout) for layout in (">iih", ">ii4xh", ">ii4xh", ">ii4xh", 
 
 def heartbeat_fast_path(node: Node, route: SessionRoute) -> FastPath:
     answer, access = _ANSWERS[route.version], node.access
-    last: tuple[bytes, Heartbeat] | None = None
+    last: tuple[bytes, MemberHeartbeat] | None = None
 
     def take(frame: memoryview, correlation_id: int) -> Reply | None:
         nonlocal last
@@ -30,7 +30,9 @@ def heartbeat_fast_path(node: Node, route: SessionRoute) -> FastPath:
             asked = decode(HeartbeatRequest, route.version, body)
             last = (
                 body,
-                Heartbeat(asked.group_id, asked.generation_id, asked.member_id, asked.group_instance_id),
+                MemberHeartbeat(
+                    asked.group_id, asked.generation_id, asked.member_id, asked.group_instance_id
+                ),
             )
         if access.is_enabled and not access.fast_path_allows(route.api, route.context, last[1].group_id):
             return None

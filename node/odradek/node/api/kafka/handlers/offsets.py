@@ -22,7 +22,7 @@ from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
-from odradek.node.transactions.states import Producer
+from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.node.transactions.verification import RETRY, verify
 from odradek.proto.kafka.error_responses import error_response_steps
 from odradek.proto.kafka.errors import ErrorCode
@@ -76,7 +76,10 @@ async def txn_offset_commit(
     await run(commit.resolve(by_id=version >= _FIRST_TXN_WITH_TOPIC_IDS))
     error = shard.error if request.group_id else ErrorCode.INVALID_GROUP_ID
     if commit.offsets and not error:
-        producer, place = Producer(request.producer_id, request.producer_epoch), frozenset((shard.index,))
+        producer, place = (
+            ProducerIdAndEpoch(request.producer_id, request.producer_epoch),
+            frozenset((shard.index,)),
+        )
         verified = await verify(
             node.router,
             request.transactional_id,

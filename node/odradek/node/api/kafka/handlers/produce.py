@@ -28,7 +28,7 @@ from odradek.node.partition.replicas import Partition
 from odradek.node.requests.api import CloseConnection, Outcome
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
-from odradek.node.transactions.states import NO_PARTITIONS, NO_PRODUCER, Partitions, Producer
+from odradek.node.transactions.states import NO_PARTITIONS, NO_PRODUCER, Partitions, ProducerIdAndEpoch
 from odradek.node.transactions.verification import Verified, is_open, verify
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
@@ -97,7 +97,7 @@ class _PendingProduce(Deferred[Outcome]):
 
         return asyncio.create_task(verify_all())
 
-    def _opening(self, request: ProduceRequest) -> Steps[tuple[Producer, Partitions]]:
+    def _opening(self, request: ProduceRequest) -> Steps[tuple[ProducerIdAndEpoch, Partitions]]:
         """The partitions that are led here and in which a batch would open a transaction, with the first's producer."""
         node, producer = self._node, None
         found: dict[str, set[int]] = {}
@@ -113,7 +113,7 @@ class _PendingProduce(Deferred[Outcome]):
                     )
                     entry = None if partition is None else partition.log.producer(header.producer_id)
                     if place is not None and place.leader == node.node_id and not is_open(entry, header):
-                        producer = producer or Producer(header.producer_id, header.producer_epoch)
+                        producer = producer or ProducerIdAndEpoch(header.producer_id, header.producer_epoch)
                         found.setdefault(name, set()).add(asked.index)
                 if not self._is_small:
                     yield

@@ -12,7 +12,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps, collect
 from odradek.node.controller.operations import ControllerError
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import QuotaEntity, QuotaRecord
 from odradek.node.node import Node
 from odradek.node.quotas.buckets import addresses_of
@@ -53,7 +53,7 @@ def _new_hosts(table: QuotaTable, request: AlterClientQuotasRequest) -> Steps[se
 
 def _alter(
     table: QuotaTable, request: AlterClientQuotasRequest, unknown_hosts: Container[str]
-) -> Steps[Result[AlterClientQuotasResponse]]:
+) -> Steps[ControllerResult[AlterClientQuotasResponse]]:
     """Each entity succeeds or fails alone."""
     response = AlterClientQuotasResponse()
     rows: dict[QuotaEntity, QuotaRecord] = {}
@@ -72,7 +72,7 @@ def _alter(
             rows[entity] = _altered(entity, table.get(entity), entry.ops)
         except ControllerError as refusal:
             answer.error_code, answer.error_message = refusal.error, str(refusal)
-    return Result([] if request.validate_only else list(rows.values()), response)
+    return ControllerResult([] if request.validate_only else list(rows.values()), response)
 
 
 def _entity(

@@ -11,7 +11,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps, collect, release
 from odradek.node.controller.elections import ElectionOutcome
 from odradek.node.controller.operations import ControllerError
-from odradek.node.controller.reassignment import Move, ReassignmentOutcome, list_reassignments
+from odradek.node.controller.reassignment import NewReassignment, ReassignmentOutcome, list_reassignments
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
@@ -70,7 +70,7 @@ async def alter(
     may_resize = request.allow_replication_factor_change
     moves = await slices.run(
         collect(
-            Move(topic.name, one.partition_index, one.replicas)
+            NewReassignment(topic.name, one.partition_index, one.replicas)
             for topic in request.topics
             for one in topic.partitions
         )

@@ -16,7 +16,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.log_dirs.identity import format_uuid, random_uuid
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import TokenRecord
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
@@ -59,7 +59,7 @@ async def create(
         **_principals(token),
     )
     await node.data_format.require_tables()
-    return await node.controller.run(lambda image: Result([token], response))
+    return await node.controller.run(lambda image: ControllerResult([token], response))
 
 
 async def renew(
@@ -126,20 +126,22 @@ async def _set_expiry(
 ) -> tuple[ErrorCode, int]:
     """The error, and when the token expires. None removes it."""
 
-    def change(image: MetadataImage) -> Steps[Result[tuple[ErrorCode, int]]]:
+    def change(image: MetadataImage) -> Steps[ControllerResult[tuple[ErrorCode, int]]]:
         token = yield from _find(image, secret, node.authenticator.tokens.hmac_of)
         now_ms = node.wall_ms()
         if token is None:
-            return Result([], (ErrorCode.DELEGATION_TOKEN_NOT_FOUND, 0))
+            return ControllerResult([], (ErrorCode.DELEGATION_TOKEN_NOT_FOUND, 0))
         if context.principal not in (token.owner, *token.renewers):
-            return Result([], (ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH, 0))
+            return ControllerResult([], (ErrorCode.DELEGATION_TOKEN_OWNER_MISMATCH, 0))
         if until_ms is None:
-            return Result([TokenRecord(token_id=token.token_id, is_removed=True)], (ErrorCode.NONE, now_ms))
+            return ControllerResult(
+                [TokenRecord(token_id=token.token_id, is_removed=True)], (ErrorCode.NONE, now_ms)
+            )
         if token.expiry_ms < now_ms:
-            return Result([], (ErrorCode.DELEGATION_TOKEN_EXPIRED, 0))
+            return ControllerResult([], (ErrorCode.DELEGATION_TOKEN_EXPIRED, 0))
         changed = copy.copy(token)
         changed.expiry_ms = min(until_ms, token.max_ms)
-        return Result([changed], (ErrorCode.NONE, changed.expiry_ms))
+        return ControllerResult([changed], (ErrorCode.NONE, changed.expiry_ms))
 
     error = _refusal(node, context)
     return (error, -1) if error else await node.controller.run(change)

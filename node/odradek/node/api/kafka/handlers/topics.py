@@ -17,7 +17,7 @@ from odradek.node.api.kafka.handlers.configs import SHARED_ENTRIES_MAX, describe
 from odradek.node.config.describe import ConfigEntry
 from odradek.node.controller import topics as rules
 from odradek.node.controller.operations import ControllerError
-from odradek.node.controller.topics import MorePartitions, NewTopic, TopicOutcome
+from odradek.node.controller.topics import NewPartitions, NewTopic, TopicOutcome
 from odradek.node.node import Node
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.context import RequestContext
@@ -208,6 +208,6 @@ async def create_partitions(
     return CreatePartitionsResponse(throttle_time_ms=mutations.throttle_ms, results=await slices.run(results))
 
 
-def _more_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> MorePartitions:
+def _more_partitions(topic: CreatePartitionsRequest.CreatePartitionsTopic) -> NewPartitions:
     replicas = None if topic.assignments is None else [one.broker_ids for one in topic.assignments]
-    return MorePartitions(topic.name, topic.count, replicas)
+    return NewPartitions(topic.name, topic.count, replicas)

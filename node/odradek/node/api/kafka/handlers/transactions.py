@@ -18,8 +18,15 @@ from odradek.node.metadata.topic_names import CONSUMER_OFFSETS, INTERNAL_TOPIC_I
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.regex import compile_pattern
-from odradek.node.transactions.shard import Answer, TransactionShard
-from odradek.node.transactions.states import UNKNOWN, Delay, Event, Producer, Request, State
+from odradek.node.transactions.shard import TransactionShard, TxnResponse
+from odradek.node.transactions.states import (
+    UNKNOWN,
+    Delay,
+    ProducerIdAndEpoch,
+    TxnEvent,
+    TxnRequest,
+    TxnState,
+)
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.transactions import (
@@ -41,24 +48,24 @@ _FIRST_BATCHED: Final = 4
 _FIRST_OF_V2: Final = 5
 _NOT_YET: Final = ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
 """As in Kafka while there is no producer id: a producer takes the errors of the controller as fatal."""
-_STATE_NAMES: Final = {*(state.title for state in State), "Dead", "PrepareEpochFence"}
+_STATE_NAMES: Final = {*(state.title for state in TxnState), "Dead", "PrepareEpochFence"}
 _TopicResult = AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult
 
 
-async def _ask(node: Node, request: Request) -> tuple[ErrorCode, Answer]:
+async def _ask(node: Node, request: TxnRequest) -> tuple[ErrorCode, TxnResponse]:
     """A node that was paused may have been replaced. So an answer without a record needs a quorum's confirmation.
 
     A partition in a transaction does not: its number makes a stale answer harmless.
     """
     if not request.transactional_id:
-        return ErrorCode.INVALID_REQUEST, Answer(ErrorCode.INVALID_REQUEST)
+        return ErrorCode.INVALID_REQUEST, TxnResponse(ErrorCode.INVALID_REQUEST)
     shard, is_confirmed = node.coordinators.shard(request.transactional_id), False
     while True:
         answer = await shard.write(TransactionShard, TransactionShard.ask, request).wait()
         if isinstance(answer, ErrorCode):
-            return answer, Answer(answer)
+            return answer, TxnResponse(answer)
         if isinstance(answer.outcome, Delay):
-            if (spare := await node.producer_id_block.take()) is None:
+            if (spare := await node.producer_id_manager.take()) is None:
                 return _NOT_YET, answer
             request = request._replace(spare_producer_id=spare)
         elif is_confirmed or not _needs_confirmation(request, answer):
@@ -69,15 +76,15 @@ async def _ask(node: Node, request: Request) -> tuple[ErrorCode, Answer]:
             is_confirmed = True
 
 
-def _needs_confirmation(request: Request, answer: Answer) -> bool:
+def _needs_confirmation(request: TxnRequest, answer: TxnResponse) -> bool:
     if answer.is_written or answer.outcome is ErrorCode.CONCURRENT_TRANSACTIONS:
         return False
-    return answer.outcome is not ErrorCode.NONE or request.event not in (Event.ADD, Event.VERIFY)
+    return answer.outcome is not ErrorCode.NONE or request.event not in (TxnEvent.ADD, TxnEvent.VERIFY)
 
 
-def _of_client(context: RequestContext, event: Event, request: Any) -> Request:
-    producer = Producer(request.producer_id, request.producer_epoch)
-    return Request(
+def _of_client(context: RequestContext, event: TxnEvent, request: Any) -> TxnRequest:
+    producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
+    return TxnRequest(
         event,
         request.transactional_id,
         producer,
@@ -98,15 +105,17 @@ async def init_producer_id(
         refusal = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
         return error_response(request, refusal if request.enable2_pc else ErrorCode.UNSUPPORTED_VERSION)
     if request.transactional_id is None:
-        if (producer_id := await node.producer_id_block.take()) is None:
+        if (producer_id := await node.producer_id_manager.take()) is None:
             return error_response(request, _NOT_YET)
         return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
     if not 0 < request.transaction_timeout_ms <= node.group_config.transaction_max_timeout_ms:
         return error_response(request, ErrorCode.INVALID_TRANSACTION_TIMEOUT)
     if not node.data_format.require():
         return error_response(request, _NOT_YET)
-    producer = Producer(max(request.producer_id, -1), max(request.producer_epoch, -1))
-    asked = Request(Event.INIT, request.transactional_id, producer, timeout_ms=request.transaction_timeout_ms)
+    producer = ProducerIdAndEpoch(max(request.producer_id, -1), max(request.producer_epoch, -1))
+    asked = TxnRequest(
+        TxnEvent.INIT, request.transactional_id, producer, timeout_ms=request.transaction_timeout_ms
+    )
     error, answer = await _ask(node, asked)
     if error:
         return error_response(request, error)
@@ -119,14 +128,16 @@ async def add_partitions_to_txn(
 ) -> AddPartitionsToTxnResponse:
     response = AddPartitionsToTxnResponse()
     if version < _FIRST_BATCHED:
-        producer = Producer(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch)
-        asked = Request(Event.ADD, request.v3_and_below_transactional_id, producer)
+        producer = ProducerIdAndEpoch(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch)
+        asked = TxnRequest(TxnEvent.ADD, request.v3_and_below_transactional_id, producer)
         asked = asked._replace(connection_id=context.connection_id, connected_ms=context.connected_ms)
         results, _ = await _add(node, asked, request.v3_and_below_topics, may_name_groups=False)
         response.results_by_topic_v3_and_below = results
     for one in request.transactions:
-        event = Event.VERIFY if one.verify_only else Event.ADD
-        asked = Request(event, one.transactional_id, Producer(one.producer_id, one.producer_epoch))
+        event = TxnEvent.VERIFY if one.verify_only else TxnEvent.ADD
+        asked = TxnRequest(
+            event, one.transactional_id, ProducerIdAndEpoch(one.producer_id, one.producer_epoch)
+        )
         results, number = await _add(node, asked, one.topics, may_name_groups=True)
         response.results_by_transaction.append(
             response.AddPartitionsToTxnResult(transactional_id=one.transactional_id, topic_results=results)
@@ -138,7 +149,7 @@ async def add_partitions_to_txn(
 
 async def _add(
     node: Node,
-    asked: Request,
+    asked: TxnRequest,
     topics: list[AddPartitionsToTxnRequest.AddPartitionsToTxnTopic],
     *,
     may_name_groups: bool,
@@ -197,7 +208,7 @@ async def add_offsets_to_txn(
     node: Node, context: RequestContext, request: AddOffsetsToTxnRequest, version: int
 ) -> AddOffsetsToTxnResponse:
     shard = {CONSUMER_OFFSETS: frozenset((node.coordinators.shard(request.group_id).index,))}
-    error, _ = await _ask(node, _of_client(context, Event.ADD, request)._replace(partitions=shard))
+    error, _ = await _ask(node, _of_client(context, TxnEvent.ADD, request)._replace(partitions=shard))
     return AddOffsetsToTxnResponse(error_code=error)
 
 
@@ -205,7 +216,11 @@ async def end_txn(
     node: Node, context: RequestContext, request: EndTxnRequest, version: int
 ) -> EndTxnResponse:
     """Answered when the outcome is in the shard's log. The markers follow."""
-    events = (Event.ABORT, Event.COMMIT) if version >= _FIRST_OF_V2 else (Event.ABORT_V1, Event.COMMIT_V1)
+    events = (
+        (TxnEvent.ABORT, TxnEvent.COMMIT)
+        if version >= _FIRST_OF_V2
+        else (TxnEvent.ABORT_V1, TxnEvent.COMMIT_V1)
+    )
     error, answer = await _ask(node, _of_client(context, events[request.committed], request))
     if error:
         return EndTxnResponse(error_code=error)

@@ -10,9 +10,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from odradek.common.slices import Steps
-from odradek.node.controller.controller import ControllerError
+from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import Result
+from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
@@ -74,13 +74,13 @@ async def alter(
         # A voter stores that an entry is committed only with the next one. Without that it would accept the old
         # password after a restart, until it has a quorum.
         with suppress(ControllerError):
-            await node.controller.run(lambda _: Result([NO_SCRAM_USER], None))
+            await node.controller.run(lambda _: ControllerResult([NO_SCRAM_USER], None))
     return response
 
 
 def _alter(
     image: MetadataImage, request: AlterUserScramCredentialsRequest
-) -> Steps[Result[AlterUserScramCredentialsResponse]]:
+) -> Steps[ControllerResult[AlterUserScramCredentialsResponse]]:
     changes: defaultdict[str, list[_Deletion | _Upsertion]] = defaultdict(list)
     asked: list[_Deletion | _Upsertion] = [*request.deletions, *request.upsertions]
     for change in asked:
@@ -97,7 +97,7 @@ def _alter(
             response.AlterUserScramCredentialsResult(user=name, error_code=error, error_message=message)
         )
         yield
-    return Result(rows, response)
+    return ControllerResult(rows, response)
 
 
 def _apply(

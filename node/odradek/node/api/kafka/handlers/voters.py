@@ -14,7 +14,7 @@ from odradek.node.config.listeners import format_address, parse_address
 from odradek.node.controller.features import KRAFT_VERSION
 from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.metadata.records import FeatureLevelRecord, Record, Result
+from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord, Record
 from odradek.node.metadata.tables import ControllerRecord
 from odradek.node.node import Node
 from odradek.node.quorum.voters import VoterChanges
@@ -198,11 +198,11 @@ async def update_raft_voter(
         raise ControllerError(ErrorCode.DUPLICATE_VOTER, f"another running node has the id {row.node_id}")
     await node.data_format.require_tables()
 
-    def register(image: MetadataImage) -> Result[UpdateRaftVoterResponse]:
+    def register(image: MetadataImage) -> ControllerResult[UpdateRaftVoterResponse]:
         records: list[Record] = [] if image.controllers.get(row.node_id) == row else [row]
         if node.config.quorum_bootstrap_servers and not image.controllers:
             records.append(FeatureLevelRecord(name=KRAFT_VERSION, feature_level=1))
-        return Result(records, UpdateRaftVoterResponse())
+        return ControllerResult(records, UpdateRaftVoterResponse())
 
     return await node.controller.run(register)
 
@@ -216,7 +216,9 @@ async def unregister_controller(
     if old not in node.image.controllers and old not in membership.learners:
         raise ControllerError(ErrorCode.CONTROLLER_ID_NOT_REGISTERED, f"controller {old} is not registered")
     removal = [ControllerRecord(node_id=old, is_removed=True)]
-    await node.controller.run(lambda image: Result(removal if old in image.controllers else [], None))
+    await node.controller.run(
+        lambda image: ControllerResult(removal if old in image.controllers else [], None)
+    )
     assert node.quorum.voter_changes is not None
     await node.quorum.voter_changes.forget(old)
     return UnregisterControllerResponse(error_message=None)

@@ -10,8 +10,8 @@ from tests.support.clients.kafka_errors import over_the_wire
 from tests.support.clients.kafka_messages import build
 
 from odradek.node.controller.topics import NewTopic
-from odradek.node.metadata.image import BrokerImage, Endpoint
-from odradek.node.metadata.records import RegisterBrokerRecord, Result
+from odradek.node.metadata.image import BrokerImage, ListenerEndpoint
+from odradek.node.metadata.records import ControllerResult, RegisterBrokerRecord
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
 from odradek.proto.kafka.api import ApiKey, request_class
@@ -53,9 +53,9 @@ class Kafka:
 
     async def register(self, broker_id, listener="PLAINTEXT", **fields):
         """Put a broker that refuses connections into the metadata. No partition changes."""
-        endpoints = {listener: Endpoint("127.0.0.1", self.closed_port, "PLAINTEXT")}
+        endpoints = {listener: ListenerEndpoint("127.0.0.1", self.closed_port, "PLAINTEXT")}
         record = RegisterBrokerRecord.of(BrokerImage(broker_id, 1, bytes(16), endpoints, **fields))
-        await self.node.controller.run(lambda image: Result([record], None))
+        await self.node.controller.run(lambda image: ControllerResult([record], None))
 
     async def produce(self, *timestamps, topic="t", acks=-1, **producer):
         batch = build_batch([Record(at, ms, b"k", b"v") for at, ms in enumerate(timestamps)], **producer)

@@ -2,7 +2,7 @@ import pytest
 from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant
 
 from odradek.node.controller.features import DATA_VERSION
-from odradek.node.metadata.records import FeatureLevelRecord, Result
+from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.requests.context import handshake_id_of
 from odradek.node.security.authorization import acls
 from odradek.node.security.authorization.acls import ANY, LITERAL, MATCH, PREFIXED
@@ -116,7 +116,7 @@ async def test_a_request_that_changes_too_many_changes_none(kafka, monkeypatch):
 async def test_many_acls_on_a_resource_raise_the_data_format_once_all_nodes_can(kafka, caplog, monkeypatch):
     monkeypatch.setattr("odradek.node.cluster.data_format._RETRY_S", 0)
     level = FeatureLevelRecord(name=DATA_VERSION, feature_level=4)
-    await kafka.node.controller.run(lambda _: Result([level], None))
+    await kafka.node.controller.run(lambda _: ControllerResult([level], None))
     made = [acl("READ TOPIC t", f"User:{number}") for number in range(102)]
     await create(kafka, *made[:100])
     assert kafka.node.data_format._raising is None and kafka.node.image.features[DATA_VERSION] == 4

@@ -1,7 +1,7 @@
 import pytest
 from tests.unit.node.api.kafka.handlers.responses import error, pick
 
-from odradek.node.metadata.image import Endpoint
+from odradek.node.metadata.image import ListenerEndpoint
 
 DIRECTORY = b"d" * 16
 
@@ -26,7 +26,7 @@ async def test_a_broker_registers_sends_heartbeats_and_is_unregistered(kafka):
     broker = kafka.node.image.brokers[2]
     assert pick(broker, "epoch rack directories") == (response.broker_epoch, "r", (DIRECTORY,))
     assert broker.endpoints == {
-        f"L{number}": Endpoint("h", 60_000, name) for number, name in protocols.items()
+        f"L{number}": ListenerEndpoint("h", 60_000, name) for number, name in protocols.items()
     }
     for is_leaving in (False, True):
         await kafka.ask(

@@ -7,7 +7,7 @@ from tests.unit.node.api.kafka.handlers.responses import UNKNOWN_ID, error, pick
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.handlers.offsets import offset_commit
-from odradek.node.groups.pending import withdrawal
+from odradek.node.groups.pending import clearing_record
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import offset_tombstone
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
@@ -159,7 +159,7 @@ async def test_a_large_request_takes_effect_as_a_whole_or_not_at_all(kafka, monk
 async def test_no_reader_sees_the_commit_that_withdraws_pending_offsets(kafka):
     await commit(kafka)
     tombstone = offset_tombstone("g", [("t", 0)])
-    kafka.node.coordinators.read(GroupShard, "g").apply(finish(withdrawal(tombstone)))
+    kafka.node.coordinators.read(GroupShard, "g").apply(finish(clearing_record(tombstone)))
     assert not (await fetch(kafka)).topics
     assert pick((await fetch(kafka, "t")).topics[0].partitions, "committed_offset") == [-1, -1]
 

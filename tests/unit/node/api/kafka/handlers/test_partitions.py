@@ -2,7 +2,7 @@ import asyncio
 
 from tests.unit.node.api.kafka.handlers.responses import error, pick
 
-from odradek.node.controller.reassignment import Move
+from odradek.node.controller.reassignment import NewReassignment
 from odradek.storage.disk.port import DiskError
 
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
@@ -89,7 +89,9 @@ async def test_consumers_see_committed_records_and_a_new_leader_admits_that_it_d
     await follow(kafka, 1)
     assert [(await listed(kafka, ms))[1] for ms in (LATEST, MAX_TIMESTAMP, 20)] == [1, 0, -1]
     assert await delete(kafka, 2) == "OFFSET_OUT_OF_RANGE"
-    await kafka.node.controller.alter_reassignments([Move("t", 0, [1, 2])])  # begins leader epoch 1
+    await kafka.node.controller.alter_reassignments(
+        [NewReassignment("t", 0, [1, 2])]
+    )  # begins leader epoch 1
     assert [await listed(kafka, ms) for ms in (LATEST, MAX_TIMESTAMP, 20)] == ["OFFSET_NOT_AVAILABLE"] * 3
     assert [await listed(kafka, ms) for ms in (EARLIEST, 10)] == [(-1, 0, 0), (10, 0, 0)]
     assert [await listed(kafka, LATEST, replica_id=who) for who in (2, DEBUGGER)] == [(-1, 2, 1)] * 2
@@ -112,7 +114,7 @@ async def test_a_deletion_waits_for_the_followers_the_timeout_or_another_leader(
     await follow(kafka, 3)
     assert await delete(kafka, 1, timeout_ms=1) == "REQUEST_TIMED_OUT"
     assert (await asyncio.gather(delete(kafka, 2), follow(kafka, 3, log_start_offset=2)))[0] == 2
-    moving = kafka.node.controller.alter_reassignments([Move("t", 0, [2])])
+    moving = kafka.node.controller.alter_reassignments([NewReassignment("t", 0, [2])])
     assert (await asyncio.gather(delete(kafka, 3), moving))[0] == "NOT_LEADER_OR_FOLLOWER"
 
 
@@ -128,7 +130,7 @@ async def test_producers_are_described(kafka):
 
 
 async def test_no_producer_id_is_given_twice(kafka):
-    leaving, *staying = [asyncio.create_task(kafka.node.producer_id_block.take()) for _ in range(1501)]
+    leaving, *staying = [asyncio.create_task(kafka.node.producer_id_manager.take()) for _ in range(1501)]
     await asyncio.sleep(0)
     leaving.cancel()
     assert sorted(await asyncio.gather(*staying)) == list(range(1500))

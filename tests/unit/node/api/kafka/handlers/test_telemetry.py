@@ -9,7 +9,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from odradek.common.slices import finish
 from odradek.node import telemetry as client_metrics
 from odradek.node.api.kafka.handlers import telemetry
-from odradek.node.controller.configs import ConfigAlteration, ConfigChange
+from odradek.node.controller.configs import AlterConfigOp, ConfigAlteration
 from odradek.node.metadata.image import ResourceType
 from odradek.proto.kafka.compression import ZSTD, compress
 from odradek.proto.kafka.errors import ErrorCode as E
@@ -28,7 +28,7 @@ async def node():
 
 async def subscribe(node, metrics="*", interval=60_000, match=""):
     changes = [
-        ConfigChange(name, 0, str(value))
+        AlterConfigOp(name, 0, str(value))
         for name, value in {"metrics": metrics, "interval.ms": interval, "match": match}.items()
     ]
     await node.controller.alter_configs([ConfigAlteration(ResourceType.CLIENT_METRICS, metrics, changes)])

@@ -13,11 +13,11 @@ from tests.unit.node.api.kafka.handlers.responses import error, pick
 
 from odradek.node.api.kafka.handlers import markers, offsets, produce
 from odradek.node.metadata.image import EMPTY_IMAGE
-from odradek.node.metadata.records import FeatureLevelRecord, Result
+from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.requests import request_order
 from odradek.node.requests.context import Stamp
 from odradek.node.transactions import shard
-from odradek.node.transactions.markers import Markers
+from odradek.node.transactions.markers import MarkerSender
 from odradek.raft.ports import NotLeaderError
 
 both = pytest.mark.parametrize("versions", [V1, V2], ids=["V1", "V2"])
@@ -99,7 +99,7 @@ async def test_a_request_that_is_refused_while_markers_wait_begins_no_transactio
     monkeypatch.setattr(shard, "PARKED_MS_MAX", 20)
     producer = await started(kafka, versions)
     await producer.send(b"first")
-    written = hold(monkeypatch, Markers, "_write")
+    written = hold(monkeypatch, MarkerSender, "_write")
     await producer.commit()
     assert await refused(producer) in ("CONCURRENT_TRANSACTIONS", "NOT_ENOUGH_REPLICAS")
     written.set()
@@ -203,8 +203,10 @@ async def test_a_batch_behind_one_that_was_not_verified_is_asked_for_again(kafka
 
 
 async def test_a_late_marker_leaves_the_next_transaction_open(kafka, monkeypatch):
-    producer, sent, original = await started(kafka, V1), [], Markers._write
-    monkeypatch.setattr(Markers, "_write", lambda *arguments: sent.append(arguments) or original(*arguments))
+    producer, sent, original = await started(kafka, V1), [], MarkerSender._write
+    monkeypatch.setattr(
+        MarkerSender, "_write", lambda *arguments: sent.append(arguments) or original(*arguments)
+    )
     for value in (1, 2):
         await producer.send(b"%d" % value)
         await producer.send_offsets("g", value)
@@ -405,7 +407,9 @@ async def test_two_phase_commit_is_refused_with_a_reason(kafka, caplog):
 async def test_the_first_transaction_of_an_upgraded_cluster_waits_for_all_nodes(kafka, caplog, monkeypatch):
     monkeypatch.setattr("odradek.node.cluster.data_format._RETRY_S", 0)
     names = ["odradek.data.version", "transaction.version"]
-    await kafka.node.controller.run(lambda _: Result([FeatureLevelRecord(name=name) for name in names], None))
+    await kafka.node.controller.run(
+        lambda _: ControllerResult([FeatureLevelRecord(name=name) for name in names], None)
+    )
     await kafka.register(2, fenced=True)
     producer = RawProducer(kafka.ask, V1)
     assert await producer.init() == "COORDINATOR_LOAD_IN_PROGRESS"

@@ -35,7 +35,7 @@ from odradek.storage.log_config import LogConfig, topic_definitions
 _log = logging.getLogger(__name__)
 
 
-class _Settings(NamedTuple):
+class _ResolvedConfigs(NamedTuple):
     """What follows from the dynamic configs of this broker and of all brokers."""
 
     own: Configs | None
@@ -49,7 +49,7 @@ class EffectiveConfigs:
 
     def __init__(self, static: NodeConfig) -> None:
         self._static = static
-        self._current = self._previous = _Settings(None, None, static, {})
+        self._current = self._previous = _ResolvedConfigs(None, None, static, {})
         """Long work keeps its image while requests use another one, so two images are asked about in turns."""
         self._last_configs: object = None
 
@@ -63,7 +63,9 @@ class EffectiveConfigs:
         if own is not self._current.own or everyone is not self._current.everyone:
             self._current, self._previous = self._previous, self._current
             if own is not self._current.own or everyone is not self._current.everyone:
-                self._current = _Settings(own, everyone, self._with_dynamic(everyone or {}, own or {}), {})
+                self._current = _ResolvedConfigs(
+                    own, everyone, self._with_dynamic(everyone or {}, own or {}), {}
+                )
         return self._current.node
 
     def _with_dynamic(self, everyone: Configs, own: Configs) -> NodeConfig:

@@ -1,7 +1,7 @@
 import pytest
 
 from odradek.node.config import NodeConfig
-from odradek.node.controller.effective import EffectiveConfigs
+from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ConfigRecord
 

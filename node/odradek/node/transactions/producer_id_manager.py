@@ -13,7 +13,7 @@ from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.messages.controller import AllocateProducerIdsRequest
 
 
-class ProducerIdBlock:
+class ProducerIdManager:
     def __init__(self, router: Router, broker_id: int, broker_epoch: Callable[[], int]) -> None:
         self._router = router
         self._broker_id = broker_id
