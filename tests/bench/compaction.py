@@ -74,9 +74,9 @@ def speed(total_bytes: int, size: int, count: int, codec: str) -> float:
         flusher.step()
         log.offsets.high_watermark = log.log_end_offset
         log.update_config(LogConfig(segment_bytes=SEGMENT_BYTES, cleanup_policy=frozenset({"compact"})))
-        work = Compaction(log, finish(plan_compaction(log, now_ms, may_forget=True)), now_ms, 128 << 20)
+        work = Compaction(log, finish(plan_compaction(log, now_ms, may_purge=True)), now_ms, 128 << 20)
         began = time.process_time()
-        do_now(work.chores())
+        do_now(work.run())
         took_s = time.process_time() - began
         assert local.cleaned.first_dirty == log.log_end_offset
         dirs.close()

@@ -50,15 +50,15 @@ Plant = Callable[[Patches], None]
 
 def segments_not_synced(patch: Patches) -> None:
     """Records are acknowledged once they are in the page cache; everything else is synced as it should be."""
-    sync, hold, let_go = OsFile.sync, OsFile.hold, OsFile.let_go
+    sync, pin, unpin = OsFile.sync, OsFile.pin, OsFile.unpin
 
     def is_segment(file: OsFile) -> bool:
         folder, _, name = file.path.rpartition("/")
         return name.endswith(".log") and "-" in folder.rpartition("/")[2]
 
     patch.setattr(OsFile, "sync", lambda self: None if is_segment(self) else sync(self))
-    patch.setattr(OsFile, "hold", lambda self, *how: _NOTHING if is_segment(self) else hold(self, *how))
-    patch.setattr(OsFile, "let_go", lambda self, fd: None if fd == _NOTHING else let_go(self, fd))
+    patch.setattr(OsFile, "pin", lambda self, *how: _NOTHING if is_segment(self) else pin(self, *how))
+    patch.setattr(OsFile, "unpin", lambda self, fd: None if fd == _NOTHING else unpin(self, fd))
     fdatasync = os.fdatasync
     patch.setattr(os, "fdatasync", lambda fd: None if fd == _NOTHING else fdatasync(fd))
 

@@ -44,15 +44,15 @@ class Node:
         commit(self.log, high_watermark)
         assert self.log.damaged_offset < 0
 
-    def compact_some(self, rng, now_ms, may_forget):
+    def compact_some(self, rng, now_ms, may_purge):
         steps = list(map(self._do, islice(self.work, rng.choice([1, 5, 20, 1000]))))
         if not steps:
-            work = begin(self.log, now_ms, rng.choice([500, 1 << 20]), may_forget)
-            self.work = work.chores() if work else iter(())
+            work = begin(self.log, now_ms, rng.choice([500, 1 << 20]), may_purge)
+            self.work = work.run() if work else iter(())
 
     @staticmethod
-    def _do(chore):
-        do_now(iter([chore]))
+    def _do(step):
+        do_now(iter([step]))
 
 
 class World:
@@ -205,7 +205,7 @@ def test_each_disk_call_of_a_compaction_may_fail(fault):
         storage, log, wanted = _prepared()
         work, last = begin(log, NOW_MS + RETENTION_MS), storage.memory.calls + n
         storage.memory.fail_call(n, sticky=True, full=fault == "full")
-        do_now(work.chores())
+        do_now(work.run())
         if storage.memory.calls < last:
             break
         storage.memory.heal()
@@ -230,8 +230,8 @@ def test_each_disk_call_of_a_compaction_may_fail(fault):
 def test_each_pause_of_a_compaction_may_bring_another_change(event):
     for n in count(1):
         storage, log, wanted = _prepared()
-        chores = begin(log, NOW_MS + RETENTION_MS).chores()
-        if len([do_now(iter([chore])) for chore in islice(chores, n)]) < n:
+        steps = begin(log, NOW_MS + RETENTION_MS).run()
+        if len([do_now(iter([step])) for step in islice(steps, n)]) < n:
             break
         if event == "stop":
             storage.restart()
@@ -248,7 +248,7 @@ def test_each_pause_of_a_compaction_may_bring_another_change(event):
             storage.dirs.delete("t", 0)
             log = storage.open(COMPACT)
         offsets = [produce(log, [(b"%d" % number, b"new" * 30)]) for number in range(9)]
-        do_now(chores)
+        do_now(steps)
         storage.dirs.run_maintenance(NOW_MS + 10)
         seal(storage, log)
         assert log.load().segments[0].base_offset == offsets[0]

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 
-from odradek.storage.disk.flusher import Flusher, Round, sync_each
+from odradek.storage.disk.flusher import Flusher, SyncRound, sync_each
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskError, DiskFullError, DiskSyncError
 from odradek.storage.disk.worker import Post, Worker
@@ -134,7 +134,7 @@ class DelayedFlusher(Flusher):
         self._disk = disk
         self._post = post
         self._loop = asyncio.get_running_loop()
-        self._round = Round()
+        self._round = SyncRound()
         self._due = None  # the timer for the beginning or the end of a round, and what it calls
         self._is_closed = False
 
@@ -162,7 +162,7 @@ class DelayedFlusher(Flusher):
             self._after(self._disk.random.randrange(1, 100) / 1e6, self._begin)
 
     def _begin(self):
-        running, self._round = self._round, Round()
+        running, self._round = self._round, SyncRound()
         seconds = self._disk.sync_time_s()
         try:
             complete = self._disk.begin(partial(sync_each, running.targets))

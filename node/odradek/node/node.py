@@ -318,7 +318,7 @@ class Node:
         known = [log_dir for log_dir in self.log_dirs.dirs if log_dir.path in ids]
         return BrokerHealth(
             [ids[log_dir.path] for log_dir in known if log_dir.error is not None],
-            [ids[log_dir.path] for log_dir in known if log_dir.obstacle(now_ms) is not None],
+            [ids[log_dir.path] for log_dir in known if log_dir.unwritable_reason(now_ms) is not None],
             is_blind=self.config.is_controller and self.quorum.metadata.is_installing,
         )
 

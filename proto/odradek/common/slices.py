@@ -79,7 +79,7 @@ def later(steps: Steps[None]) -> asyncio.Future[None]:
     return future
 
 
-def hurry(future: asyncio.Future[Any]) -> None:
+def prioritize(future: asyncio.Future[Any]) -> None:
     """Give paused work a slice of its own beside the shared one: for the work that a failover waits for."""
     if future.done():
         return

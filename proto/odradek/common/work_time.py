@@ -15,13 +15,13 @@ T = TypeVar("T")
 
 
 class _Running(threading.local):
-    account: Account | None = None
+    account: WorkAccount | None = None
 
 
 running = _Running()
 
 
-class Account:
+class WorkAccount:
     """`pay` gets the seconds of each piece of work, up to `seconds_max` in all."""
 
     def __init__(

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from odradek.common.slices import Steps, hurry, release
+from odradek.common.slices import Steps, prioritize, release
 from odradek.raft.applied import Applied
 from odradek.raft.core.messages import Message, TimeoutNow
 from odradek.raft.core.quorum import Configuration
@@ -319,7 +319,7 @@ class RaftGroup:
         if self._applied.backlog and self.may_apply and not self._is_applying:
             applying = self._services.run(self._apply_backlog())
             if self.is_urgent:
-                hurry(applying)
+                prioritize(applying)
 
     def add_snapshot(self, index: int, data: bytes) -> None:
         """The stored snapshot, before anything else happens."""

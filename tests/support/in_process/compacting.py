@@ -36,9 +36,9 @@ def seal(storage, log):
     commit(log)
 
 
-def begin(log, now_ms=NOW_MS, buffer_bytes=1 << 20, may_forget=True):
+def begin(log, now_ms=NOW_MS, buffer_bytes=1 << 20, may_purge=True):
     """A compaction that has not run yet; None if the log is not due."""
-    plan = finish(plan_compaction(log, now_ms, may_forget=may_forget))
+    plan = finish(plan_compaction(log, now_ms, may_purge=may_purge))
     return Compaction(log, plan, now_ms, buffer_bytes) if plan.is_due else None
 
 
@@ -46,7 +46,7 @@ def compact(log, now_ms=NOW_MS, **options):
     """False if the log is not due."""
     work = begin(log, now_ms, **options)
     if work is not None:
-        do_now(work.chores())
+        do_now(work.run())
         assert not work.has_failed
     return work is not None
 

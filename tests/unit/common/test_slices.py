@@ -76,7 +76,7 @@ def test_a_sort_in_steps_is_stable(count):
 def test_hurried_work_does_not_share_its_slice(runner):
     async def check(loop):
         others = [slices.run(loop.work(10**9)) for _ in range(30)]
-        slices.hurry(urgent := slices.run(loop.work(50)))
+        slices.prioritize(urgent := slices.run(loop.work(50)))
         before = loop.steps
         await urgent
         assert loop.steps - before <= 100

@@ -160,7 +160,7 @@ class OperationQueue:
         if not self._in_flight and (self._building is None or self._building.done()):
             self._building = slices.spawn(self._propose_next())
         if self._urgent and self._building is not None:
-            slices.hurry(self._building)
+            slices.prioritize(self._building)
 
     def _propose_next(self) -> Steps[None]:
         while (self._urgent or self._ordinary) and not self._in_flight:

@@ -21,7 +21,7 @@ from odradek.node.log_dirs.maintenance import run_in_worker
 from odradek.node.partition.replicas import Partition, Replicas
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.storage.compaction.compaction import Compaction
-from odradek.storage.compaction.plan import Plan, plan_compaction
+from odradek.storage.compaction.plan import CompactionPlan, plan_compaction
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_dirs import LogDirs
@@ -107,21 +107,19 @@ class Cleaner:
         self.max_dirty_ratio = highest
         return sorted(due, key=due.__getitem__, reverse=True)
 
-    def _plan(self, log: PartitionLog) -> Steps[Plan]:
+    def _plan(self, log: PartitionLog) -> Steps[CompactionPlan]:
         if not self._is_wanted(log) or not log.log_dir.responds:
-            return Plan()
+            return CompactionPlan()
         partition = self._replicas.find_own(log.topic, log.partition)  # it knows the high watermark
         if not isinstance(partition, Partition) or partition.log is not log or partition.place is None:
-            return Plan()
+            return CompactionPlan()
         # Without a lease, the ISR that this node knows may be old.
-        may_forget = self._replicas.is_lease_held and set(partition.place.isr) >= set(
-            partition.place.replicas
-        )
+        may_purge = self._replicas.is_lease_held and set(partition.place.isr) >= set(partition.place.replicas)
         try:
-            return (yield from plan_compaction(log, self._clock(), may_forget=may_forget))
+            return (yield from plan_compaction(log, self._clock(), may_purge=may_purge))
         except DiskError as error:
             log.log_dir.on_error(error)
-            return Plan()
+            return CompactionPlan()
 
     def _is_wanted(self, log: PartitionLog) -> bool:
         """A move to another directory would begin anew after each swap."""
@@ -140,7 +138,7 @@ class Cleaner:
         loop = asyncio.get_running_loop()
         clock = getattr(loop, "slice_clock", perf_counter)
         until, allowed_at = clock() + _SLICE_S, loop.time()
-        for chore in work.chores():
+        for chore in work.run():
             if chore is not None:
                 await run_in_worker(log.log_dir, chore)
                 until = clock() + _SLICE_S

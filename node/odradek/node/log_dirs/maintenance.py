@@ -10,9 +10,9 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.runtime.deadline_timer import FAILED_MS, DeadlineTimer
-from odradek.storage.disk.maintenance_steps import Blocking, MaintenanceSteps
+from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps
 from odradek.storage.disk.port import DiskSyncError
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.manager.log_schedule import LogSchedule
 
 _HANG_CHECK_S: Final = 1.0
@@ -63,14 +63,14 @@ class Maintenance:
             task.result()
 
     async def _run(self) -> None:
-        chores = self._logs.chores(self._clock())
+        chores = self._logs.maintain(self._clock())
         while (blocking := await slices.run(self._until_blocking(chores))) is not None:
             await run_in_worker(
                 next(log_dir for log_dir in self._logs.dirs if log_dir.path == blocking.directory), blocking
             )
 
     @staticmethod
-    def _until_blocking(chores: MaintenanceSteps) -> Steps[Blocking | None]:
+    def _until_blocking(chores: MaintenanceSteps) -> Steps[BlockingJob | None]:
         for chore in chores:
             if chore is not None:
                 return chore
@@ -78,7 +78,7 @@ class Maintenance:
         return None
 
 
-async def run_in_worker(log_dir: LogDir, blocking: Blocking) -> None:
+async def run_in_worker(log_dir: LogDirectory, blocking: BlockingJob) -> None:
     """Return early if the disk hangs. The caller then goes on with the other directories."""
     ended = asyncio.get_running_loop().create_future()
 

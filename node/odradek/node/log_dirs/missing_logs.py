@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from odradek.node.log_dirs.identity import METADATA_FOLDER, Identity, format_uuid, parse_uuid
 from odradek.node.metadata.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
 from odradek.proto.kafka.config_types import ConfigError
-from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import Disk, DiskFullError, MissingFileError, Syncable, replace_file
 from odradek.storage.manager.log_dirs import LogDirs
 
@@ -79,7 +79,7 @@ def look_for_missing_logs(
             return
     for log_dir in log_dirs.dirs:
         if ids.get(log_dir.path, own) != own:
-            log_dir.note = partial(notes.add, ids[log_dir.path])
+            log_dir.on_new_log = partial(notes.add, ids[log_dir.path])
 
 
 class LogNotes:
@@ -111,7 +111,7 @@ class LogNotes:
             file.append([_format(KnownLog(name, topic_id, directory_id)).encode("ascii")])
         finally:
             file.close()
-        return [NameSync(self._disk, self._path)]
+        return [PathSync(self._disk, self._path)]
 
 
 # Neighbouring lines have the same ids.

@@ -21,7 +21,7 @@ from odradek.node.metadata.image import UNASSIGNED_DIRECTORY, TopicImage, assign
 from odradek.node.partition.replicas import Partition, Replicas
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.future_log import NAME_MAX, FutureLog, SourceGoneError, future_name
 from odradek.storage.manager.log_dirs import DescribedDir, LogDirs
@@ -120,7 +120,7 @@ class LogDirsService:
             return ErrorCode.REPLICA_NOT_AVAILABLE if elsewhere else partition
         return self._move(partition, target)
 
-    def _move(self, partition: Partition, target: LogDir) -> ErrorCode:
+    def _move(self, partition: Partition, target: LogDirectory) -> ErrorCode:
         source = partition.log
         under_way = self._log_dirs.future(source.topic, source.partition)
         if under_way is not None and under_way.target is target:
@@ -131,7 +131,7 @@ class LogDirsService:
         if source.is_offline or any(log_dir.error is not None for log_dir in self._log_dirs.dirs):
             return ErrorCode.KAFKA_STORAGE_ERROR  # the replica might be in the directory that is away
         if source.is_blank:
-            self._replace(self._log_dirs.place(source, target))
+            self._replace(self._log_dirs.relocate_blank(source, target))
             return ErrorCode.NONE
         future = self._log_dirs.begin_move(source, target, self._unique())
         task = asyncio.get_running_loop().create_task(self._carry_out(future))

@@ -48,7 +48,7 @@ class _Asked:
 
 
 class SequenceGaps:
-    """Of one partition. Implements `storage.producer_state.GapJudge`; `clock` gives monotonic ms."""
+    """Of one partition. Implements `storage.producer_state.SequenceGapPolicy`; `clock` gives monotonic ms."""
 
     __slots__ = ("_asked", "_clock", "_new_below", "_swept_ms", "_was_led_elsewhere")
 

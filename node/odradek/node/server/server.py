@@ -43,7 +43,7 @@ from odradek.node.server.joining import (
 )
 from odradek.node.server.kafka_listener import kafka_listener
 from odradek.storage.disk.port import DiskError, DiskLockedError
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.manager.log_dirs import LogDirs
 
 if TYPE_CHECKING:
@@ -399,7 +399,7 @@ class Server:
 
     # -- failures
 
-    def _on_log_dir_failure(self, log_dir: LogDir, error: DiskError) -> None:
+    def _on_log_dir_failure(self, log_dir: LogDirectory, error: DiskError) -> None:
         self._node.replication.on_log_dir_failure(self._log_dirs.logs_in(log_dir))
         self._node.heartbeat_now()
         if all(each.error is not None for each in self._log_dirs.dirs):

@@ -17,7 +17,7 @@ from google_crc32c import value as crc32c
 from odradek.raft.core.membership import decode_configuration, encode_configuration
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.types import SnapshotMeta
-from odradek.storage.disk.flusher import Flusher, NameSync
+from odradek.storage.disk.flusher import Flusher, PathSync
 from odradek.storage.disk.port import Disk, DiskFullError, File
 
 _MAGIC: Final = b"ODRASNP2"
@@ -36,7 +36,7 @@ class SnapshotStore:
         self._disk = disk
         self._path = path
         self._flusher = flusher
-        self._names = NameSync(disk, path, is_directory=True, must_exist=True)
+        self._names = PathSync(disk, path, is_directory=True, must_exist=True)
         # (index, term) of each group's files, oldest first.
         self._files: dict[int, list[tuple[int, int]]] = {}
 

@@ -24,8 +24,8 @@ from odradek.raft.store.wal_format import (
     segment_part,
 )
 from odradek.raft.store.wal_recovery import Recovery, Segment, recover
-from odradek.storage.disk.failed_sync import is_warned, leave_warning, lift_warning
-from odradek.storage.disk.flusher import Flusher, NameSync
+from odradek.storage.disk.failed_sync import clear_failed_sync, has_failed_sync, mark_failed_sync
+from odradek.storage.disk.flusher import Flusher, PathSync
 from odradek.storage.disk.port import Disk, DiskFullError, DiskSyncError, File, replace_file
 
 DEFAULT_SEGMENT_BYTES: Final = 4 * 1024 * 1024
@@ -65,7 +65,7 @@ class Wal:
         self._path = path
         self._node_id = node_id
         self._flusher = flusher
-        self._names = NameSync(disk, path, is_directory=True, must_exist=True)
+        self._names = PathSync(disk, path, is_directory=True, must_exist=True)
         self._segment_bytes = segment_bytes
         self._segments: deque[Segment] = deque()
         self._file: File | None = None
@@ -102,10 +102,10 @@ class Wal:
             if number not in kept:
                 disk.remove(self._name(number))
         self._adopt(recovery)
-        if is_warned(disk, self._path):
+        if has_failed_sync(disk, self._path):
             for segment in recovery.segments:
                 replace_file(disk, self._name(segment.number), contents[segment.number][: segment.size])
-            lift_warning(disk, self._path)
+            clear_failed_sync(disk, self._path)
         for segment in recovery.segments:
             file = disk.open(self._name(segment.number))
             if file.size > segment.size:
@@ -162,7 +162,7 @@ class Wal:
         """Give up after a failure: nothing is written any more. What a failed sync left, the next process must not
         trust."""
         if isinstance(error, DiskSyncError):
-            leave_warning(self._disk, self._path)
+            mark_failed_sync(self._disk, self._path)
         self._parts.clear()
         self._confirmations.clear()
         self._close_files()

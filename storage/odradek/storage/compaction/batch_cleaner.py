@@ -32,7 +32,7 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.proto.kafka.records import RecordError
 from odradek.storage.compaction.loop import DROP, TOMBSTONE, VALUE, KeyMap, copy_records, read_keys
-from odradek.storage.disk.maintenance_steps import Blocking, MaintenanceSteps, beside
+from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps, in_worker
 from odradek.storage.disk.port import Buffer
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
@@ -40,7 +40,7 @@ from odradek.storage.segment.gaps import emptied
 from odradek.storage.validation.batch_validator import compression_level
 
 T = TypeVar("T")
-Work = Generator[Blocking | None, None, T]
+Work = Generator[BlockingJob | None, None, T]
 
 STEP_RECORDS: Final = 64
 _CODEC_BYTES_MAX: Final = 64 * 1024
@@ -54,11 +54,11 @@ class BatchCleaner:
     """Methods raise DiskError if the transaction index cannot be read."""
 
     def __init__(
-        self, log: PartitionLog, first_dirty: int, now_ms: int, buffer_bytes: int, *, may_forget: bool
+        self, log: PartitionLog, first_dirty: int, now_ms: int, buffer_bytes: int, *, may_purge: bool
     ) -> None:
         self._log = log
         self._first_dirty = first_dirty
-        self._passed_ms = now_ms if may_forget else -1
+        self._passed_ms = now_ms if may_purge else -1
         self._new_horizon_ms = min(now_ms + log.config.delete_retention_ms, _LATEST_HORIZON_MS)
         self.keys = KeyMap(buffer_bytes)
         self.mapped_end = first_dirty
@@ -215,5 +215,5 @@ class BatchCleaner:
         def job() -> Steps[None]:
             results.append((yield from steps))
 
-        yield from beside(self._log.log_dir.path, job())
+        yield from in_worker(self._log.log_dir.path, job())
         return results[0]

@@ -26,11 +26,11 @@ from odradek.proto.kafka.record_batch import (
     parse_header,
 )
 from odradek.storage.compaction.batch_cleaner import STEP_RECORDS, BatchCleaner, Work
-from odradek.storage.compaction.plan import Plan
+from odradek.storage.compaction.plan import CompactionPlan
 from odradek.storage.compaction.segment_swap import CleanedSegment
-from odradek.storage.disk.maintenance_steps import Blocking, MaintenanceSteps, beside
+from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps, in_worker
 from odradek.storage.disk.port import DiskError, DiskFullError, File, NotCachedError, warming
-from odradek.storage.log.cleaner_checkpoint import Cleaned
+from odradek.storage.log.cleaner_checkpoint import CleanerCheckpoint
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, CorruptSegmentError, Segment
@@ -44,9 +44,9 @@ _MERGED_MAX: Final = 16
 
 
 class Compaction:
-    """Run `chores` once. `plan` was made in this step."""
+    """Run `run` once. `plan` was made in this step."""
 
-    def __init__(self, log: PartitionLog, plan: Plan, now_ms: int, buffer_bytes: int) -> None:
+    def __init__(self, log: PartitionLog, plan: CompactionPlan, now_ms: int, buffer_bytes: int) -> None:
         local = log.load()
         assert local is not None and plan.is_due, f"{log.name}: {plan}"
         self._log = log
@@ -63,14 +63,14 @@ class Compaction:
         self.read_bytes = 0
         self.written_bytes = 0
 
-    def chores(self) -> MaintenanceSteps:
+    def run(self) -> MaintenanceSteps:
         """Raises nothing. To close it leaves files that the next load deals with, like a crash."""
         log, local, log_dir = self._log, self._local, self._local.log_dir
         local.is_compacting = True
         try:
             with closing(self._passes()) as passes:
-                for chore in passes:
-                    yield chore
+                for step in passes:
+                    yield step
                     is_cut = self._version != (local.segments.generation, local.segments[0].base_offset)
                     if is_cut or self.is_cancelled or not log_dir.responds:
                         break
@@ -92,7 +92,7 @@ class Compaction:
         self.has_failed = True
         log_dir = self._local.log_dir
         if isinstance(error, DiskFullError):
-            log_dir.refusals.warn("compaction", "compaction waits until the disk has free space: %s", error)
+            log_dir.warnings.warn("compaction", "compaction waits until the disk has free space: %s", error)
         else:
             log_dir.on_error(error)
 
@@ -103,7 +103,7 @@ class Compaction:
             segments = [segment for segment in local.segments if segment.base_offset < end]
             first_dirty = max(local.cleaned.first_dirty, segments[0].base_offset)
             cleaner = BatchCleaner(
-                self._log, first_dirty, self.now_ms, self._buffer_bytes, may_forget=self._plan.may_forget
+                self._log, first_dirty, self.now_ms, self._buffer_bytes, may_purge=self._plan.may_purge
             )
             for segment in segments:
                 if segment.next_offset > cleaner.mapped_end and not cleaner.keys.is_full:
@@ -152,7 +152,7 @@ class Compaction:
                 break
         old, horizon_ms = self._local.cleaned, cleaner.horizon_ms
         first_dirty = max(old.first_dirty, min(output.end_offset, cleaner.mapped_end))
-        cleaned = Cleaned(first_dirty, min(old.horizon_ms, horizon_ms) if left else horizon_ms)
+        cleaned = CleanerCheckpoint(first_dirty, min(old.horizon_ms, horizon_ms) if left else horizon_ms)
         purge_point = None
         if cleaner.purged_end > output.segment.base_offset:
             purge_point = self._local.purge_point.after_purge(cleaner.purged_end, self.now_ms)
@@ -172,7 +172,7 @@ class Compaction:
         period_ms = config.retention_ms // 4 + 1
         return output.max_timestamp // period_ms >= segment.max_timestamp // period_ms
 
-    def _read(self, segment: Segment) -> Iterator[list[tuple[BatchHeader, bytes]] | Blocking | None]:
+    def _read(self, segment: Segment) -> Iterator[list[tuple[BatchHeader, bytes]] | BlockingJob | None]:
         """Checked batches, in lists of about one step's work. Between them are chores, which the caller passes on."""
         position, offset, size, wanted = 0, segment.base_offset, segment.size, _READ_BYTES
         with closing(self._local.log_dir.disk.open(segment.log_path)) as file:
@@ -208,7 +208,7 @@ class Compaction:
             data = file.pread_cached(position, size)
         except NotCachedError as miss:
             miss.length = max(size, min(_WARMED_BYTES, file.size - position))
-            yield from beside(log_dir.path, warming(log_dir.disk, miss))
+            yield from in_worker(log_dir.path, warming(log_dir.disk, miss))
             data = file.pread(position, size)
         if len(data) < size:
             raise CorruptSegmentError(file.path, f"ends before byte {position + size}")

@@ -12,37 +12,37 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from odradek.common.slices import Steps
-from odradek.storage.log.cleaner_checkpoint import read_cleaned
+from odradek.storage.log.cleaner_checkpoint import read_cleaner_checkpoint
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
 from odradek.storage.segment.segment import Segment
 
 
-class Plan(NamedTuple):
+class CompactionPlan(NamedTuple):
     is_due: bool = False
     dirty_ratio: float = 0.0
     end_offset: int = 0
     """Where the first segment begins that must stay as it is."""
-    may_forget: bool = False
+    may_purge: bool = False
     """Whether tombstones and markers may go: no replica is absent that could miss them."""
 
 
-def plan_compaction(log: PartitionLog, now_ms: int, *, may_forget: bool) -> Steps[Plan]:
+def plan_compaction(log: PartitionLog, now_ms: int, *, may_purge: bool) -> Steps[CompactionPlan]:
     """Rolls an active segment that is older than `max.compaction.lag.ms`. Raises DiskError."""
     local = log.load(now_ms)
     if local is None or local.damaged_offset >= 0 or not log.config.is_compacted:
-        return Plan()
+        return CompactionPlan()
     if _is_overdue(log, local, local.active, now_ms):
         log.roll(local, now_ms, "compaction")
-    return (yield from local.unless_changed(_plan(log, local, now_ms, may_forget), Plan()))
+    return (yield from local.unless_changed(_plan(log, local, now_ms, may_purge), CompactionPlan()))
 
 
-def _plan(log: PartitionLog, local: LocalLog, now_ms: int, may_forget: bool) -> Steps[Plan]:
+def _plan(log: PartitionLog, local: LocalLog, now_ms: int, may_purge: bool) -> Steps[CompactionPlan]:
     config, (first_dirty, horizon_ms) = log.config, local.cleaned
     limit = min(log.offsets.last_stable, log.offsets.durable_end)
     end = dirty_bytes = all_bytes = 0
-    is_due = may_forget and horizon_ms <= now_ms
+    is_due = may_purge and horizon_ms <= now_ms
     for segment in local.segments.all()[:-1]:
         if segment.next_offset > limit:
             break
@@ -56,10 +56,10 @@ def _plan(log: PartitionLog, local: LocalLog, now_ms: int, may_forget: bool) -> 
         end = segment.next_offset
         yield
     if not all_bytes or end < first_dirty:
-        return Plan()
+        return CompactionPlan()
     ratio = dirty_bytes / all_bytes
-    return Plan(
-        is_due or (dirty_bytes > 0 and ratio >= config.min_cleanable_dirty_ratio), ratio, end, may_forget
+    return CompactionPlan(
+        is_due or (dirty_bytes > 0 and ratio >= config.min_cleanable_dirty_ratio), ratio, end, may_purge
     )
 
 
@@ -77,7 +77,7 @@ def may_be_due(log: PartitionLog, now_ms: int) -> bool:
     disk = log.log_dir.disk
     if not log.config.is_compacted or not disk.exists(log.path):
         return False
-    first_dirty, horizon_ms = read_cleaned(disk, log.path)
+    first_dirty, horizon_ms = read_cleaner_checkpoint(disk, log.path)
     if first_dirty and log.config.is_deleted:
         return True  # compaction has rewritten the files, so their times tell retention nothing
     newest = max((name for name in disk.listdir(log.path) if name.endswith(".log")), default="")

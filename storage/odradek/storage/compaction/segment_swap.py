@@ -16,10 +16,10 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import BatchHeader, parse_header
-from odradek.storage.disk.flusher import NameSync
-from odradek.storage.disk.maintenance_steps import MaintenanceSteps, beside
+from odradek.storage.disk.flusher import PathSync
+from odradek.storage.disk.maintenance_steps import MaintenanceSteps, in_worker
 from odradek.storage.disk.port import Buffer, DiskError
-from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT, Cleaned
+from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT, CleanerCheckpoint
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint
@@ -90,7 +90,9 @@ class CleanedSegment:
             segment.write_indexes()
             yield from self._sync(segment.log_path)
 
-    def swap(self, now_ms: int, cleaned: Cleaned, purge_point: PurgePoint | None) -> MaintenanceSteps:
+    def swap(
+        self, now_ms: int, cleaned: CleanerCheckpoint, purge_point: PurgePoint | None
+    ) -> MaintenanceSteps:
         """Take the place of the old segments. The log has that checkpoint then, and that purge point if it is new."""
         local, segment = self._local, self.segment
         self._close_gap()
@@ -149,9 +151,9 @@ class CleanedSegment:
     def _sync(self, *paths: str, names: bool = False) -> MaintenanceSteps:
         def syncing() -> Steps[None]:
             for path in paths:
-                NameSync(self._disk, path).sync()
+                PathSync(self._disk, path).sync()
                 yield
             if names:
-                NameSync(self._disk, self._local.path, is_directory=True).sync()
+                PathSync(self._disk, self._local.path, is_directory=True).sync()
 
-        return beside(self._local.log_dir.path, syncing())
+        return in_worker(self._local.log_dir.path, syncing())

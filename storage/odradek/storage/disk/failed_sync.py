@@ -20,7 +20,7 @@ logger = logging.getLogger(__name__)
 FAILED_SYNC: Final = ".odradek-failed-sync"
 
 
-def leave_warning(disk: Disk, directory: str) -> None:
+def mark_failed_sync(disk: Disk, directory: str) -> None:
     """A sync in the directory failed. Raises nothing: there is nothing left to be done about it."""
     try:
         disk.open(f"{directory}/{FAILED_SYNC}", create=True).close()
@@ -29,11 +29,11 @@ def leave_warning(disk: Disk, directory: str) -> None:
         logger.warning("%s: the failed sync could not be recorded for the next start", directory)
 
 
-def is_warned(disk: Disk, directory: str) -> bool:
+def has_failed_sync(disk: Disk, directory: str) -> bool:
     """Whether the last process left a warning. Raises DiskError."""
     return disk.exists(f"{directory}/{FAILED_SYNC}")
 
 
-def lift_warning(disk: Disk, directory: str) -> None:
+def clear_failed_sync(disk: Disk, directory: str) -> None:
     """All that counts was written and synced again; the caller syncs the directory. Raises DiskError."""
     disk.remove(f"{directory}/{FAILED_SYNC}")

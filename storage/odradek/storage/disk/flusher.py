@@ -88,7 +88,7 @@ class Flusher(ABC):
     def close(self) -> None:
         """Sync what was submitted, report it, and stop. From the loop thread."""
 
-    def _count(self, ended: Round, elapsed_ns: int) -> None:
+    def _count(self, ended: SyncRound, elapsed_ns: int) -> None:
         self.rounds += 1
         self.synced_targets += len(ended.targets)
         self.durations[elapsed_ns.bit_length()] += 1
@@ -113,7 +113,7 @@ class _Callback:
         self._done()
 
 
-class NameSync:
+class PathSync:
     """Syncable of a directory's names or of a file that is not open.
 
     One that is gone needs no sync, unless it `must_exist`.
@@ -132,7 +132,7 @@ class NameSync:
     # Equal by path, so that a round in which many logs are made syncs their common directory once.
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, NameSync) and other.path == self.path
+        return isinstance(other, PathSync) and other.path == self.path
 
     def __hash__(self) -> int:
         return hash(self.path)
@@ -152,7 +152,7 @@ class NameSync:
 _Entry = tuple[FlushedLog, int, int, Syncable]
 
 
-class Round:
+class SyncRound:
     """Everything that one round makes durable."""
 
     __slots__ = ("logs", "targets")
@@ -223,7 +223,7 @@ class ThreadFlusher(Flusher):
         queue = self._queue
         stopping = False
         while not stopping:
-            round_ = Round()
+            round_ = SyncRound()
             entry = queue.get()
             while True:
                 if entry is None:
@@ -288,7 +288,7 @@ class SteppedFlusher(Flusher):
     ) -> None:
         super().__init__(name, on_failure)
         self._post = post
-        self._round = Round()
+        self._round = SyncRound()
 
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
         """See `Flusher.submit`."""
@@ -306,7 +306,7 @@ class SteppedFlusher(Flusher):
         self._sync(self._post or operator.call)
 
     def _sync(self, deliver: Post) -> None:
-        round_, self._round = self._round, Round()
+        round_, self._round = self._round, SyncRound()
         if self.failed or not round_.targets:
             return
         try:

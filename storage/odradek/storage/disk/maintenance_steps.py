@@ -13,7 +13,7 @@ from odradek.common.slices import Steps, finish
 
 
 @dataclass(slots=True)
-class Blocking:
+class BlockingJob:
     """A job for a `Worker`. The code that runs it stores what it raised in `error`."""
 
     directory: str
@@ -21,20 +21,20 @@ class Blocking:
     error: Exception | None = None
 
 
-MaintenanceSteps = Generator[Blocking | None, None, None]
+MaintenanceSteps = Generator[BlockingJob | None, None, None]
 
 
-def beside(directory: str, job: Steps[None]) -> MaintenanceSteps:
+def in_worker(directory: str, job: Steps[None]) -> MaintenanceSteps:
     """Pause until `job` has run in the worker of the log directory. Raises what it raised."""
-    blocking = Blocking(directory, job)
+    blocking = BlockingJob(directory, job)
     yield blocking
     if blocking.error is not None:
         raise blocking.error
 
 
-def do_now(chores: MaintenanceSteps) -> None:
+def do_now(steps: MaintenanceSteps) -> None:
     """Do everything in this thread, without a pause."""
-    for blocking in filter(None, chores):
+    for blocking in filter(None, steps):
         try:
             finish(blocking.job)
         except Exception as error:

@@ -28,7 +28,7 @@ from odradek.storage.disk.port import (
     DiskFullError,
     DiskLockedError,
     DiskSyncError,
-    Entry,
+    FileStat,
     MissingFileError,
     NotCachedError,
 )
@@ -386,11 +386,11 @@ class MemoryDisk:
         """See `Disk.worker`."""
         return Worker(post)
 
-    def stat(self, path: str) -> Entry:
+    def stat(self, path: str) -> FileStat:
         """See `Disk.stat`."""
         self.count("stat", path)
         node = self._file(path)
-        return Entry(len(node.data), node.modified_ms)
+        return FileStat(len(node.data), node.modified_ms)
 
     def exists(self, path: str) -> bool:
         """See `Disk.exists`."""

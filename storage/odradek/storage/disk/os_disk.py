@@ -32,7 +32,7 @@ from odradek.storage.disk.port import (
     DiskFullError,
     DiskLockedError,
     DiskSyncError,
-    Entry,
+    FileStat,
     MissingFileError,
     NotCachedError,
 )
@@ -193,17 +193,17 @@ class OsFile:
 
     def sync(self) -> None:
         """See `File.sync`. Any thread."""
-        fd = self.hold(open_to_sync)
+        fd = self.pin(open_to_sync)
         try:
             if fd >= 0:
                 _sync_descriptor(fd)
         except OSError as error:
             raise DiskSyncError(self.path, error.strerror or str(error)) from error
         finally:
-            self.let_go(fd)
+            self.unpin(fd)
 
-    def hold(self, open_one: Callable[[str, int], int] = open_file) -> int:
-        """A descriptor to sync, which stays open until `let_go`; -1 for a file that is closed and gone.
+    def pin(self, open_one: Callable[[str, int], int] = open_file) -> int:
+        """A descriptor to sync, which stays open until `unpin`; -1 for a file that is closed and gone.
 
         Raises DiskFullError where there is no descriptor, DiskSyncError.
         """
@@ -218,15 +218,15 @@ class OsFile:
         except FileNotFoundError as error:
             if self.closed:
                 return -1
-            self.let_go(-1)
+            self.unpin(-1)
             raise DiskSyncError(self.path, str(error)) from error
         except OSError as error:
-            self.let_go(-1)
+            self.unpin(-1)
             failure = DiskFullError if error.errno in OUT_OF_DESCRIPTORS else DiskSyncError
             raise failure(self.path, error.strerror or str(error)) from error
 
-    def let_go(self, fd: int) -> None:
-        """The descriptor of a `hold` is not needed any more."""
+    def unpin(self, fd: int) -> None:
+        """The descriptor of a `pin` is not needed any more."""
         with self._disk.lock_descriptors:
             if fd >= 0 and fd != self._fd:
                 os.close(fd)
@@ -367,13 +367,13 @@ class OsDisk:
         """See `Disk.worker`."""
         return ThreadWorker(name, post)
 
-    def stat(self, path: str) -> Entry:
+    def stat(self, path: str) -> FileStat:
         """See `Disk.stat`."""
         try:
             found = os.stat(path)
         except OSError as error:
             raise _translate(path, error) from error
-        return Entry(found.st_size, found.st_mtime_ns // 1_000_000)
+        return FileStat(found.st_size, found.st_mtime_ns // 1_000_000)
 
     def exists(self, path: str) -> bool:
         """See `Disk.exists`."""

@@ -57,7 +57,7 @@ class DiskLockedError(DiskError):
 
 
 class NotCachedError(Exception):
-    """A read would have to wait for the disk. Nothing has failed: see `LogDir.warm`."""
+    """A read would have to wait for the disk. Nothing has failed: see `LogDirectory.warm`."""
 
     def __init__(self, path: str, offset: int, length: int) -> None:
         super().__init__(path, offset, length)
@@ -66,7 +66,7 @@ class NotCachedError(Exception):
         self.length = length
 
 
-class Entry(NamedTuple):
+class FileStat(NamedTuple):
     """One file as seen by `Disk.stat`: bytes, and ms since the epoch of the last write."""
 
     size: int
@@ -130,7 +130,7 @@ class Disk(Protocol):
     def worker(self, name: str, post: Post) -> Worker:
         """A new worker for long jobs on this disk."""
 
-    def stat(self, path: str) -> Entry:
+    def stat(self, path: str) -> FileStat:
         """Raises MissingFileError, DiskError."""
 
     def exists(self, path: str) -> bool:

@@ -23,7 +23,7 @@ from odradek.storage.disk.flusher import (
     Flusher,
     FlusherFactory,
     OnFailure,
-    Round,
+    SyncRound,
     ThreadFlusher,
     sync_each,
 )
@@ -43,8 +43,8 @@ class RingFlusher(Flusher):
         super().__init__(name, on_failure)
         self._ring = SyncRing()
         self._loop = loop
-        self._next = Round()
-        self._running: Round | None = None
+        self._next = SyncRound()
+        self._running: SyncRound | None = None
         self._waiting: list[OsFile] = []  # of the running round, not submitted yet
         self._held: list[tuple[OsFile, int]] = []  # submitted, in the order of the ring's numbers
         self._left = 0
@@ -90,7 +90,7 @@ class RingFlusher(Flusher):
             self._finish_running()
 
     def _end_next(self) -> None:
-        last, self._next = self._next, Round()
+        last, self._next = self._next, SyncRound()
         if self.failed:
             return
         try:
@@ -109,7 +109,7 @@ class RingFlusher(Flusher):
         running = self._running = self._next
         self.is_syncing = True
         self._started_ns = perf_counter_ns()
-        self._next = Round()
+        self._next = SyncRound()
         held = [target for target in running.targets if isinstance(target, OsFile)]
         if len(held) == len(running.targets):
             self._waiting = held
@@ -123,7 +123,7 @@ class RingFlusher(Flusher):
         try:
             while waiting and len(self._held) < self._ring.capacity:
                 try:
-                    descriptor = waiting[-1].hold()
+                    descriptor = waiting[-1].pin()
                 except DiskFullError:
                     if self._held:
                         break  # those under way give their descriptors back
@@ -134,7 +134,7 @@ class RingFlusher(Flusher):
                 if descriptor >= 0:
                     self._held.append((target, descriptor))
                 else:
-                    target.let_go(descriptor)
+                    target.unpin(descriptor)
             started = self._ring.submit([descriptor for _, descriptor in self._held])
             self._left = started
             if started < len(self._held):
@@ -150,7 +150,7 @@ class RingFlusher(Flusher):
         failure: DiskError | None = None
         for number, result in self._ring.completed():
             target, descriptor = self._held[number]
-            target.let_go(descriptor)
+            target.unpin(descriptor)
             self._left -= 1
             self._ended_syncs += 1
             if result < 0:
@@ -181,7 +181,7 @@ class RingFlusher(Flusher):
                 self._scheduled = True
                 self._loop.call_soon(self._begin)
 
-    def _begin_in_thread(self, running: Round) -> None:
+    def _begin_in_thread(self, running: SyncRound) -> None:
         self._left = len(running.targets)
         for number, target in enumerate(running.targets):
             self._thread.submit(self, number + 1, 0, target)
@@ -206,7 +206,7 @@ def _sync_here(held: list[tuple[OsFile, int]]) -> None:
             os.fdatasync(descriptor)
         except OSError as error:
             failure = DiskSyncError(target.path, error.strerror or str(error))
-        target.let_go(descriptor)
+        target.unpin(descriptor)
     if failure is not None:
         raise failure
 

@@ -57,7 +57,7 @@ class Writability:
         self._is_full = self._is_full or is_news
         return is_news
 
-    def obstacle(self, flusher: Flusher, now_ms: int, step: object = None) -> str | None:
+    def unwritable_reason(self, flusher: Flusher, now_ms: int, step: object = None) -> str | None:
         """Why the directory takes no writes; None if it does. `step` is `Worker.step`."""
         found = self._hanging(flusher, now_ms, step)
         if found is None and self._is_full:

@@ -22,8 +22,8 @@ from collections.abc import Iterator, Mapping, MutableMapping
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.storage.disk.flusher import NameSync
-from odradek.storage.disk.maintenance_steps import MaintenanceSteps, beside, do_now
+from odradek.storage.disk.flusher import PathSync
+from odradek.storage.disk.maintenance_steps import MaintenanceSteps, do_now, in_worker
 from odradek.storage.disk.port import Disk, MissingFileError, write_file
 
 RECOVERY_POINTS: Final = "recovery-point-offset-checkpoint"
@@ -123,14 +123,14 @@ class OffsetFile(MutableMapping[str, int]):
         self._writes = number = self._writes + 1
         text = "\n".join([_VERSION, str(len(self)), *self._lines.values(), ""])
         write_file(disk, temporary, text.encode())
-        yield from beside(self._directory, _syncing(NameSync(disk, temporary)))
+        yield from in_worker(self._directory, _syncing(PathSync(disk, temporary)))
         if number != self._writes:  # the other write has taken the temporary file, and may have failed
             do_now(self.write())
             return
         disk.rename(temporary, self._path)
-        yield from beside(self._directory, _syncing(NameSync(disk, self._directory, is_directory=True)))
+        yield from in_worker(self._directory, _syncing(PathSync(disk, self._directory, is_directory=True)))
 
 
-def _syncing(target: NameSync) -> Steps[None]:
+def _syncing(target: PathSync) -> Steps[None]:
     target.sync()
     yield from ()

@@ -16,7 +16,7 @@ from odradek.storage.log.retention import NEVER
 CLEANER_CHECKPOINT: Final = "cleaner-checkpoint"
 
 
-class Cleaned(NamedTuple):
+class CleanerCheckpoint(NamedTuple):
     first_dirty: int = 0
     """Below it, a key has one record at most. Segments that begin below it have no aborted records."""
     horizon_ms: int = NEVER
@@ -27,21 +27,21 @@ class Cleaned(NamedTuple):
         return b"%b %d\n" % (fields, google_crc32c.value(fields))
 
 
-NOTHING_CLEANED: Final = Cleaned()
+NOTHING_CLEANED: Final = CleanerCheckpoint()
 
 
-def read_cleaned(disk: Disk, directory: str) -> Cleaned:
+def read_cleaner_checkpoint(disk: Disk, directory: str) -> CleanerCheckpoint:
     """Raises DiskError."""
     try:
         data = disk.read(f"{directory}/{CLEANER_CHECKPOINT}")
         first_dirty, horizon_ms, _ = map(int, data.split())
     except (MissingFileError, ValueError):
         return NOTHING_CLEANED
-    cleaned = Cleaned(first_dirty, horizon_ms)
+    cleaned = CleanerCheckpoint(first_dirty, horizon_ms)
     return cleaned if cleaned.encode() == data else NOTHING_CLEANED
 
 
-def after_cut(disk: Disk, directory: str, cleaned: Cleaned, active_base: int) -> Cleaned:
+def after_cut(disk: Disk, directory: str, cleaned: CleanerCheckpoint, active_base: int) -> CleanerCheckpoint:
     """A log that was cut inside its compacted part is dirty again, before anything is appended. Raises DiskError."""
     if cleaned.first_dirty <= active_base:
         return cleaned

@@ -45,8 +45,8 @@ from odradek.proto.kafka.record_batch import (
     compute_crc,
     parse_header,
 )
-from odradek.storage.log.log_dir import LogDir
-from odradek.storage.segment.batch_places import PLACE_SIZE, WALK_BYTES, measure, scan_bytes
+from odradek.storage.log.log_dir import LogDirectory
+from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, measure, scan_bytes
 from odradek.storage.segment.segment import Segment
 
 log = logging.getLogger(__name__)
@@ -80,7 +80,7 @@ def _last_entry(segment: Segment) -> int:
     return 0 if entry is None else entry[1]
 
 
-def find_rot(log_dir: LogDir, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
+def find_bit_rot(log_dir: LogDirectory, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
     """The base offset of the first batch before the recovery point that is not whole, among the youngest bytes.
 
     -1 for none. Raises DiskError.
@@ -124,7 +124,7 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
     if not _is_indexed(segment, position):
         segment.rebuild()
         position = segment.offsets.lookup(offset)
-    end = measure(segment.open().pread(position, PLACE_SIZE))[0] if position else segment.base_offset
+    end = measure(segment.open().pread(position, PREFIX_SIZE))[0] if position else segment.base_offset
     intact: list[tuple[int, BatchHeader]] = []
     epochs: list[int] = []
     last = end
@@ -147,8 +147,10 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
 
 def _is_indexed(segment: Segment, position: int) -> bool:
     """Whether the batch at the position of an index entry is the one that the entry names."""
-    data = segment.open().pread(position, PLACE_SIZE)
-    return not position or (len(data) == PLACE_SIZE and segment.offsets.has_entry(measure(data)[1], position))
+    data = segment.open().pread(position, PREFIX_SIZE)
+    return not position or (
+        len(data) == PREFIX_SIZE and segment.offsets.has_entry(measure(data)[1], position)
+    )
 
 
 def end_of_whole_batches(segment: Segment, position: int) -> Steps[int]:

@@ -20,12 +20,12 @@ from odradek.common.slices import Steps
 from odradek.proto.kafka.compression import pieces
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader
-from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import Buffer, DiskError, NotCachedError, Syncable, replace_file, write_file
 from odradek.storage.log.checkpoints import PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import after_cut
 from odradek.storage.log.damage import examine
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.partition_offsets import PartitionOffsets
 from odradek.storage.log.purge_point import NOTHING_PURGED, PURGE_POINT, PurgePoint
 from odradek.storage.log.recovery import SEGMENT_FILES, LoadedLog
@@ -71,7 +71,7 @@ class LocalLog:
 
     def __init__(
         self,
-        log_dir: LogDir,
+        log_dir: LogDirectory,
         found: LoadedLog,
         topic_id: bytes,
         offsets: PartitionOffsets,
@@ -184,13 +184,13 @@ class LocalLog:
         disk = self.log_dir.disk
         name = self.path.rpartition("/")[2]
         self.log_dir.before_directory(name)
-        self._unsynced |= dict.fromkeys(self.log_dir.note(name, self.topic_id))
+        self._unsynced |= dict.fromkeys(self.log_dir.on_new_log(name, self.topic_id))
         disk.makedirs(self.path)
         metadata = f"{self.path}/{PARTITION_METADATA}"
         write_file(disk, metadata, encode_partition_metadata(self.topic_id))
         # Synced with the first records: a power cut may undo a deletion, and then it tells whose records these are.
-        self._unsynced[NameSync(disk, metadata)] = None
-        self._unsynced[NameSync(disk, self.log_dir.path, is_directory=True)] = None
+        self._unsynced[PathSync(disk, metadata)] = None
+        self._unsynced[PathSync(disk, self.log_dir.path, is_directory=True)] = None
         self.log_dir.names.add(name)
         self.has_directory = True
 
@@ -211,12 +211,12 @@ class LocalLog:
 
     def sync_file(self, name: str) -> None:
         """A small file and its name are durable before the next offset counts as flushed."""
-        self._unsynced[NameSync(self.log_dir.disk, f"{self.path}/{name}")] = None
+        self._unsynced[PathSync(self.log_dir.disk, f"{self.path}/{name}")] = None
         self.sync_names()
 
     def sync_names(self) -> None:
         """The names of the log's files are durable before the next offset counts as flushed."""
-        self._unsynced[NameSync(self.log_dir.disk, self.path, is_directory=True)] = None
+        self._unsynced[PathSync(self.log_dir.disk, self.path, is_directory=True)] = None
 
     def finish_active(self) -> None:
         """Complete the index files of the active segment, to be closed or rolled."""
@@ -224,7 +224,7 @@ class LocalLog:
         active = self.active
         active.finish_indexes()
         active.write_indexes()
-        self._unsynced |= {NameSync(self.log_dir.disk, path): None for path in active.index_paths}
+        self._unsynced |= {PathSync(self.log_dir.disk, path): None for path in active.index_paths}
 
     def begin_segment(self, now_ms: int, bulk: Hashable) -> None:
         """Roll: the finished active segment is submitted, and a new one begins at the end.

@@ -27,10 +27,10 @@ from typing import Final
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.disk.failed_sync import is_warned, leave_warning
-from odradek.storage.disk.flusher import FlusherFactory, NameSync
+from odradek.storage.disk.failed_sync import has_failed_sync, mark_failed_sync
+from odradek.storage.disk.flusher import FlusherFactory, PathSync
 from odradek.storage.disk.lost_cache import is_cache_lost, note_boot
-from odradek.storage.disk.maintenance_steps import MaintenanceSteps, beside, do_now
+from odradek.storage.disk.maintenance_steps import MaintenanceSteps, do_now, in_worker
 from odradek.storage.disk.port import (
     Disk,
     DiskError,
@@ -73,7 +73,7 @@ _FILES_PER_JOB: Final = 256
 _MAX_NAME: Final = 255
 
 
-class LogDir:
+class LogDirectory:
     """See the module. Partition names are those of their directories, `topic-3`."""
 
     def __init__(
@@ -83,23 +83,23 @@ class LogDir:
         post: Post,
         flusher: FlusherFactory,
         limits: StorageLimits,
-        on_failure: Callable[[LogDir, DiskError], None],
+        on_failure: Callable[[LogDirectory, DiskError], None],
     ) -> None:
         self.disk = disk
         self.path = path
         self.limits = limits
         self.flusher = flusher(path, post, self.fail)
-        self.backlog = Backlog(self.flusher, NameSync(disk, path, is_directory=True))
+        self.backlog = Backlog(self.flusher, PathSync(disk, path, is_directory=True))
         self.worker = disk.worker(path, post)
         self.error: DiskError | None = None
-        self.refusals = RateLimitedLog(logger)
+        self.warnings = RateLimitedLog(logger)
         self._on_failure = on_failure
         self.on_damage: Callable[[str], None] = lambda name: None
         """Hears of a log, by name, of which a read has found that it lost a part."""
         self.on_full: Callable[[], None] | None = None
         """Hears that the disk has become full."""
         self._writability = Writability(disk, path)
-        self.note: Callable[[str, bytes], Sequence[Syncable]] = lambda name, topic_id: ()
+        self.on_new_log: Callable[[str, bytes], Sequence[Syncable]] = lambda name, topic_id: ()
         """Hears of a log, by name and topic id, before it comes here. The answer is synced before any record counts as
         flushed. Raises DiskError."""
         self.names: set[str] = set()
@@ -161,7 +161,7 @@ class LogDir:
             self.log_start_offsets.update({name: self._first_offset(name) for name in self.names})
             with suppress(DiskFullError):  # the next start looks at the files again
                 do_now(self.log_start_offsets.write())
-        known = self.names.union(map(moved_name, self.moved))
+        known = self.names.union(map(log_name_of_future, self.moved))
         # Deleted just before the process was killed, or lost: the metadata tells.
         self.lost_names = {*self.recovery_points, *self.log_start_offsets, *self.high_watermarks} - known
         for gone in self.lost_names:
@@ -173,7 +173,7 @@ class LogDir:
             lines = set(disk.read(marker).decode().split("\n"))
             self.clean_names = self.names - lines
             self.synced_names = {name for name in self.names if name + SYNCED in lines}
-        if is_warned(disk, self.path):
+        if has_failed_sync(disk, self.path):
             self.suspects = set(self.names)
         if self.suspects or is_cache_lost(disk, self.path):
             self.shortened = self.names - self.clean_names - self.synced_names
@@ -199,16 +199,16 @@ class LogDir:
             self.error = error
             self.backlog.clear()
             if isinstance(error, DiskSyncError):
-                leave_warning(self.disk, self.path)
+                mark_failed_sync(self.disk, self.path)
             self._on_failure(self, error)
 
     def on_error(self, error: DiskError) -> ErrorCode:
         """What an error of one log means for its caller: damage concerns the log alone, a full disk passes."""
         if isinstance(error, CorruptSegmentError):
-            self.refusals.warn(error.path, "%s; clients that read it get CORRUPT_MESSAGE", error)
+            self.warnings.warn(error.path, "%s; clients that read it get CORRUPT_MESSAGE", error)
             return ErrorCode.CORRUPT_MESSAGE
         if isinstance(error, DiskFullError):
-            self.refusals.warn(error.reason, "requests are rejected until the disk has free space: %s", error)
+            self.warnings.warn(error.reason, "requests are rejected until the disk has free space: %s", error)
         else:
             self.fail(error)
         return ErrorCode.KAFKA_STORAGE_ERROR
@@ -219,11 +219,11 @@ class LogDir:
             self.on_full()
         return self.on_error(error)
 
-    def obstacle(self, monotonic_ms: int) -> str | None:
+    def unwritable_reason(self, monotonic_ms: int) -> str | None:
         """Why this directory takes no writes at present, though it did not fail; None if it does."""
         if self.error is not None:
             return None
-        return self._writability.obstacle(self.flusher, monotonic_ms, self.worker.step)
+        return self._writability.unwritable_reason(self.flusher, monotonic_ms, self.worker.step)
 
     @property
     def responds(self) -> bool:
@@ -264,7 +264,7 @@ class LogDir:
             self.recovery_points[name] = end_min
             do_now(self.recovery_points.write())
 
-    def before_mending(self, name: str, offset: int) -> None:
+    def before_repair(self, name: str, offset: int) -> None:
         """A damaged log is about to be loaded again and to end at `offset`, where its first loss begins."""
         try:
             self.before_truncation(name, offset, offset)
@@ -299,7 +299,9 @@ class LogDir:
         if stale is self._stale_names:  # otherwise another write came between, and a name may be stale again
             self._stale_names = stale - written
 
-    def expect(self, name: str, end_offset: int, log_start_offset: int, high_watermark: int) -> None:
+    def checkpoint_incoming(
+        self, name: str, end_offset: int, log_start_offset: int, high_watermark: int
+    ) -> None:
         """The log `name` is about to come here, durable up to its end; the checkpoints know it. Raises DiskError."""
         self.recovery_points[name] = end_offset
         self.log_start_offsets[name] = log_start_offset
@@ -307,23 +309,23 @@ class LogDir:
             self.high_watermarks[name] = high_watermark
         do_now(self.write_checkpoints())
 
-    def adopt(self, directory: str) -> None:
+    def promote_future(self, directory: str) -> None:
         """A complete copy becomes the log, durably. Raises DiskError."""
-        name = moved_name(directory)
+        name = log_name_of_future(directory)
         self.disk.rename(f"{self.path}/{directory}", f"{self.path}/{name}")
         self.disk.sync_dir(self.path)
         self.names.add(name)
         self.disk.remove(f"{self.path}/{name}/{MOVED}")
 
-    def refuse(self, directory: str, now_ms: int) -> None:
+    def discard_future(self, directory: str, now_ms: int) -> None:
         """A complete copy is not needed: the log is where it was. It is removed soon. Raises DiskError."""
-        name = moved_name(directory)
+        name = log_name_of_future(directory)
         if name not in self.names:
             self._forget_offsets(name)
-        self.unmark(directory)
+        self.unmark_future(directory)
         self.remove_later(now_ms, f"{self.path}/{directory}")
 
-    def unmark(self, directory: str) -> None:
+    def unmark_future(self, directory: str) -> None:
         """The copy in `directory` is none any more, not even after a power cut. Raises DiskError."""
         mark = f"{self.path}/{directory}/{MOVED}"
         if self.disk.exists(mark):
@@ -354,7 +356,7 @@ class LogDir:
             self.forget(name)
 
     def next_deadline_ms(self, never: int) -> int:
-        """When `chores` has something to do."""
+        """When `maintain` has something to do."""
         due = self.removals[0][0] if self.removals else never
         if self._start_offsets_due_ms is not None:
             due = min(due, self._start_offsets_due_ms)
@@ -362,14 +364,14 @@ class LogDir:
             due = min(due, self.checkpoint_due_ms)
         return due
 
-    def chores(self, now_ms: int, budget: int) -> MaintenanceSteps:
+    def maintain(self, now_ms: int, budget: int) -> MaintenanceSteps:
         """Remove up to `budget` files or directories, and write the checkpoints that are due. DiskError."""
         # Removals first: where the disk is full, they make the room that the checkpoints need.
         if paths := [path for due_ms, path in self.removals[:budget] if due_ms <= now_ms]:
             del self.removals[: len(paths)]
             again_ms = now_ms + RETRY_MS  # if there is no descriptor to list a directory
             try:
-                yield from beside(self.path, self._removing(paths))
+                yield from in_worker(self.path, self._removing(paths))
                 again_ms = 0
             finally:
                 for path in list(paths):
@@ -431,7 +433,7 @@ class LogDir:
             self._lock.release()
             self._lock = None
 
-    def partition_age(self, name: str) -> Steps[tuple[int, int]]:
+    def stat_log(self, name: str) -> Steps[tuple[int, int]]:
         """(ms of the oldest segment's last write, bytes of all) of a log that need not be loaded. DiskError."""
         path, found = f"{self.path}/{name}", {}
         with suppress(MissingFileError):
@@ -443,6 +445,6 @@ class LogDir:
         return (found[min(found)].modified_ms if found else 0), sum(entry.size for entry in found.values())
 
 
-def moved_name(directory: str) -> str:
+def log_name_of_future(directory: str) -> str:
     """The log whose copy is in `directory`."""
     return directory.rpartition(".")[0]

@@ -26,7 +26,7 @@ from odradek.storage.disk.port import Buffer, DiskError
 from odradek.storage.log.epoch_checkpoint import StoredEpochs
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.partition_offsets import PartitionOffsets
 from odradek.storage.log.producer_snapshots import StoredProducers
 from odradek.storage.log.purge_point import NOTHING_PURGED, PurgePoint
@@ -35,7 +35,7 @@ from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
 from odradek.storage.log_config import LogConfig
 from odradek.storage.producers.producer_entry import ProducerEntry
-from odradek.storage.producers.producer_state import ActiveProducer, Duplicate, GapJudge
+from odradek.storage.producers.producer_state import ActiveProducer, Duplicate, SequenceGapPolicy
 from odradek.storage.segment.gaps import from_offset
 from odradek.storage.segment.segments import must_roll
 from odradek.storage.validation.batch_validator import (
@@ -107,7 +107,7 @@ class PartitionLog:
 
     def __init__(
         self,
-        log_dir: LogDir,
+        log_dir: LogDirectory,
         topic: str,
         partition: int,
         topic_id: bytes,
@@ -195,7 +195,7 @@ class PartitionLog:
         local, sizes = self._local, None
         if local is not None:
             sizes = yield from local.unless_changed(collect(one.size for one in local.segments), None)
-        return sum(sizes) if sizes else (yield from self.log_dir.partition_age(self.name))[1]
+        return sum(sizes) if sizes else (yield from self.log_dir.stat_log(self.name))[1]
 
     @property
     def latest_epoch(self) -> int:
@@ -246,11 +246,11 @@ class PartitionLog:
                 if self.is_offline:
                     return
 
-    def _load(self, now_ms: int, *, is_mending: bool = False) -> Steps[None]:
+    def _load(self, now_ms: int, *, is_repairing: bool = False) -> Steps[None]:
         log_dir, interval = self.log_dir, self.config.index_interval_bytes
         try:
             found = yield from load_log(
-                log_dir, self.name, self.topic_id, interval, now_ms, is_mending=is_mending
+                log_dir, self.name, self.topic_id, interval, now_ms, is_repairing=is_repairing
             )
             local = LocalLog(
                 log_dir, found, self.topic_id, self.offsets, self._on_flush, self.config.is_compacted
@@ -283,10 +283,10 @@ class PartitionLog:
             return False
         if local.damaged_offset < local.segments[0].base_offset:
             return self._truncate(local, local.damaged_offset, fully=True) is _NONE
-        self.log_dir.before_mending(self.name, end := local.damaged_offset)
+        self.log_dir.before_repair(self.name, end := local.damaged_offset)
         self.log_dir.is_synced &= not local.needs_flush
         self.unload()
-        self._loading = self._load(0, is_mending=True)
+        self._loading = self._load(0, is_repairing=True)
         return self.truncate_to(end) is _NONE  # the load does not see a wrong leader epoch
 
     def give_up_lost_start(self) -> None:
@@ -366,7 +366,7 @@ class PartitionLog:
         leader_epoch: int,
         now_ms: int,
         produce_version: int = 13,
-        gaps: GapJudge | None = None,
+        gaps: SequenceGapPolicy | None = None,
         bulk: Hashable = None,
         checked: Validated | Rejected | None = None,
     ) -> AppendResult:

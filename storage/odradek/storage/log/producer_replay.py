@@ -18,7 +18,7 @@ from odradek.proto.kafka.record_batch import (
 )
 from odradek.storage.disk.port import Buffer, MissingFileError
 from odradek.storage.limits import StorageLimits
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.producers.producer_entry import NO_COORDINATOR_EPOCH, decode_trailer
 from odradek.storage.producers.producer_state import ProducerState
 from odradek.storage.producers.txn_index import TxnIndex
@@ -28,7 +28,11 @@ log = logging.getLogger(__name__)
 
 
 def load_producers(
-    log_dir: LogDir, path: str, segments: Sequence[Segment], snapshots: Sequence[int], log_start_offset: int
+    log_dir: LogDirectory,
+    path: str,
+    segments: Sequence[Segment],
+    snapshots: Sequence[int],
+    log_start_offset: int,
 ) -> Steps[tuple[ProducerState, TxnIndex]]:
     """Producer state at the end of `segments`: the newest good one of `snapshots` and what follows it.
 

@@ -40,13 +40,13 @@ from odradek.storage.log.checkpoints import (
 from odradek.storage.log.cleaner_checkpoint import (
     CLEANER_CHECKPOINT,
     NOTHING_CLEANED,
-    Cleaned,
+    CleanerCheckpoint,
     after_cut,
-    read_cleaned,
+    read_cleaner_checkpoint,
 )
-from odradek.storage.log.damage import find_gaps, find_rot, scan_checked
+from odradek.storage.log.damage import find_bit_rot, find_gaps, scan_checked
 from odradek.storage.log.leader_epoch_cache import CorruptCheckpoint, LeaderEpochCache, decode
-from odradek.storage.log.log_dir import STRAY_SUFFIX, LogDir
+from odradek.storage.log.log_dir import STRAY_SUFFIX, LogDirectory
 from odradek.storage.log.producer_replay import load_producers
 from odradek.storage.log.purge_point import PURGE_POINT, PurgePoint, read_purge_point
 from odradek.storage.producers.producer_state import ProducerState
@@ -80,7 +80,7 @@ class LoadedLog(NamedTuple):
     damaged_offset: int = -1
     """Where the first loss begins, -1 for none that was found; see `damage`."""
     was_clean: bool = False
-    cleaned: Cleaned = NOTHING_CLEANED
+    cleaned: CleanerCheckpoint = NOTHING_CLEANED
     purge_point: PurgePoint | None = None
     """None without an intact file."""
     was_compacted: bool = False
@@ -94,16 +94,22 @@ class _Listing(NamedTuple):
     strays: Collection[int]
     """Offsets by which files are named that have no data file beside them."""
     txn_indexes: Collection[int]
-    cleaned: Cleaned
+    cleaned: CleanerCheckpoint
     was_compacted: bool
 
 
 def load_log(
-    log_dir: LogDir, name: str, topic_id: bytes, interval: int, now_ms: int, *, is_mending: bool = False
+    log_dir: LogDirectory,
+    name: str,
+    topic_id: bytes,
+    interval: int,
+    now_ms: int,
+    *,
+    is_repairing: bool = False,
 ) -> Steps[LoadedLog]:
     """Load the log in `log_dir`'s directory `name`; an empty one if there is none. Raises DiskError.
 
-    `is_mending`: it is to end at the first loss, which lies at the recovery point.
+    `is_repairing`: it is to end at the first loss, which lies at the recovery point.
     """
     path = f"{log_dir.path}/{name}"
     log_dir.synced_names.discard(name)
@@ -130,14 +136,14 @@ def load_log(
         return LoadedLog(
             segments, epochs, producers, aborts, start, True, [], is_new, 0, damaged_offset=damaged_offset
         )
-    loader = _Loader(log_dir, name, listing, interval, now_ms, is_mending=is_mending)
+    loader = _Loader(log_dir, name, listing, interval, now_ms, is_repairing=is_repairing)
     log_dir.clean_names.discard(name)
     loaded = yield from loader.load(start)
     log_dir.suspects.discard(name)
     return loaded
 
 
-def _list(log_dir: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]:
+def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing | None]:
     """What is in the directory; None if there is none, or if it belonged to another topic of that name."""
     if name not in log_dir.names:
         return None
@@ -178,7 +184,7 @@ def _list(log_dir: LogDir, name: str, topic_id: bytes) -> Steps[_Listing | None]
         for number in sorted(numbers[suffix] - bases):
             strays.add(number)
             log_dir.disk.remove(f"{path}/{segment_name(number)}{suffix}")
-    cleaned = read_cleaned(log_dir.disk, path) if CLEANER_CHECKPOINT in files else NOTHING_CLEANED
+    cleaned = read_cleaner_checkpoint(log_dir.disk, path) if CLEANER_CHECKPOINT in files else NOTHING_CLEANED
     has_epochs, was_compacted = LEADER_EPOCHS in files, CLEANER_CHECKPOINT in files or PURGE_POINT in files
     return _Listing(
         sorted(bases), sorted(snapshots), has_epochs, strays, numbers[".txnindex"], cleaned, was_compacted
@@ -205,7 +211,14 @@ class _Loader:
     """One load of one log."""
 
     def __init__(
-        self, log_dir: LogDir, name: str, listing: _Listing, interval: int, now_ms: int, *, is_mending: bool
+        self,
+        log_dir: LogDirectory,
+        name: str,
+        listing: _Listing,
+        interval: int,
+        now_ms: int,
+        *,
+        is_repairing: bool,
     ) -> None:
         self._log_dir = log_dir
         self._disk: Disk = log_dir.disk
@@ -221,7 +234,7 @@ class _Loader:
         self._must_sync_names = False
         self._epochs_are_stale = False
         self._damages: list[int] = []
-        self._is_mending = is_mending
+        self._is_repairing = is_repairing
         self._gaps: Collection[int] = ()
         self._epochs = LeaderEpochCache()
         self._segments: list[Segment] = []
@@ -233,7 +246,7 @@ class _Loader:
             Segment(self._disk, self._path, base, end) for base, end in zip(bases, ends)
         )
         file = self._read_epochs()
-        if not self._is_mending:
+        if not self._is_repairing:
             yield from self._find_damage(log_start_offset)
         yield from self._recover_segments()
         if self._must_sync_names:
@@ -270,7 +283,7 @@ class _Loader:
             False,
             self._cut_bytes,
             self._clean or self._is_synced or self._must_sync_names,
-            -1 if self._is_mending else min(self._damages, default=-1),
+            -1 if self._is_repairing else min(self._damages, default=-1),
             self._clean,
             cleaned,
             read_purge_point(self._disk, self._path) if self._listing.was_compacted else None,
@@ -285,7 +298,9 @@ class _Loader:
         self._gaps = yield from find_gaps(self._segments, self._listing.strays)
         self._damages += self._gaps
         rotten = (
-            -1 if self._clean else (yield from find_rot(self._log_dir, self._segments, self._recovery_point))
+            -1
+            if self._clean
+            else (yield from find_bit_rot(self._log_dir, self._segments, self._recovery_point))
         )
         if rotten >= 0:
             self._damages.append(rotten)
@@ -300,7 +315,7 @@ class _Loader:
             active.open_end()
             self._check_end(active)
             if active.next_offset < self._recovery_point:
-                self._go_on_behind(active)
+                self._continue_after(active)
             return
         for number, segment in enumerate(segments):
             if segment is not active and segment.next_offset <= self._recovery_point:
@@ -332,7 +347,7 @@ class _Loader:
             if base_offset < self._recovery_point and not any(scan_checked(active, position)):
                 active.next_offset = base_offset
 
-    def _go_on_behind(self, damaged: Segment) -> None:
+    def _continue_after(self, damaged: Segment) -> None:
         """The last segment ends before what was synced there: its bytes stay, and new ones get another segment.
 
         The log must not end earlier: a leader would have its followers cut what they have, and use offsets again.
@@ -359,10 +374,10 @@ class _Loader:
             end = yield from self._scan(segment, 0)
         cut = segment.size - end
         if segment is self._segments[-1] and segment.next_offset < self._recovery_point:
-            if self._is_mending:
+            if self._is_repairing:
                 self._log_dir.recovery_points[self._path.rpartition("/")[2]] = segment.next_offset
             else:
-                self._go_on_behind(segment)
+                self._continue_after(segment)
                 return position, 0
         if cut:
             log.warning(
@@ -377,7 +392,7 @@ class _Loader:
         """Take in all whole batches from `position` on; where they end."""
         is_first, start = True, position
         # Beside what is damaged there may be more: what is kept of this segment is fetched by nothing else.
-        synced_offset = 0 if self._is_mending else self._recovery_point
+        synced_offset = 0 if self._is_repairing else self._recovery_point
         for found in scan_checked(segment, position, synced_offset):
             yield
             if found is None:
@@ -387,7 +402,7 @@ class _Loader:
                 break  # each batch begins where the one before ends, also in a compacted log (`gaps`)
             if at == start and start and not segment.offsets.has_entry(header.last_offset, at):
                 break
-            segment.note(at, header, self._interval)
+            segment.index_batch(at, header, self._interval)
             if is_first and self._epochs.epoch_for(header.base_offset) != header.partition_leader_epoch:
                 # The file is replaced without a sync; a power cut may have brought back an older one, which
                 # knows nothing of batches that are not looked at here.

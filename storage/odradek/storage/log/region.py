@@ -14,9 +14,9 @@ from contextlib import closing, nullcontext
 from typing import Final
 
 from odradek.storage.disk.port import Buffer, DiskError, MissingFileError, NotCachedError
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.segment.batch_order import BatchOrder
-from odradek.storage.segment.batch_places import PLACE_SIZE, measure
+from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
 from odradek.storage.segment.segments import Segments
 
 _WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -44,7 +44,7 @@ class Region:
     )
 
     def __init__(
-        self, log_dir: LogDir, segments: Segments, offset: int, positions: range, skips_empty: bool
+        self, log_dir: LogDirectory, segments: Segments, offset: int, positions: range, skips_empty: bool
     ) -> None:
         self._log_dir = log_dir
         self._segments = segments
@@ -69,7 +69,7 @@ class Region:
         order = BatchOrder(len(self), segment.next_offset)
         try:
             for _ in range(_LOOKED_AT_BATCHES_MAX):
-                header = pread(at, min(PLACE_SIZE, self._end - at))
+                header = pread(at, min(PREFIX_SIZE, self._end - at))
                 if not order.take_header(header):
                     break
                 passed = at  # the batch before is confirmed
@@ -78,7 +78,7 @@ class Region:
                 at += measure(header)[2]
         except NotCachedError:
             raise NotCachedError(
-                segment.log_path, at, min(whole - at, _WARMED_BYTES_MAX) + PLACE_SIZE
+                segment.log_path, at, min(whole - at, _WARMED_BYTES_MAX) + PREFIX_SIZE
             ) from None
         self._stop = passed
         self._order.left = len(self)
@@ -89,7 +89,7 @@ class Region:
         if self._stop == self._segment.size:
             return self._segment.next_offset
         try:
-            return measure(self._read(self._stop, PLACE_SIZE, may_block=True))[0]
+            return measure(self._read(self._stop, PREFIX_SIZE, may_block=True))[0]
         except RegionGoneError:
             return -1
 
@@ -99,13 +99,13 @@ class Region:
         With `on_ready`, a read that would wait for the disk returns no bytes, and calls that later.
         """
         size = min(bytes_max, len(self))
-        with_header = min(size + PLACE_SIZE, self._end - self._position)
+        with_header = min(size + PREFIX_SIZE, self._end - self._position)
         try:
             data = self._read(self._position, with_header, self._has_waited or on_ready is None)
         except NotCachedError as miss:
             assert on_ready is not None
             self._has_waited = True
-            miss.length = min(len(self), _WARMED_BYTES_MAX) + PLACE_SIZE
+            miss.length = min(len(self), _WARMED_BYTES_MAX) + PREFIX_SIZE
             self._log_dir.warm(miss, on_ready)
             return b""
         if not self._order.take(data, size) or (self._order.empty and self._skips_empty):

@@ -10,18 +10,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from odradek.storage.disk.failed_sync import lift_warning
+from odradek.storage.disk.failed_sync import clear_failed_sync
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import DiskFullError, replace_file
 from odradek.storage.log.checkpoints import CLEAN_SHUTDOWN
-from odradek.storage.log.log_dir import SYNCED, LogDir
+from odradek.storage.log.log_dir import SYNCED, LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.manager.log_schedule import MANY_LOGS
 
 _CLEAN_LOGS_MAX: Final = 400
 
 
-def close_directory(log_dir: LogDir, logs: Sequence[PartitionLog]) -> None:
+def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None:
     """Raises DiskError. After DiskFullError all logs are closed and flushed, but the end is not a clean one."""
     log_dir.worker.close()
     log_dir.backlog.clear()
@@ -55,7 +55,7 @@ def close_directory(log_dir: LogDir, logs: Sequence[PartitionLog]) -> None:
             log.record_offsets(local.end_offset)
     do_now(log_dir.write_checkpoints())
     if not log_dir.suspects:
-        lift_warning(log_dir.disk, log_dir.path)
+        clear_failed_sync(log_dir.disk, log_dir.path)
         # A log that was not loaded since its process was killed may still have a torn tail.
         unchecked = log_dir.names - log_dir.clean_names - {log.name for log in loaded if log not in left}
         synced = [name + SYNCED for name in log_dir.synced_names.union(log.name for log in left)]

@@ -11,22 +11,22 @@ from contextlib import closing, suppress
 from typing import Final
 
 from odradek.common.slices import Steps, in_order
-from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import DiskError, DiskFullError, MissingFileError
 from odradek.storage.log.checkpoints import PARTITION_METADATA, decode_partition_metadata
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 
 _FILE: Final = ".odradek-deleted"
 
 
 class DeletedTopics:
-    def __init__(self, dirs: Sequence[LogDir]) -> None:
+    def __init__(self, dirs: Sequence[LogDirectory]) -> None:
         self._dirs = dirs
-        self._with_file: dict[LogDir, None] = {}
+        self._with_file: dict[LogDirectory, None] = {}
         self.inherited: dict[str, list[str]] = {}
         """What earlier processes noted: the ids in hexadecimal, by topic name."""
 
-    def read(self, log_dir: LogDir) -> None:
+    def read(self, log_dir: LogDirectory) -> None:
         """Raises DiskError."""
         with suppress(MissingFileError):
             for line in log_dir.disk.read(f"{log_dir.path}/{_FILE}").decode(errors="replace").splitlines():
@@ -48,7 +48,7 @@ class DeletedTopics:
             except DiskError as error:
                 log_dir.fail(error)
             else:
-                for target in file, NameSync(log_dir.disk, log_dir.path, is_directory=True):
+                for target in file, PathSync(log_dir.disk, log_dir.path, is_directory=True):
                     log_dir.flusher.sync_then(target, lambda: None)
         return True
 

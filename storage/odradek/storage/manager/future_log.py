@@ -22,12 +22,12 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import DiskError, File, MissingFileError, NotCachedError, replace_file
 from odradek.storage.log.checkpoints import LEADER_EPOCHS, PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT
 from odradek.storage.log.local_log import LocalLog
-from odradek.storage.log.log_dir import FUTURE_SUFFIX, MOVED, LogDir
+from odradek.storage.log.log_dir import FUTURE_SUFFIX, MOVED, LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PURGE_POINT
 from odradek.storage.log.recovery import SEGMENT_FILES
@@ -54,7 +54,7 @@ def future_name(name: str, unique: str) -> str:
 class FutureLog:
     """See the module. All calls come from the loop thread."""
 
-    def __init__(self, source: PartitionLog, target: LogDir, unique: str) -> None:
+    def __init__(self, source: PartitionLog, target: LogDirectory, unique: str) -> None:
         self.source = source
         self.target = target
         self.directory = future_name(source.name, unique)
@@ -160,7 +160,7 @@ class FutureLog:
         for suffix in _SMALL_FILES:
             self._copy_small(f"{segment.path}{suffix}", f"{stem}{suffix}", sync=False)
         self.target.flusher.submit(
-            self, self._submitted, self._attempt, NameSync(self._disk, f"{stem}.snapshot")
+            self, self._submitted, self._attempt, PathSync(self._disk, f"{stem}.snapshot")
         )
         self._total += 1  # not `is_synced` before the next `submit` is
         self._whole.add(segment.base_offset)
@@ -237,7 +237,7 @@ class FutureLog:
     def submit(self) -> None:
         """Have what was copied made durable."""
         self._submitted = self._total
-        names = NameSync(self._disk, self.path, is_directory=True)
+        names = PathSync(self._disk, self.path, is_directory=True)
         self.target.flusher.submit(self, self._total, self._attempt, self._file or names)
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
@@ -296,7 +296,7 @@ class FutureLog:
     def give_up(self) -> None:
         """Nothing is copied any more, and what was is removed soon. Raises DiskError."""
         self.stop()
-        self.target.unmark(self.directory)
+        self.target.unmark_future(self.directory)
         self.target.remove_later(0, self.path)
 
     def stop(self) -> None:

@@ -28,7 +28,7 @@ from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskLockedError
 from odradek.storage.disk.worker import Post
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
-from odradek.storage.log.log_dir import LogDir, moved_name
+from odradek.storage.log.log_dir import LogDirectory, log_name_of_future
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.clean_stop import close_directory
@@ -62,7 +62,7 @@ class LogDirs:
         *,
         flusher: FlusherFactory = ThreadFlusher,
         limits: StorageLimits = DEFAULT_LIMITS,
-        on_log_dir_failure: Callable[[LogDir, DiskError], None] | None = None,
+        on_log_dir_failure: Callable[[LogDirectory, DiskError], None] | None = None,
         retention_check_interval_ms: int = 300_000,
         producer_expiration_ms: int = 86_400_000,
     ) -> None:
@@ -74,11 +74,11 @@ class LogDirs:
         """Opens the log of a topic and partition that is on disk, with its id and config; None for an unknown one."""
         self._logs: dict[tuple[str, int], PartitionLog] = {}
         self._futures: dict[tuple[str, int], FutureLog] = {}
-        self.dirs: list[LogDir] = []
+        self.dirs: list[LogDirectory] = []
         self.deleted_topics = DeletedTopics(self.dirs)
         self.schedule = LogSchedule(self.dirs, self._find_by_name)
         self._scheduler = self.schedule.add  # one bound method for all logs
-        self.dirs += [LogDir(disk, path, post, flusher, limits, self._failed) for path in paths]
+        self.dirs += [LogDirectory(disk, path, post, flusher, limits, self._failed) for path in paths]
         for log_dir in self.dirs:
             log_dir.retention_check_interval_ms = retention_check_interval_ms
             log_dir.producer_expiration_ms = producer_expiration_ms
@@ -101,18 +101,18 @@ class LogDirs:
             self._settle_moves(log_dir, now_ms)
         self.schedule.start(now_ms)
 
-    def _settle_moves(self, log_dir: LogDir, now_ms: int) -> None:
+    def _settle_moves(self, log_dir: LogDirectory, now_ms: int) -> None:
         """A complete copy becomes the log where that is gone; see `finish_move`."""
         try:
             for directory in log_dir.moved:
-                name = moved_name(directory)
+                name = log_name_of_future(directory)
                 if any(name in other.names for other in self.dirs):
-                    log_dir.refuse(directory, now_ms)
+                    log_dir.discard_future(directory, now_ms)
                 elif not any(other.is_unknown for other in self.dirs):
                     log.info(
                         "%s: the move to %s was complete when the last process ended", name, log_dir.path
                     )
-                    log_dir.adopt(directory)
+                    log_dir.promote_future(directory)
                 # Otherwise the log may be in the directory that cannot be read now: a later start decides.
         except DiskError as error:
             log_dir.fail(error)
@@ -138,7 +138,7 @@ class LogDirs:
         self._logs.clear()
         self.schedule.clear()
 
-    def _failed(self, log_dir: LogDir, error: DiskError) -> None:
+    def _failed(self, log_dir: LogDirectory, error: DiskError) -> None:
         log.error("log directory %s is offline: %s", log_dir.path, error)
         for key, future in list(self._futures.items()):
             if log_dir is future.target or log_dir is future.source.log_dir:
@@ -168,7 +168,7 @@ class LogDirs:
         log_dir = self._log_dir_of(f"{topic}-{partition}")
         return None if log_dir is None else (log_dir.path, True)
 
-    def logs_in(self, log_dir: LogDir) -> list[PartitionLog]:
+    def logs_in(self, log_dir: LogDirectory) -> list[PartitionLog]:
         """Every opened log of a directory."""
         return [entry for entry in self._logs.values() if entry.log_dir is log_dir]
 
@@ -204,7 +204,7 @@ class LogDirs:
         self._logs[key] = opened
         return opened
 
-    def _log_dir_of(self, name: str) -> LogDir | None:
+    def _log_dir_of(self, name: str) -> LogDirectory | None:
         """The directory that has the log, None if there is none; of several the online one with the most bytes."""
         if self.deleted_topics.inherited:
             self.deleted_topics.discard(name)
@@ -214,7 +214,7 @@ class LogDirs:
         sizes = {}
         for log_dir in found_in:
             try:
-                sizes[log_dir] = -1 if log_dir.error is not None else finish(log_dir.partition_age(name))[1]
+                sizes[log_dir] = -1 if log_dir.error is not None else finish(log_dir.stat_log(name))[1]
             except DiskError as error:
                 log_dir.fail(error)
                 sizes[log_dir] = -1
@@ -223,7 +223,7 @@ class LogDirs:
         log.error("%s is in several log directories, %s: the one in %s is used", name, paths, chosen.path)
         return chosen
 
-    def _choose(self, path: str | None) -> LogDir:
+    def _choose(self, path: str | None) -> LogDirectory:
         for log_dir in self.dirs:
             if log_dir.path == path:
                 return log_dir
@@ -305,7 +305,9 @@ class LogDirs:
                 described.append(DescribedDir(log_dir.path, False, -1, -1, []))
         return described
 
-    def _describe(self, log_dir: LogDir, wanted: Collection[tuple[str, int]] | None) -> Steps[DescribedDir]:
+    def _describe(
+        self, log_dir: LogDirectory, wanted: Collection[tuple[str, int]] | None
+    ) -> Steps[DescribedDir]:
         if log_dir.error is not None:
             return DescribedDir(log_dir.path, False, -1, -1, [])
         total, usable = self._disk.space(log_dir.path)
@@ -320,7 +322,7 @@ class LogDirs:
             if entry is not None and entry.log_dir is log_dir:
                 partitions.append((*key, (yield from entry.size_steps())))
             elif name in log_dir.names:
-                partitions.append((*key, (yield from log_dir.partition_age(name))[1]))
+                partitions.append((*key, (yield from log_dir.stat_log(name))[1]))
             future = self._futures.get(key)
             if future is not None and future.target is log_dir:
                 futures.append((*key, future.size_bytes, future.offset_lag()))
@@ -333,7 +335,7 @@ class LogDirs:
         """The move of a log that is under way."""
         return self._futures.get((topic, partition))
 
-    def begin_move(self, source: PartitionLog, target: LogDir, unique: str) -> FutureLog:
+    def begin_move(self, source: PartitionLog, target: LogDirectory, unique: str) -> FutureLog:
         """Move a log to another directory: to be stepped until `finish_move` can end it. One at a time per log."""
         key = (source.topic, source.partition)
         assert key not in self._futures, f"{source.name} is being moved"
@@ -350,14 +352,14 @@ class LogDirs:
             except DiskError as error:
                 future.target.fail(error)
 
-    def place(self, source: PartitionLog, target: LogDir) -> PartitionLog:
+    def relocate_blank(self, source: PartitionLog, target: LogDirectory) -> PartitionLog:
         """A log that is not on disk is to be in another directory: what takes its place from now on."""
         assert source.is_blank, f"{source.name} is on disk in {source.log_dir.path}"
         self.cancel_move(source.topic, source.partition)
         source.release()
         return self._replace(source, target)
 
-    def _replace(self, source: PartitionLog, target: LogDir) -> PartitionLog:
+    def _replace(self, source: PartitionLog, target: LogDirectory) -> PartitionLog:
         self.schedule.forget(source)
         source.log_dir.log_count -= 1
         target.log_count += 1
@@ -381,8 +383,10 @@ class LogDirs:
         assert self._futures.get(key) is future, f"{name} is not being moved"
         try:
             future.complete()
-            target.expect(name, source.log_end_offset, source.log_start_offset, source.high_watermark)
-            for noted in target.note(name, source.topic_id):
+            target.checkpoint_incoming(
+                name, source.log_end_offset, source.log_start_offset, source.high_watermark
+            )
+            for noted in target.on_new_log(name, source.topic_id):
                 noted.sync()
         except DiskError as error:
             self.on_move_failed(future, error)
@@ -398,7 +402,7 @@ class LogDirs:
             log_dir.fail(error)  # which of the two is the log is seen at the next start
             raise
         try:
-            target.adopt(future.directory)
+            target.promote_future(future.directory)
         except DiskError as error:
             target.fail(error)
         target.clean_names.add(name)
@@ -416,8 +420,8 @@ class LogDirs:
     # maintenance
 
     def run_maintenance(self, now_ms: int) -> None:
-        """`schedule.chores` without a pause, for a program that serves no requests meanwhile."""
-        do_now(self.schedule.chores(now_ms))
+        """`schedule.maintain` without a pause, for a program that serves no requests meanwhile."""
+        do_now(self.schedule.maintain(now_ms))
 
     def _find_by_name(self, name: str) -> PartitionLog | None:
         key = _key(name)

@@ -15,7 +15,7 @@ from odradek.common.slices import Steps
 from odradek.storage.compaction.plan import may_be_due
 from odradek.storage.disk.maintenance_steps import MaintenanceSteps
 from odradek.storage.disk.port import DiskError, DiskFullError
-from odradek.storage.log.log_dir import LogDir
+from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
 
@@ -33,7 +33,7 @@ _MIN_VISITS: Final = 4
 class LogSchedule:
     """`find` opens a log by its name, if the metadata knows it."""
 
-    def __init__(self, dirs: Sequence[LogDir], find: Callable[[str], PartitionLog | None]) -> None:
+    def __init__(self, dirs: Sequence[LogDirectory], find: Callable[[str], PartitionLog | None]) -> None:
         self.dirs = dirs
         self._find = find
         self.on_deadline: Callable[[int], None] | None = None
@@ -47,7 +47,7 @@ class LogSchedule:
         """Times at which a log is in `_due`, the earliest last."""
         self._order = itertools.count()
         self._next_visit_ms = NEVER
-        self._visits: Iterator[tuple[LogDir, str]] = iter(())
+        self._visits: Iterator[tuple[LogDirectory, str]] = iter(())
 
     def start(self, now_ms: int) -> None:
         """Begin the visits."""
@@ -81,14 +81,14 @@ class LogSchedule:
         self.compacted.pop(log, None)
 
     def next_deadline_ms(self) -> int:
-        """When `chores` has something to do; `retention.NEVER` for never."""
+        """When `maintain` has something to do; `retention.NEVER` for never."""
         due = min(self._next_visit_ms, self._due[0][0] if self._due else NEVER)
         for log_dir in self.dirs:
             if log_dir.responds:  # one that hangs is looked at again with the next visits
                 due = min(due, log_dir.next_deadline_ms(NEVER))
         return due
 
-    def chores(self, now_ms: int) -> MaintenanceSteps:
+    def maintain(self, now_ms: int) -> MaintenanceSteps:
         """Look after the logs that are due, the checkpoints, and a few unused logs. One run at a time."""
         yield from self._maintain_logs(now_ms)
         if now_ms >= self._next_visit_ms:
@@ -96,28 +96,28 @@ class LogSchedule:
             yield from self._visit_some(now_ms)
         for log_dir in self.dirs:
             try:
-                for chore in self.maintain_directory(log_dir, now_ms) if log_dir.responds else ():
-                    yield chore
+                for step in self.maintain_directory(log_dir, now_ms) if log_dir.responds else ():
+                    yield step
                     if not log_dir.responds:
                         break
             except DiskFullError as error:
-                log_dir.refusals.warn(
+                log_dir.warnings.warn(
                     "checkpoints", "the checkpoints of %s are delayed: %s", log_dir.path, error
                 )
             except DiskError as error:
                 log_dir.fail(error)
         yield from self._maintain_logs(now_ms)  # files may go once the checkpoints tell of it
 
-    def maintain_directory(self, log_dir: LogDir, now_ms: int) -> MaintenanceSteps:
+    def maintain_directory(self, log_dir: LogDirectory, now_ms: int) -> MaintenanceSteps:
         """Remove deleted files, and write the checkpoint files that are due. Raises DiskError."""
-        yield from log_dir.chores(now_ms, _REMOVALS_PER_CALL)
+        yield from log_dir.maintain(now_ms, _REMOVALS_PER_CALL)
         if log_dir.changed_bytes > log_dir.checkpointed_bytes and now_ms >= log_dir.checkpoint_due_ms:
             log_dir.checkpoint_due_ms = now_ms + log_dir.limits.checkpoint_interval_ms
             yield from self.save_recovery_points(
                 log_dir, with_indexes=log_dir.changed_bytes >= CHECKPOINT_BYTES
             )
 
-    def save_recovery_points(self, log_dir: LogDir, *, with_indexes: bool = True) -> MaintenanceSteps:
+    def save_recovery_points(self, log_dir: LogDirectory, *, with_indexes: bool = True) -> MaintenanceSteps:
         """Checkpoint the recovery points and high watermarks of the logs that have grown. Raises DiskError."""
         changed, changed_bytes = list(log_dir.changed), log_dir.changed_bytes
         for name in changed:
@@ -177,6 +177,6 @@ def _may_have_expired(log: PartitionLog, now_ms: int) -> Steps[bool]:
     config = log.config
     if not config.is_deleted or (config.retention_ms < 0 and config.retention_bytes < 0):
         return False
-    oldest_ms, size = yield from log.log_dir.partition_age(log.name)
+    oldest_ms, size = yield from log.log_dir.stat_log(log.name)
     is_old = 0 <= config.retention_ms < now_ms - oldest_ms
     return size > 0 and (is_old or 0 <= config.retention_bytes < size)

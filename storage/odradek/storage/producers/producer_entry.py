@@ -5,7 +5,7 @@ Decides: whether a batch goes on where the producer was, or leaves some out. Doe
 
 Source: ProducerStateEntry of Kafka 4.3, and its ProducerSnapshot (version 1): int16 version, uint32 CRC-32C of all that
 follows, int32 count, and 46 bytes for each producer with its last batch only. Once a log has a transaction marker, a
-`Trailer` follows, which Kafka's reader ignores.
+`SnapshotTrailer` follows, which Kafka's reader ignores.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class CorruptSnapshot(NamedTuple):
     reason: str
 
 
-class Trailer(NamedTuple):
+class SnapshotTrailer(NamedTuple):
     """What a snapshot knows of the transactions that have ended."""
 
     last_marker_offset: int = NO_OFFSET
@@ -137,7 +137,7 @@ class ProducerEntry:
             self.batches.clear()
 
 
-def encode_snapshot(entries: Iterable[ProducerEntry], trailer: Trailer | None = None) -> bytes:
+def encode_snapshot(entries: Iterable[ProducerEntry], trailer: SnapshotTrailer | None = None) -> bytes:
     """Kafka's ProducerSnapshot, version 1."""
     out = bytearray(_SNAPSHOT_HEAD.size)
     count = 0
@@ -190,14 +190,14 @@ def decode_snapshot(data: bytes) -> list[ProducerEntry] | CorruptSnapshot:
     return entries
 
 
-def decode_trailer(data: bytes) -> Trailer:
+def decode_trailer(data: bytes) -> SnapshotTrailer:
     """Of a snapshot that `decode_snapshot` has accepted."""
     start = _entries_end(data) + _TRAILER_HEAD.size
     if start > len(data):
-        return Trailer()
+        return SnapshotTrailer()
     _, last_marker_offset, count = _TRAILER_HEAD.unpack_from(data, start - _TRAILER_HEAD.size)
     end = start + count * _UNREPLICATED.size
-    return Trailer(last_marker_offset, list(_UNREPLICATED.iter_unpack(data[start:end])), data[end:])
+    return SnapshotTrailer(last_marker_offset, list(_UNREPLICATED.iter_unpack(data[start:end])), data[end:])
 
 
 def _entries_end(data: bytes) -> int:

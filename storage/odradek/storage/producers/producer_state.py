@@ -37,7 +37,7 @@ from odradek.storage.producers.producer_entry import (
     CorruptSnapshot,
     ProducerEntry,
     RetainedBatch,
-    Trailer,
+    SnapshotTrailer,
     decode_snapshot,
     decode_trailer,
     encode_snapshot,
@@ -82,7 +82,7 @@ class ActiveProducer(NamedTuple):
     current_txn_start_offset: int
 
 
-class GapJudge(Protocol):
+class SequenceGapPolicy(Protocol):
     """Whom to ask again for what leaves some out. It may remember that it did."""
 
     def ask_again(self, header: BatchHeader, last_offset: int) -> bool:
@@ -122,7 +122,11 @@ class ProducerState:
     # ---- judging a client's batch
 
     def check(
-        self, header: BatchHeader, *, first_sequence_is_zero: bool = False, gaps: GapJudge | None = None
+        self,
+        header: BatchHeader,
+        *,
+        first_sequence_is_zero: bool = False,
+        gaps: SequenceGapPolicy | None = None,
     ) -> Duplicate | ErrorCode | None:
         """Judge a data batch from a client; None when it may be appended. Changes nothing here.
 
@@ -350,7 +354,7 @@ class ProducerState:
 
     def snapshot(self, index_summary: bytes = b"") -> bytes:
         """The state as a Kafka `.snapshot` file."""
-        trailer = Trailer(self._last_marker_offset, self._unreplicated, index_summary)
+        trailer = SnapshotTrailer(self._last_marker_offset, self._unreplicated, index_summary)
         return encode_snapshot(self._entries.values(), trailer if self._last_marker_offset >= 0 else None)
 
     def load_snapshot(self, data: bytes) -> CorruptSnapshot | None:
@@ -394,5 +398,5 @@ class ProducerState:
                 entry.batches.insert(0, RetainedBatch.of(header))
 
 
-def _asks(gaps: GapJudge | None, header: BatchHeader, last_offset: int) -> bool:
+def _asks(gaps: SequenceGapPolicy | None, header: BatchHeader, last_offset: int) -> bool:
     return gaps is not None and gaps.ask_again(header, last_offset)

@@ -14,7 +14,7 @@ from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENG
 from odradek.storage.disk.port import Buffer
 
 _FIELDS: Final = struct.Struct(">qiiB6xi")
-"""Base offset, batch length, leader epoch, magic, last offset delta: `PLACE_SIZE` bytes."""
+"""Base offset, batch length, leader epoch, magic, last offset delta: `PREFIX_SIZE` bytes."""
 
 
 class BatchOrder:
@@ -32,7 +32,7 @@ class BatchOrder:
         self._offset = self._epoch = -1
 
     def take(self, data: Buffer, size: int) -> bool:
-        """Whether the next `size` bytes keep the order. `data` has them, and `PLACE_SIZE` more if the segment has."""
+        """Whether the next `size` bytes keep the order. `data` has them, and `PREFIX_SIZE` more if the segment has."""
         unpack, at, offset, epoch = _FIELDS.unpack_from, self._at, self._offset, self._epoch
         self.left -= size
         try:

@@ -25,9 +25,9 @@ from odradek.storage.disk.port import (
     NotCachedError,
     write_from,
 )
-from odradek.storage.segment import batch_places as places
+from odradek.storage.segment import batch_positions
 from odradek.storage.segment.batch_order import BatchOrder
-from odradek.storage.segment.batch_places import PLACE_SIZE, WALK_BYTES, Read, measure
+from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, Read, measure
 from odradek.storage.segment.gaps import without_empty
 from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.segment.offset_index import OffsetIndex
@@ -203,8 +203,8 @@ class Segment:
         entry = offsets.last_entry
         if entry is None:
             return self.size <= _SCAN_BYTES or self.next_offset == self.base_offset
-        data = self.open().pread(entry[1], PLACE_SIZE)
-        return len(data) == PLACE_SIZE and measure(data)[1] == entry[0]
+        data = self.open().pread(entry[1], PREFIX_SIZE)
+        return len(data) == PREFIX_SIZE and measure(data)[1] == entry[0]
 
     def rebuild(self, index_interval_bytes: int = WALK_BYTES) -> None:
         """Build the indexes from the headers in the data file. Raises DiskError."""
@@ -212,7 +212,7 @@ class Segment:
         self._max_timestamp = -1
         end = self.next_offset
         for position, header in self.scan(0):
-            self.note(position, header, index_interval_bytes)
+            self.index_batch(position, header, index_interval_bytes)
         self.next_offset = end  # also if batches at the end are damaged
         self.finish_indexes()
         self._tail.clear()
@@ -224,7 +224,7 @@ class Segment:
         return -1 if self.first_timestamp is None else self.first_timestamp
 
     def reset_indexes(self) -> None:
-        """Empty indexes, to be filled by `note`."""
+        """Empty indexes, to be filled by `index_batch`."""
         self._offsets = OffsetIndex(self.base_offset)
         self._times = TimeIndex(self.base_offset)
         self._since_entry = 0
@@ -233,7 +233,7 @@ class Segment:
         """Keep of the indexes only what lies before the recovery point; where checking has to begin.
         DiskError.
 
-        That is the batch of the last entry kept; its entry stays, everything after it is for `note` to add.
+        That is the batch of the last entry kept; its entry stays, everything after it is for `index_batch` to add.
         """
         size = self.open().size
         offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), size)
@@ -291,22 +291,22 @@ class Segment:
         position = self._size
         size = self._size = (self.file or self.open()).append((records,))
         self.is_just_indexed = False
-        self._note(position, size - position, base_offset, last_offset, max_timestamp, index_interval_bytes)
+        self._index(position, size - position, base_offset, last_offset, max_timestamp, index_interval_bytes)
 
     def append_all(self, records: Buffer, headers: list[BatchHeader], index_interval_bytes: int) -> None:
         """Write several batches with one call. Errors as for `append`."""
         position = self.size
         self._size = self.open().append((records,))
         for header in headers:
-            self.note(position, header, index_interval_bytes)
+            self.index_batch(position, header, index_interval_bytes)
             position += header.size
 
-    def note(self, position: int, header: BatchHeader, index_interval_bytes: int) -> None:
+    def index_batch(self, position: int, header: BatchHeader, index_interval_bytes: int) -> None:
         """Take a batch that is in the file at `position` into indexes, tail and end."""
         first, last = header.base_offset, header.last_offset
-        self._note(position, header.size, first, last, header.max_timestamp, index_interval_bytes)
+        self._index(position, header.size, first, last, header.max_timestamp, index_interval_bytes)
 
-    def _note(self, position: int, size: int, first: int, last: int, newest_ms: int, interval: int) -> None:
+    def _index(self, position: int, size: int, first: int, last: int, newest_ms: int, interval: int) -> None:
         if newest_ms > self._max_timestamp and size > HEADER_SIZE:  # an empty batch has no record to find
             self._max_timestamp = newest_ms
             self.max_timestamp_offset = last
@@ -384,7 +384,7 @@ class Segment:
                 at += header.size
             if not at:
                 return
-            position, wanted = position + at, places.scan_bytes(header.size)
+            position, wanted = position + at, batch_positions.scan_bytes(header.size)
 
     def locate(self, offset: int, pread: Read | None = None) -> int:
         """Position of the batch that holds `offset`, or of the next one; `size` at the end. DiskError."""
@@ -395,7 +395,7 @@ class Segment:
         if hint is not None:
             return hint
         pread = pread or self.open().pread
-        position, is_found = places.walk(pread, self.offsets.lookup(offset), self.size, offset)
+        position, is_found = batch_positions.walk(pread, self.offsets.lookup(offset), self.size, offset)
         if not is_found:
             raise self._no_batch(position, offset)
         return position
@@ -438,7 +438,7 @@ class Segment:
         try:
             if not tail.covers(offset):
                 if copied_max is None or stop - position <= copied_max:
-                    pread = places.read_ahead(pread, position, min(stop + PLACE_SIZE, size))
+                    pread = batch_positions.read_ahead(pread, position, min(stop + PREFIX_SIZE, size))
                 stop = self._cut(pread, offset, position, stop, end_offset)
             else:
                 pread = file.pread if size - position <= _FRESH_BYTES else pread
@@ -450,9 +450,9 @@ class Segment:
             is_large = copied_max is not None and stop - position > copied_max
             if is_large and pread(position, 1) and pread(stop - 1, 1):  # probes of the page cache
                 return range(position, stop)
-            data = pread(position, min(stop + PLACE_SIZE, size) - position)
+            data = pread(position, min(stop + PREFIX_SIZE, size) - position)
         except NotCachedError:
-            raise NotCachedError(self.log_path, position, max(stop - position, 0) + PLACE_SIZE) from None
+            raise NotCachedError(self.log_path, position, max(stop - position, 0) + PREFIX_SIZE) from None
         order = BatchOrder(stop - position, self.next_offset)
         if not order.take(data, stop - position):
             self._hints.clear()
@@ -462,22 +462,22 @@ class Segment:
 
     def _cut(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
         """Where the last whole batch between the positions ends, or damage begins."""
-        if stop - position < PLACE_SIZE:
+        if stop - position < PREFIX_SIZE:
             return position
         self._measure_first(pread, offset, position)
         index, offsets = self.offsets, range(self.base_offset, self.next_offset)
         entry = max(position, min(index.lookup(end_offset - 1), index.position_before(stop)))
-        at, last = places.follow(pread, entry, stop, offsets, end_offset)
+        at, last = batch_positions.follow(pread, entry, stop, offsets, end_offset)
         if at < 0:  # bytes were inserted or lost on the way to the entry
-            at, last = places.follow(pread, position, stop, offsets, end_offset)
+            at, last = batch_positions.follow(pread, position, stop, offsets, end_offset)
         if last >= 0:
             self._remember(last + 1, at)
         return at
 
     def _measure_first(self, pread: Read, offset: int, position: int) -> tuple[int, int]:
         """Last offset and size of the batch at `position`, which holds `offset`."""
-        data = pread(position, PLACE_SIZE)
-        base, last, length = measure(data) if len(data) >= PLACE_SIZE else (-1, -1, 0)
+        data = pread(position, PREFIX_SIZE)
+        base, last, length = measure(data) if len(data) >= PREFIX_SIZE else (-1, -1, 0)
         if not length or not base <= offset <= last:
             raise self._no_batch(position, offset)
         return last, length

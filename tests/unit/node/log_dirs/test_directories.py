@@ -130,7 +130,7 @@ async def test_of_several_directories_the_one_in_use_is_told_and_the_assigned_on
     log = cluster.nodes[3].partition().log
     cluster.change(directories=(OLD, OLD, OLD))
     node = cluster.nodes[3]
-    node.replicas.replace_log(node.dirs.place(log, node.dirs.dirs[1]))
+    node.replicas.replace_log(node.dirs.relocate_blank(log, node.dirs.dirs[1]))
     topic = node.topic("t")
     assert topic is not None
     assert not node.replication.directories.may_be_followed(topic, 0, topic.partitions[0])

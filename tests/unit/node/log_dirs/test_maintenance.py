@@ -11,7 +11,7 @@ class Logs:
     def next_deadline_ms(self):
         return self.due
 
-    def chores(self, now_ms):
+    def maintain(self, now_ms):
         self.ran.append(now_ms)
         yield
 

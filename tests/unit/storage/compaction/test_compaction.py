@@ -109,10 +109,10 @@ def test_a_tombstone_goes_after_its_delete_horizon_if_no_replica_is_absent(stora
     storage.restart()
     log = storage.open(COMPACT)
     commit(log)
-    assert not compact(log, LATER_MS - 1) and not compact(log, LATER_MS, may_forget=False)
+    assert not compact(log, LATER_MS - 1) and not compact(log, LATER_MS, may_purge=False)
     produce(log, [(b"d", b"1")])
     seal(storage, log)
-    assert compact(log, LATER_MS, may_forget=False) and (b"a", None) in _pairs(log)
+    assert compact(log, LATER_MS, may_purge=False) and (b"a", None) in _pairs(log)
     assert compact(log, LATER_MS) and _pairs(log) == [(b"b", b"1"), (b"c", b"1"), (b"d", b"1")]
     assert not compact(log, LATER_MS)
 
@@ -292,7 +292,7 @@ def test_damage_stops_it_and_is_reported(storage, log, position):
     files = _files(storage)
     storage.memory.flip_bit(f"data/t-0/{7:020}.log", position)
     work = begin(log)
-    do_now(work.chores())
+    do_now(work.run())
     assert work.has_failed and log.damaged_offset == 7 and _files(storage) == files and not compact(log)
 
 

@@ -54,15 +54,15 @@ def test_without_a_reserve_a_file_is_refused_and_a_sync_waits(tmp_path, monkeypa
     file = disk.open(f"{tmp_path}/f", create=True)
     file.append([b"x"])
     file.close()
-    real_open, refusals = os.open, [errno.ENFILE, errno.ENFILE, errno.ENFILE]
+    real_open, warnings = os.open, [errno.ENFILE, errno.ENFILE, errno.ENFILE]
 
     def full_system(path, flags, mode=0o777):
-        if refusals:
-            raise OSError(refusals.pop(), "Too many open files in system")
+        if warnings:
+            raise OSError(warnings.pop(), "Too many open files in system")
         return real_open(path, flags, mode)
 
     monkeypatch.setattr(os, "open", full_system)
     with pytest.raises(DiskFullError):
         disk.open(f"{tmp_path}/f")
     file.sync()
-    assert not refusals
+    assert not warnings

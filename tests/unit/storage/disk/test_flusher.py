@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from odradek.common.durations import SUM
-from odradek.storage.disk.flusher import PARALLEL_FROM, NameSync, SteppedFlusher, ThreadFlusher
+from odradek.storage.disk.flusher import PARALLEL_FROM, PathSync, SteppedFlusher, ThreadFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskSyncError, MissingFileError
 
@@ -167,10 +167,10 @@ def test_without_further_threads_one_syncs_all(monkeypatch, is_broken):
     for target in targets:
         loop.flusher.submit(log, 2, 0, target)
 
-    def refuse(thread):
+    def discard_future(thread):
         raise RuntimeError("can't start new thread")
 
-    monkeypatch.setattr(threading.Thread, "start", refuse)
+    monkeypatch.setattr(threading.Thread, "start", discard_future)
     held.released.set()
     loop.flusher.close()
     loop.run_rest()
@@ -208,15 +208,15 @@ def test_callbacks_share_a_sync_and_keep_their_order():
 
 def test_a_name_that_is_gone_needs_no_sync():
     disk = MemoryDisk()
-    NameSync(disk, "data", is_directory=True).sync()
-    NameSync(disk, "data/file").sync()
+    PathSync(disk, "data", is_directory=True).sync()
+    PathSync(disk, "data/file").sync()
     with pytest.raises(MissingFileError):
-        NameSync(disk, "data", is_directory=True, must_exist=True).sync()
+        PathSync(disk, "data", is_directory=True, must_exist=True).sync()
     disk.makedirs("data")
     disk.open("data/file", create=True).append([b"x"])
-    NameSync(disk, "data/file").sync()
-    NameSync(disk, "data", is_directory=True).sync()
-    NameSync(disk, ".", is_directory=True).sync()
+    PathSync(disk, "data/file").sync()
+    PathSync(disk, "data", is_directory=True).sync()
+    PathSync(disk, ".", is_directory=True).sync()
     disk.crash()
     assert disk.read("data/file") == b"x"
 

@@ -39,10 +39,10 @@ class Broken(OsFile):
     def sync(self):
         raise DiskError(self.path, "cannot be synced")
 
-    def hold(self):
+    def pin(self):
         return self.read_end
 
-    def let_go(self, descriptor):
+    def unpin(self, descriptor):
         os.close(self.read_end)
         os.close(self.write_end)
 
@@ -210,7 +210,7 @@ async def test_a_file_without_a_descriptor_is_synced_when_there_is_one(tmp_path,
     """`first`: how many get one before the others do not."""
     failures = []
     ring, log, targets = flusher(failures), Log(), files(tmp_path, 5)
-    hold = OsFile.hold
+    hold = OsFile.pin
     synced = []
     held = []
 
@@ -222,7 +222,7 @@ async def test_a_file_without_a_descriptor_is_synced_when_there_is_one(tmp_path,
         synced.append(file)
         return hold(file)
 
-    monkeypatch.setattr(OsFile, "hold", scarce)
+    monkeypatch.setattr(OsFile, "pin", scarce)
     for number, file in enumerate(targets):
         ring.submit(log, number + 1, 0, file)
     await until(lambda: bool(log.flushed))

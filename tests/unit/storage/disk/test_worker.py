@@ -44,10 +44,10 @@ def test_a_step_that_hangs_delays_neither_the_loop_nor_close():
 
 
 def test_without_a_thread_the_loop_takes_the_steps(monkeypatch):
-    def refuse(thread):
+    def discard_future(thread):
         raise RuntimeError("can't start new thread")
 
-    monkeypatch.setattr(threading.Thread, "start", refuse)
+    monkeypatch.setattr(threading.Thread, "start", discard_future)
     posted, ends = [], []
     ThreadWorker("data", posted.append).run(iter([None, None]), ends.append)
     while posted:

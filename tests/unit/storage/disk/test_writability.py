@@ -24,14 +24,16 @@ def test_a_disk_is_full_until_there_is_some_room(storage, caplog):
     filler = storage.disk.open("data/filler", create=True)
     storage.memory.capacity = 100 << 20
     filler.append([bytes(storage.memory.capacity - storage.memory.used_bytes - 100)])
-    assert log_dir.obstacle(0) is None, "nothing was refused yet"
+    assert log_dir.unwritable_reason(0) is None, "nothing was refused yet"
     assert refused(log) and refused(log)
     assert told == [True]
-    assert log_dir.obstacle(0) == full
+    assert log_dir.unwritable_reason(0) == full
     filler.truncate(filler.size - (2 << 20))
-    assert log_dir.obstacle(0) is not None and not refused(log), "a small gain is used, but soon gone"
+    assert log_dir.unwritable_reason(0) is not None and not refused(log), (
+        "a small gain is used, but soon gone"
+    )
     filler.truncate(filler.size - (4 << 20))
-    assert log_dir.obstacle(0) is None
+    assert log_dir.unwritable_reason(0) is None
     lines = [line for line in caplog.messages if "takes" in line]
     assert lines == [
         f"log directory data takes no writes: {full}",
@@ -45,23 +47,25 @@ def test_a_volume_without_inodes_is_full_though_it_has_bytes(storage):
     log = storage.open()
     storage.memory.fail_call(0, sticky=True, full=True)
     assert refused(log)
-    assert log_dir.obstacle(0) is not None
+    assert log_dir.unwritable_reason(0) is not None
 
 
 def test_a_sync_that_does_not_end_in_time_is_a_disk_that_hangs(storage):
     log_dir = storage.dirs.dirs[0]
     flusher = log_dir.flusher
-    assert log_dir.obstacle(0) is None
+    assert log_dir.unwritable_reason(0) is None
     flusher.is_syncing = True
-    assert log_dir.obstacle(1_000_000) is None, "this process did not run: it may have ended meanwhile"
+    assert log_dir.unwritable_reason(1_000_000) is None, (
+        "this process did not run: it may have ended meanwhile"
+    )
     end_ms = 1_000_000 + SYNC_MS_MAX - COUNTED_MS_MAX
-    assert not any(log_dir.obstacle(now_ms) for now_ms in range(1_000_250, end_ms, 250))
-    assert log_dir.obstacle(end_ms) == "its disk hangs"
+    assert not any(log_dir.unwritable_reason(now_ms) for now_ms in range(1_000_250, end_ms, 250))
+    assert log_dir.unwritable_reason(end_ms) == "its disk hangs"
     flusher.synced_targets += 1
-    assert log_dir.obstacle(end_ms + 250) is None, "another one is under way"
+    assert log_dir.unwritable_reason(end_ms + 250) is None, "another one is under way"
 
 
-def test_a_read_that_hangs_beside_the_loop_is_an_obstacle(tmp_path):
+def test_a_read_that_hangs_beside_the_loop_makes_the_directory_unwritable(tmp_path):
     began, released, ended = threading.Event(), threading.Event(), threading.Event()
 
     def read():
@@ -74,8 +78,10 @@ def test_a_read_that_hangs_beside_the_loop_is_an_obstacle(tmp_path):
     (log_dir,) = dirs.dirs
     log_dir.worker.run(read(), lambda _: ended.set())
     began.wait(10)
-    assert [log_dir.obstacle(1000 * second) for second in range(6)] == [None] * 5 + ["its disk hangs"]
+    assert [log_dir.unwritable_reason(1000 * second) for second in range(6)] == [None] * 5 + [
+        "its disk hangs"
+    ]
     released.set()
     ended.wait(10)
-    assert log_dir.obstacle(6000) is None
+    assert log_dir.unwritable_reason(6000) is None
     dirs.close()

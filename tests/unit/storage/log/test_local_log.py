@@ -51,7 +51,7 @@ def test_dropped_segments_are_renamed_and_go_later(storage, log):
     names = storage.disk.listdir("data/t-0")
     assert "00000000000000000000.log.deleted" in names and "00000000000000000000.log" not in names
     assert local.segments[0].base_offset == base
-    do_now(storage.dirs.dirs[0].chores(NOW_MS + 500, 100))
+    do_now(storage.dirs.dirs[0].maintain(NOW_MS + 500, 100))
     assert not [name for name in storage.disk.listdir("data/t-0") if name.endswith(".deleted")]
 
 

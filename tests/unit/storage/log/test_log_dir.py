@@ -77,12 +77,12 @@ def test_removals_have_a_budget_and_an_order():
         storage.disk.open(f"data/{number}.deleted", create=True)
         log_dir.remove_later(due, f"data/{number}.deleted")
     assert log_dir.next_deadline_ms(NEVER) == 10
-    do_now(log_dir.chores(25, 1))
+    do_now(log_dir.maintain(25, 1))
     assert sorted(name for name in storage.disk.listdir("data") if name.endswith(".deleted")) == [
         "0.deleted",
         "2.deleted",
     ]
-    do_now(log_dir.chores(25, 5))
+    do_now(log_dir.maintain(25, 5))
     assert log_dir.next_deadline_ms(NEVER) == 30
 
 
@@ -266,10 +266,10 @@ def test_a_paused_checkpoint_does_not_bring_back_the_recovery_point_of_a_truncat
     for _ in range(3):
         append(log)
     storage.flush()
-    chores = storage.dirs.schedule.save_recovery_points(log.log_dir)
-    sync = next(filter(None, chores))
+    steps = storage.dirs.schedule.save_recovery_points(log.log_dir)
+    sync = next(filter(None, steps))
     log.truncate_to(1)
-    do_now(chain([sync], chores))
+    do_now(chain([sync], steps))
     storage.kill()
     assert (storage.open().log_end_offset, storage.open().damaged_offset) == (1, -1)
 
@@ -278,8 +278,8 @@ def test_a_start_offset_that_moves_during_its_checkpoint_is_written_again(storag
     log = storage.open()
     append(log, 3)
     log.advance_log_start_offset(1)
-    chores = log.log_dir.write_start_offsets()
-    sync = next(chores)
+    steps = log.log_dir.write_start_offsets()
+    sync = next(steps)
     log.advance_log_start_offset(2)
-    do_now(chain([sync], chores))
+    do_now(chain([sync], steps))
     assert not log.log_dir.may_drop_files(log.name) and log.log_dir.next_deadline_ms(NOW_MS) == 0

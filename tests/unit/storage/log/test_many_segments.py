@@ -24,9 +24,9 @@ def log(storage):
     return storage.open()
 
 
-def most_calls_in_a_step(disk, chores):
+def most_calls_in_a_step(disk, steps):
     most, before = 0, disk.calls
-    for blocking in chores:
+    for blocking in steps:
         most = max(most, disk.calls - before)
         do_now([blocking])
         before = disk.calls
@@ -39,7 +39,7 @@ def test_no_step_touches_every_segment(storage, log):
     log = storage.open(LogConfig(retention_ms=1, file_delete_delay_ms=0))
     assert most_calls_in_a_step(storage.disk, search_timestamp(log, LATER_MS)) < COUNT
     for _ in range(3):
-        assert most_calls_in_a_step(storage.disk, storage.dirs.schedule.chores(LATER_MS)) < COUNT
+        assert most_calls_in_a_step(storage.disk, storage.dirs.schedule.maintain(LATER_MS)) < COUNT
     assert log.log_start_offset == COUNT and len(storage.disk.listdir(log.path)) == 4
 
 
@@ -55,11 +55,11 @@ def test_a_paused_load_is_completed_by_another_caller_or_ends_with_the_log(stora
 
 def test_retention_and_searches_end_with_the_log(storage, log):
     log.update_config(LogConfig(retention_ms=1))
-    search, chores = search_timestamp(log, NOW_MS + 20), storage.dirs.schedule.chores(LATER_MS)
+    search, steps = search_timestamp(log, NOW_MS + 20), storage.dirs.schedule.maintain(LATER_MS)
     next(search)
-    list(islice(chores, 5))
+    list(islice(steps, 5))
     storage.dirs.delete("t", 0)
-    do_now(chores)
+    do_now(steps)
     assert finish(search) is ErrorCode.KAFKA_STORAGE_ERROR and not storage.failures
 
 

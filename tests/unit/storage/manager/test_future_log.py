@@ -9,7 +9,7 @@ from tests.support.in_process.storage_kit import NOW_MS, SMALL, TOPIC_ID, Storag
 
 from odradek.common.slices import finish
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.disk.flusher import NameSync
+from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.disk.worker import Worker
 from odradek.storage.log_config import LogConfig
@@ -231,7 +231,7 @@ def test_an_end_in_between_leaves_the_log_and_removes_the_copy():
 def test_a_log_that_was_never_written_is_placed_elsewhere():
     storage = Storage(paths=("a", "b"))
     log = storage.dirs.open("t", 0, TOPIC_ID, SMALL, "a")
-    placed = storage.dirs.place(log, storage.dirs.dirs[1])
+    placed = storage.dirs.relocate_blank(log, storage.dirs.dirs[1])
     assert log.is_offline and placed is storage.open()
     append(placed)
     assert (placed.log_dir.path, storage.dirs.dirs[0].log_count, storage.dirs.dirs[1].log_count) == (
@@ -369,7 +369,7 @@ class TestChangingPlaces:
         storage, future = self.ready()
         future.complete()  # and killed here
         log = future.source
-        future.target.expect("t-0", log.log_end_offset, log.log_start_offset, log.high_watermark)
+        future.target.checkpoint_incoming("t-0", log.log_end_offset, log.log_start_offset, log.high_watermark)
         storage.dirs.release_locks()
         storage.memory.fail_call(1)
         storage.dirs = storage._start()  # directory a fails
@@ -388,9 +388,9 @@ def test_a_directory_notes_a_log_durably_before_it_is_there():
         def note(name, topic_id, path=log_dir.path):
             assert not storage.disk.exists(f"{path}/{name}")
             storage.disk.open("notes").append([f"{path} {name} {topic_id == TOPIC_ID}\n".encode()])
-            return [NameSync(storage.disk, "notes")]
+            return [PathSync(storage.disk, "notes")]
 
-        log_dir.note = note
+        log_dir.on_new_log = note
     log = storage.dirs.open("t", 0, TOPIC_ID, SMALL, "a")
     append(log, 2)
     storage.flush()

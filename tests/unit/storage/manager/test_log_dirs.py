@@ -348,7 +348,7 @@ def test_a_disk_that_hangs_is_left_alone_by_upkeep():
     assert log.advance_log_start_offset(1) is ErrorCode.NONE
     hanging.flusher.is_syncing = True
     for now_ms in range(0, 10_000, 250):
-        hanging.obstacle(now_ms)
+        hanging.unwritable_reason(now_ms)
     assert other.responds and not hanging.responds
     storage.memory.log = []
     for now_ms in range(NOW_MS, NOW_MS + 10_000, 1_000):
@@ -356,6 +356,6 @@ def test_a_disk_that_hangs_is_left_alone_by_upkeep():
         assert storage.dirs.schedule.next_deadline_ms() > now_ms, "upkeep is busy with nothing"
     assert not [line for line in storage.memory.log if " data" in line]
     hanging.flusher.is_syncing = False
-    hanging.obstacle(10_000)
+    hanging.unwritable_reason(10_000)
     storage.dirs.run_maintenance(NOW_MS + 10_000)
     assert storage.disk.read(f"data/{LOG_START_OFFSETS}") == b"0\n1\nt 0 1\n"

@@ -156,7 +156,7 @@ def test_compaction_ends_when_the_disk_fails_between_two_rebuilds(storage):
         return open_file(path, **options)
 
     storage.memory.open = read_only
-    do_now(begin(log).chores())
+    do_now(begin(log).run())
     assert log.is_offline
 
 
@@ -177,8 +177,8 @@ def test_an_index_that_compaction_has_removed_is_not_missed(storage, event):
     produce(log, [(b"k", b"aborted")], 1, in_txn=True)
     end_txn(log, 1, commit=False)
     seal(storage, log)
-    for chore in begin(log).chores():
-        do_now(iter([chore]))
+    for step in begin(log).run():
+        do_now(iter([step]))
         if event != "cut" and not _index_files(storage):
             break
     if event == "cut":

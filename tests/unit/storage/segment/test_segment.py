@@ -183,7 +183,7 @@ def test_recovery_keeps_the_index_before_the_recovery_point():
     entry = segment.offsets.last_entry
     assert entry is not None and entry[0] < 200 and entry[1] == position > 0
     for at, header in segment.scan(position):
-        segment.note(at, header, INTERVAL)
+        segment.index_batch(at, header, INTERVAL)
     again = Segment(disk, "t-0", 100, 280)
     again.rebuild(INTERVAL)
     assert segment.offsets.encode() == again.offsets.encode()

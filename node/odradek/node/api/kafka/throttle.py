@@ -19,7 +19,7 @@ from struct import Struct
 from typing import Any, Final
 
 from odradek.common import slices
-from odradek.common.work_time import Account
+from odradek.common.work_time import WorkAccount
 from odradek.node.api.kafka.replies import Reply, SessionRoute
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_REPLICA_STATE, NO_RECORDS
 from odradek.node.net.connection import Connection, PeerError
@@ -80,10 +80,10 @@ class Throttle:
         self._mute(throttle_ms)
         return replace(route, fast_path=None, stamp=partial(self._stamp, route, throttle_ms))
 
-    def account(self, bucket: QuotaBucket) -> Account:
+    def account(self, bucket: QuotaBucket) -> WorkAccount:
         """For the time of one request."""
         now_ms, seconds_max = self._quotas.now_ms, self._quotas.request_seconds_max(bucket)
-        return Account(
+        return WorkAccount(
             slices.clock_of(self._loop), lambda seconds: bucket.take(seconds, now_ms()), seconds_max
         )
 

@@ -120,7 +120,7 @@ async def test_a_full_log_directory_is_online_and_a_failed_one_is_not(server, no
     ):
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(log_dir, "error", error)
-            patch.setattr(log_dir, "obstacle", lambda _, obstacle=obstacle: obstacle)
+            patch.setattr(log_dir, "unwritable_reason", lambda _, obstacle=obstacle: obstacle)
             found = await scrape(server)
         assert values(found, "odradek_log_directory_", "online writable", log_dir.path) == expected
         assert found[REPLICAS + "offlinereplicacount"][""] == (log_dir.log_count if error else 0)

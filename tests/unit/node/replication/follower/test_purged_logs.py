@@ -46,7 +46,7 @@ class Table(ClusterWorld):
         log.roll(log.load(), NOW_MS)
         await self.settle()
         for number in range(3):
-            compact(log, NOW_MS + number * RETENTION_MS, may_forget=purges)
+            compact(log, NOW_MS + number * RETENTION_MS, may_purge=purges)
 
     async def copy_until(self, end):
         """Node 3 copies so far, and is cut off."""

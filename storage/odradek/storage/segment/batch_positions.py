@@ -13,9 +13,9 @@ from typing import Final
 from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENGTH
 from odradek.storage.disk.port import Buffer
 
-_PLACE: Final = struct.Struct(">qi4xB6xi")
+_PREFIX: Final = struct.Struct(">qi4xB6xi")
 """Base offset, batch length, magic, last offset delta."""
-PLACE_SIZE: Final = _PLACE.size
+PREFIX_SIZE: Final = _PREFIX.size
 """Bytes of a header that have to be there."""
 WALK_BYTES: Final = 4096
 """Read at a time to find headers."""
@@ -30,7 +30,7 @@ def scan_bytes(batch_size: int) -> int:
 
 def measure(data: Buffer, at: int = 0) -> tuple[int, int, int]:
     """Base offset, last offset and size in bytes of the batch at `at`; (-1, -1, 0) where none can begin."""
-    base, length, magic, delta = _PLACE.unpack_from(data, at)
+    base, length, magic, delta = _PREFIX.unpack_from(data, at)
     if magic != MAGIC or length < MIN_BATCH_LENGTH or base < 0 or delta < 0:
         return -1, -1, 0
     return base, base + delta, length + LOG_OVERHEAD
@@ -45,11 +45,11 @@ def follow(pread: Read, start: int, stop: int, offsets: range, end_offset: int) 
     first, beyond = offsets.start, offsets.stop
     chunk: Buffer = b""
     chunk_at = start
-    while stop - at >= PLACE_SIZE:
-        if at + PLACE_SIZE > chunk_at + len(chunk):
+    while stop - at >= PREFIX_SIZE:
+        if at + PREFIX_SIZE > chunk_at + len(chunk):
             chunk, chunk_at = pread(at, min(WALK_BYTES, stop - at)), at
-        is_there = len(chunk) >= PLACE_SIZE
-        base, length, magic, delta = _PLACE.unpack_from(chunk, at - chunk_at) if is_there else (0, 0, 0, 0)
+        is_there = len(chunk) >= PREFIX_SIZE
+        base, length, magic, delta = _PREFIX.unpack_from(chunk, at - chunk_at) if is_there else (0, 0, 0, 0)
         if magic != MAGIC or length < MIN_BATCH_LENGTH or not first <= base < beyond:
             return (-1, -1) if at == start else (at, last)
         if base + delta >= end_offset or at + length + LOG_OVERHEAD > stop:
@@ -70,7 +70,7 @@ def walk(pread: Read, position: int, size: int, offset: int) -> tuple[int, bool]
     while position < size:
         chunk = pread(position, min(WALK_BYTES, size - position))
         at = 0
-        while len(chunk) - at >= PLACE_SIZE:
+        while len(chunk) - at >= PREFIX_SIZE:
             _, last, length = measure(chunk, at)
             if not length or last >= offset:
                 return position + at, length > 0

@@ -5,7 +5,7 @@ from tests.support.in_process.storage_kit import Storage, append, batch
 
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.segment.batch_places import follow, measure
+from odradek.storage.segment.batch_positions import follow, measure
 
 COUNT = 30
 
