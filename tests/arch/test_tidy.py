@@ -41,9 +41,6 @@ ENTRY_POINTS = (
     "odradek.jepsen.proxy.__main__",
     # The program in raft/README.md imports it.
     "odradek.raft.memory_transport",
-    # jepsen-lite/README.md lists these checkers. No workload uses them yet.
-    "odradek.jepsen.checkers.bank",
-    "odradek.jepsen.checkers.compaction",
 )
 
 # Written in pieces, so that this file does not find itself.
