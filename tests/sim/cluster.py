@@ -22,10 +22,11 @@ from tests.sim.network import Machine, Network
 from tests.sim.raft_link import RaftDirectory, RaftLink
 
 from odradek.node.config import NodeConfig
-from odradek.node.ports import Address, Batch, NodePorts, OnAsk
+from odradek.node.ports import NodePorts, OnAsk
 from odradek.node.quorum import quorum as quorum_module
 from odradek.node.server.server import Server
 from odradek.raft.host import HostSettings
+from odradek.raft.ports import Address, Batch
 from odradek.storage.limits import StorageLimits
 
 if TYPE_CHECKING:

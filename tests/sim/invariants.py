@@ -18,9 +18,9 @@ from tests.sim.replica_checks import ReplicaChecks
 from tests.sim.verdict import Verdict
 from tests.sim.wal_watch import WalWatch
 
-from odradek.node.ports import Batch
 from odradek.raft.core.messages import AppendAccepted, VoteRequest, VoteResponse
 from odradek.raft.core.types import Role
+from odradek.raft.ports import Batch
 
 if TYPE_CHECKING:
     from tests.sim.cluster import Cluster, Node

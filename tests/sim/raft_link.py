@@ -19,8 +19,8 @@ from typing import cast
 from tests.sim.loop import HostLoop
 from tests.sim.network import Machine, Network, SimServer
 
-from odradek.node.ports import Address, Batch, OnAsk
-from odradek.raft.ports import NotAskedError, Relay
+from odradek.node.ports import OnAsk
+from odradek.raft.ports import Address, Batch, NotAskedError, Relay
 from odradek.raft.transport.handshake import History
 from odradek.storage.disk.port import DiskError
 

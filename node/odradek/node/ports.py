@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from random import Random
 from typing import Protocol
 
 from odradek.node.runtime.clock import elapsed_ms, wall_ms
-from odradek.raft.core.messages import Message
 from odradek.raft.host import HostSettings
-from odradek.raft.ports import Relay
+from odradek.raft.ports import Address, Batch, Relay
 from odradek.raft.transport.handshake import History
 from odradek.storage.disk.flusher import FlusherFactory
 from odradek.storage.disk.os_disk import OsDisk
@@ -24,9 +23,6 @@ from odradek.storage.disk.port import Disk
 from odradek.storage.disk.ring_flusher import ring_or_thread
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
 
-Address = tuple[str, int]
-Batch = Sequence[tuple[int, Message]]
-"""What one node sends another in one turn: messages with the number of their Raft group."""
 OnAsk = Callable[[bytes], Awaitable[bytes]]
 """Returns the response to a request of another node, both in Kafka's protocol and from their headers on. Raises
 ValueError for what is not served."""

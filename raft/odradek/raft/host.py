@@ -26,6 +26,7 @@ from odradek.raft.deadlines import Deadlines
 from odradek.raft.group import GroupServices, RaftGroup
 from odradek.raft.ports import (
     ApplyError,
+    Batch,
     GivenUpError,
     NoTransport,
     RaftStoppedError,
@@ -289,12 +290,12 @@ class RaftHost:
     def _write(self, name: str, text: str) -> None:
         replace_file(self._disk, f"{self.path}/{name}", text.encode("utf-8"))
 
-    def receive(self, batch: Sequence[tuple[int, Message]]) -> None:
+    def receive(self, batch: Batch) -> None:
         """Take messages of another node, each with its group id, in order; one for a group that is not open here
         is lost."""
         self._guard(lambda: self._receive(batch))
 
-    def _receive(self, batch: Sequence[tuple[int, Message]]) -> None:
+    def _receive(self, batch: Batch) -> None:
         for group_id, message in batch:
             group = self._groups.get(group_id)
             if group is not None:

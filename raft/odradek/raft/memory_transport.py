@@ -4,10 +4,9 @@ from the event loop, never from inside `send`.
 """
 
 import asyncio
-from collections.abc import Sequence
 
-from odradek.raft.core.messages import Message
 from odradek.raft.host import RaftHost
+from odradek.raft.ports import Batch
 
 
 class MemoryNetwork:
@@ -36,11 +35,11 @@ class MemoryNetwork:
         """Lose nothing any more."""
         self._cut = set()
 
-    def send(self, to: int, batch: Sequence[tuple[int, Message]]) -> None:
+    def send(self, to: int, batch: Batch) -> None:
         """See `Transport.send`."""
         asyncio.get_running_loop().call_later(self.delay_ms / 1000, self._deliver, to, tuple(batch))
 
-    def _deliver(self, to: int, batch: Sequence[tuple[int, Message]]) -> None:
+    def _deliver(self, to: int, batch: Batch) -> None:
         host = self._hosts.get(to)
         if host is not None and (batch[0][1].sender, to) not in self._cut:
             host.receive(batch)

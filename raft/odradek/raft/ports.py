@@ -9,6 +9,11 @@ from typing import Protocol
 
 from odradek.raft.core.messages import Message
 
+Address = tuple[str, int]
+"""A host (a name, or an IPv4 or IPv6 address without brackets) and a port."""
+Batch = Sequence[tuple[int, Message]]
+"""The messages that one node sends another in one turn of the event loop, each with the id of its Raft group."""
+
 
 class Relay(Protocol):
     """Stands between the gRPC transport and the network, for a node whose port serves another protocol too."""
@@ -16,7 +21,7 @@ class Relay(Protocol):
     def caller(self, peer: str) -> tuple[str, str]:
         """For gRPC's name of a caller: its true address, and why it is refused (empty if it is not)."""
 
-    def proxy_to(self, address: tuple[str, int]) -> AbstractAsyncContextManager[tuple[str, str] | None]:
+    def proxy_to(self, address: Address) -> AbstractAsyncContextManager[tuple[str, str] | None]:
         """An HTTP proxy and the target to ask it for, good for one connection. None: dial directly.
 
         Raises OSError, and PermissionError where the peer refuses this node."""
@@ -49,7 +54,7 @@ class Transport(Protocol):
     """Carries messages between nodes. Never blocks and never raises: a message may be lost, late or
     repeated."""
 
-    def send(self, to: int, batch: Sequence[tuple[int, Message]]) -> None:
+    def send(self, to: int, batch: Batch) -> None:
         """Hand `batch`, pairs of a group id and a message, to `RaftHost.receive` of node `to`, or lose it. Called
         once per peer and turn of the event loop, with the messages of all groups in order."""
 
@@ -57,7 +62,7 @@ class Transport(Protocol):
 class NoTransport:
     """The transport of a cluster of one node: there is nobody to talk to."""
 
-    def send(self, to: int, batch: Sequence[tuple[int, Message]]) -> None:
+    def send(self, to: int, batch: Batch) -> None:
         """Lose the messages."""
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from odradek.node.ports import Batch
 from odradek.raft.core.messages import AppendRequest, Heartbeat, SnapshotChunk
+from odradek.raft.ports import Batch
 
 
 class LeaderWatch:

@@ -22,7 +22,7 @@ from odradek.node.config.listeners import format_address
 from odradek.node.coordinator.loading import ShardLoading
 from odradek.node.coordinator.shard_count import check_shard_count, note_shard_count
 from odradek.node.log_dirs.identity import METADATA_FOLDER
-from odradek.node.ports import Address, Batch, NodePorts, OnAsk, RaftTransport
+from odradek.node.ports import NodePorts, OnAsk, RaftTransport
 from odradek.node.quorum import shard_leaders
 from odradek.node.quorum.known_voters import KnownVoters, read_known_voters, write_known_voters
 from odradek.node.quorum.raft_peers import RaftPeers
@@ -30,7 +30,15 @@ from odradek.node.quorum.voter_setting import VoterSetting
 from odradek.node.quorum.voters import VoterChanges, follow, listed
 from odradek.raft.group import RaftGroup
 from odradek.raft.host import HostSettings, RaftHost
-from odradek.raft.ports import LaterReleaseError, NotAskedError, RaftError, RaftStoppedError, StateMachine
+from odradek.raft.ports import (
+    Address,
+    Batch,
+    LaterReleaseError,
+    NotAskedError,
+    RaftError,
+    RaftStoppedError,
+    StateMachine,
+)
 from odradek.raft.store.wal_format import WalFormatError
 from odradek.raft.transport.handshake import History
 from odradek.storage.disk.port import Disk, DiskError, DiskFullError, DiskLockedError

@@ -15,10 +15,11 @@ from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.config.listeners import Voter
 from odradek.node.metadata.tables import ControllerRecord
 from odradek.node.net.own_host import controller_addresses
-from odradek.node.ports import Address, Batch, RaftTransport
+from odradek.node.ports import RaftTransport
 from odradek.node.quorum.known_voters import KnownVoters
 from odradek.node.quorum.leader_watch import LeaderWatch
 from odradek.node.quorum.raft_relay import LOOPBACK, RaftRelay
+from odradek.raft.ports import Address, Batch
 from odradek.raft.transport.handshake import History
 
 _WATCH_S: Final = 3.0

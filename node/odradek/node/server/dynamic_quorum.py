@@ -27,13 +27,13 @@ from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tables import ControllerRecord
 from odradek.node.node import Node
-from odradek.node.ports import Address
 from odradek.node.quorum.voters import listed
 from odradek.node.requests.router import after
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import FindQuorumResponse
 from odradek.proto.kafka.messages.raft import AddRaftVoterRequest, UpdateRaftVoterRequest
+from odradek.raft.ports import Address
 from odradek.raft.transport.peer_addresses import is_useless
 
 _ASK_AGAIN_S: Final = 0.2

@@ -22,14 +22,13 @@ import zlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.common.slices import Steps, finish
+from odradek.proto.kafka.schema import Buffer
 
 if TYPE_CHECKING:
     from zstandard import ZstdDecompressor
-
-Buffer: TypeAlias = bytes | bytearray | memoryview
 
 NONE: Final = 0
 GZIP: Final = 1

@@ -19,7 +19,6 @@ import google_crc32c
 from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.compression import (
     INPUT_CHUNK,
-    Buffer,
     CompressionError,
     compress,
     compressed_pieces,
@@ -38,6 +37,7 @@ from odradek.proto.kafka.records import (
 from odradek.proto.kafka.records import Entry as Entry
 from odradek.proto.kafka.records import Header as Header
 from odradek.proto.kafka.records import Record as Record
+from odradek.proto.kafka.schema import Buffer
 
 HEADER_SIZE: Final = 61
 LOG_OVERHEAD: Final = 12

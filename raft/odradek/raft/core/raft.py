@@ -46,7 +46,6 @@ from odradek.raft.core.messages import (
     VoteRequest,
     VoteResponse,
 )
-from odradek.raft.core.older_terms import answer_to_older_term
 from odradek.raft.core.quorum import Configuration, VoteResult
 from odradek.raft.core.read_index import PendingReads
 from odradek.raft.core.ready import ChunkToSend, Ready
@@ -240,8 +239,7 @@ class Raft:
             if not self._accept_newer_term(message, now_ms):
                 return
         elif message.term < self._term and not isinstance(message, PreVoteResponse):
-            if (answer := answer_to_older_term(message, self._term)) is not None:
-                self._now.append(answer)
+            self._reject_older_term(message)
             return
         if isinstance(message, FromLeader):
             self._follow(message.sender, now_ms)
@@ -348,6 +346,19 @@ class Raft:
         self._election.on_new_term(now_ms, is_transfer=is_transfer)
         self._become_follower(message.term, now_ms)
         return True
+
+    def _reject_older_term(self, message: Message) -> None:
+        """Answer a request of an older term with the current term. A stale leader is answered too: with pre-vote and
+        leases, a node whose term ran ahead could otherwise neither join the group nor end the older term."""
+        header = self.node_id, message.sender, self._term
+        if isinstance(message, FromLeader):
+            self._now.append(HeartbeatResponse(*header))
+        elif isinstance(message, PreVoteRequest):
+            self._now.append(PreVoteResponse(*header, False))
+        elif isinstance(message, VoteRequest):
+            self._now.append(VoteResponse(*header, False))
+        elif isinstance(message, ReadIndexRequest):
+            self._now.append(ReadIndexRejected(*header, message.read_id))
 
     def _has_lease(self, now_ms: int) -> bool:
         return self.role == Role.LEADER or (self.leader_id != NO_NODE and self._election.has_lease(now_ms))

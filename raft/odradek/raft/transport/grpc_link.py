@@ -14,19 +14,19 @@ be told to stop waiting.
 import asyncio
 import logging
 import re
+from collections.abc import Callable
 from contextlib import nullcontext, suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import grpc
 import grpc.aio
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.raft.core.messages import Message
-from odradek.raft.ports import CannotBeAskedError, NotAskedError
-from odradek.raft.transport.handshake import Address, Welcome, given_up
+from odradek.raft.ports import Address, Batch, CannotBeAskedError, NotAskedError, Relay
+from odradek.raft.transport.handshake import Hello, Welcome, given_up
 from odradek.raft.transport.limits import BATCHES_PER_RECEIPT, WANTS_RECEIPTS, TransportLimits
 from odradek.raft.transport.message_codec import (
-    Batch,
     MalformedBatchError,
     decode_answer,
     decode_welcome,
@@ -37,9 +37,6 @@ from odradek.raft.transport.message_codec import (
 )
 from odradek.raft.transport.outbox import Outbox
 from odradek.raft.transport.peer_addresses import PeerAddresses
-
-if TYPE_CHECKING:
-    from odradek.raft.transport.grpc_transport import GrpcTransport
 
 logger = logging.getLogger(__name__)
 
@@ -62,14 +59,24 @@ class PeerLink:
     """Use: `start()`, `send(batch)`, `await ask(frame, timeout_ms)`, `await stop()`."""
 
     def __init__(
-        self, peer: int, addresses: PeerAddresses, owner: "GrpcTransport", limits: TransportLimits
+        self,
+        peer: int,
+        addresses: PeerAddresses,
+        limits: TransportLimits,
+        relay: Relay | None,
+        hello_to: Callable[[int], Hello],
+        on_up: Callable[[Welcome], None],
+        on_down: Callable[[int], None],
+        on_given_up: Callable[[str], None],
     ) -> None:
         self.peer = peer
         self.addresses = addresses
         self._channel: grpc.aio.Channel | None = None
         """While the stream is up."""
         self._last_failure = "it has not answered yet"
-        self._owner = owner
+        self._relay = relay
+        self._hello_to = hello_to
+        self._on_up, self._on_down, self._on_given_up = on_up, on_down, on_given_up
         self._limits = limits
         self._outbox: Outbox[tuple[int, Message]] = Outbox(limits.queue_bytes_max, limits.queue_messages_max)
         self._lost_before = 0
@@ -106,7 +113,7 @@ class PeerLink:
         if self.is_up:
             self._channel = None
             self._outbox.clear()
-            self._owner.on_link_down(self.peer)
+            self._on_down(self.peer)
 
     async def stop(self) -> None:
         """Take down, and end."""
@@ -142,7 +149,7 @@ class PeerLink:
         if channel is None:
             raise NotAskedError(f"node {self.peer} is not reachable at {host}:{port}: {self._last_failure}")
         method: Any = channel.unary_unary(ASK_METHOD)
-        call = method(encode_ask(self._owner.hello_to(self.peer), frame), timeout=timeout_ms / 1000)
+        call = method(encode_ask(self._hello_to(self.peer), frame), timeout=timeout_ms / 1000)
         answer = self._loop.create_task(_outcome(call))
         try:
             # Why not awaited itself: gRPC cancels the call when the channel is closed, which is no reason to end the
@@ -204,7 +211,7 @@ class PeerLink:
                 self._log_failure(broken, failures)
                 self.addresses.on_failure()
             if broken.is_given_up:
-                self._owner.on_given_up(str(broken))
+                self._on_given_up(str(broken))
             # Configurations change slowly.
             is_slow = broken.is_refusal and not self._was_up
             await self._pause(self._limits.retry_max_ms if is_slow else self._limits.retry_ms(failures))
@@ -242,8 +249,7 @@ class PeerLink:
         """The boundary of the task: a bug costs this stream, and the next one is tried. The reason is returned and not
         raised, because nobody looks at it when the link is stopped in that moment."""
         try:
-            relay = self._owner.relay
-            async with relay.proxy_to(self.address) if relay else nullcontext() as proxy:
+            async with self._relay.proxy_to(self.address) if self._relay else nullcontext() as proxy:
                 return await self._converse(proxy)
         except _LinkBrokenError as broken:
             return broken
@@ -276,7 +282,7 @@ class PeerLink:
             await channel.close()
 
     async def _greet(self, call: Any) -> Welcome:
-        hello = self._owner.hello_to(self.peer)
+        hello = self._hello_to(self.peer)
         try:
             async with asyncio.timeout(self._limits.greeting_timeout_ms / 1000):
                 await call.write(encode_hello(hello))
@@ -310,7 +316,7 @@ class PeerLink:
                 *self.addresses.configured,
                 *self.address,
             )
-        self._owner.on_link_up(welcome)
+        self._on_up(welcome)
 
     async def _write_all(self, call: Any) -> _LinkBrokenError:
         """Until the stream breaks.

@@ -7,16 +7,17 @@ Source: `proto/odradek/proto/v1/raft.proto`.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import grpc
 import grpc.aio
 
-from odradek.raft.transport.handshake import Hello, Refusal
+from odradek.raft.ports import Batch
+from odradek.raft.transport.handshake import Hello, Refusal, Welcome
 from odradek.raft.transport.limits import BATCHES_PER_RECEIPT, WANTS_RECEIPTS, TransportLimits
 from odradek.raft.transport.message_codec import (
     MalformedBatchError,
@@ -26,9 +27,6 @@ from odradek.raft.transport.message_codec import (
     encode_answer,
     encode_welcome,
 )
-
-if TYPE_CHECKING:
-    from odradek.raft.transport.grpc_transport import GrpcTransport
 
 logger = logging.getLogger(__name__)
 
@@ -51,9 +49,16 @@ class _Stream:
 class RaftServer:
     """Use: `await start(...)`, `await stop()`."""
 
-    def __init__(self, node_id: int, owner: "GrpcTransport", limits: TransportLimits) -> None:
+    def __init__(
+        self,
+        node_id: int,
+        limits: TransportLimits,
+        on_hello: Callable[[Hello, str], Welcome | Refusal],
+        on_batch: Callable[[Batch], None],
+        on_ask: Callable[[bytes], Awaitable[bytes]],
+    ) -> None:
         self.node_id = node_id
-        self._owner = owner
+        self._on_hello, self._on_batch, self._on_ask = on_hello, on_batch, on_ask
         self._limits = limits
         self._streams: dict[int, _Stream] = {}
         self._asked: set[asyncio.Future[bytes]] = set()
@@ -103,7 +108,7 @@ class RaftServer:
 
     async def _exchange(self, _: AsyncIterator[bytes], context: Any) -> None:
         hello = await self._read_hello(context)
-        answer = self._owner.on_hello(hello, context.peer())
+        answer = self._on_hello(hello, context.peer())
         if isinstance(answer, Refusal):
             code = grpc.StatusCode.UNAVAILABLE if answer.is_passing else grpc.StatusCode.FAILED_PRECONDITION
             if answer.is_given_up:
@@ -123,12 +128,12 @@ class RaftServer:
     async def _ask(self, data: bytes, context: Any) -> bytes:
         try:
             hello, frame = decode_ask(data)
-            judged = self._owner.on_hello(hello, context.peer())
+            judged = self._on_hello(hello, context.peer())
             if isinstance(judged, Refusal):
                 await context.abort(grpc.StatusCode.FAILED_PRECONDITION, judged.sentence)
             # Why a task of its own: gRPC cancels this one when the caller gives up, and what it began has to end in one
             # piece.
-            work = asyncio.ensure_future(self._owner.on_ask(frame))
+            work = asyncio.ensure_future(self._on_ask(frame))
             self._asked.add(work)
             work.add_done_callback(self._asked.discard)
             return encode_answer(await asyncio.shield(work))
@@ -163,7 +168,7 @@ class RaftServer:
             raise AssertionError("abort does not return") from error
 
     async def _hand_on(self, stream: _Stream, context: Any) -> None:
-        read, on_batch, ended = context.read, self._owner.on_batch, stream.ended
+        read, on_batch, ended = context.read, self._on_batch, stream.ended
         try:
             wants_receipts = WANTS_RECEIPTS in tuple(context.invocation_metadata())
             for number in count():

@@ -12,14 +12,12 @@ nodes run. Works on uvloop and on asyncio's loops, not on a virtual one: gRPC ha
 import asyncio
 import logging
 import os
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.raft.core.messages import Message
-from odradek.raft.ports import NotAskedError, Relay
+from odradek.raft.ports import Address, Batch, NotAskedError, Relay
 from odradek.raft.transport.handshake import (
     PROTOCOL_VERSION,
-    Address,
     Handshake,
     Hello,
     History,
@@ -35,7 +33,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-Batch = Sequence[tuple[int, Message]]
 REFUSALS_REMEMBERED_MAX: Final = 64
 
 
@@ -69,10 +66,10 @@ class GrpcTransport:
         self._cluster_id = cluster_id
         self._own = peers.get(node_id, ("", 0))
         self._peers = _others(node_id, peers)
-        self.on_batch = on_batch
+        self._on_batch = on_batch
         self._on_peer_lost = on_peer_lost
         self._on_peer_found = on_peer_found
-        self.on_ask = on_ask
+        self._on_ask = on_ask
         self.history = History()
         """Of the log here; may be set until `start`."""
         self.former_peers: Mapping[int, Address] = {}
@@ -109,7 +106,7 @@ class GrpcTransport:
         assert self._port is None, "the transport is started already"
         from odradek.raft.transport.grpc_server import RaftServer
 
-        server = RaftServer(self.node_id, self, self.limits)
+        server = RaftServer(self.node_id, self.limits, self.on_hello, self._on_batch, self._on_ask)
         self._port = await server.start(host, port)
         self._server = server
         self._adjust()
@@ -234,7 +231,8 @@ class GrpcTransport:
         for peer, address in self._peers.items():
             if peer not in self._links:
                 known = PeerAddresses(address, self.former_peers.get(peer))
-                link = self._links[peer] = PeerLink(peer, known, self, self.limits)
+                callbacks = self.hello_to, self.on_link_up, self.on_link_down, self.on_given_up
+                link = self._links[peer] = PeerLink(peer, known, self.limits, self.relay, *callbacks)
                 link.start()
 
     def _greet_anew(self) -> None:

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.raft.core.types import Random
+from odradek.raft.ports import Address
 
 PROTOCOL_VERSION: Final = 1
 _ID_CHARACTERS: Final = 16
@@ -24,9 +25,6 @@ _ALONE: Final = "g"
 """Begins the id of a founding; the others are hexadecimal."""
 SUSPECTS_MAX: Final = 16
 """Incarnations remembered per node, of each sort; the oldest is forgotten first."""
-
-Address = tuple[str, int]
-"""Host (a name, or an IPv4 or IPv6 address without brackets) and port."""
 
 
 @dataclass(slots=True)

@@ -21,10 +21,8 @@ from google.protobuf.message import DecodeError
 
 from odradek.proto.v1 import raft_pb2
 from odradek.raft.core.messages import Message
+from odradek.raft.ports import Batch
 from odradek.raft.transport.handshake import Hello, Welcome
-
-Batch = Sequence[tuple[int, Message]]
-"""Messages with the number of their group."""
 
 MESSAGE_BYTES_MAX: Final = 128
 """No message takes more on the wire, beside what `weigh` counts for the values it carries."""

@@ -8,7 +8,7 @@ impostor (`greeting`).
 
 from ipaddress import ip_address
 
-from odradek.raft.transport.handshake import Address
+from odradek.raft.ports import Address
 
 
 class PeerAddresses:

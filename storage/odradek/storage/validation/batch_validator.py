@@ -50,7 +50,6 @@ from odradek.proto.kafka.compression import (
     NONE,
     SNAPPY,
     ZSTD,
-    Buffer,
     CompressionError,
     DecompressionLimitError,
     compressed_pieces,
@@ -91,6 +90,7 @@ from odradek.proto.kafka.records import (
     skip_records,
     skip_steps,
 )
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log_config import LogConfig
 
 FULL_SCAN_RECORDS: Final = 4096 if COMPILED else 4

@@ -14,9 +14,11 @@ from odradek.raft.core.messages import (
     HeartbeatResponse,
     PreVoteRequest,
     PreVoteResponse,
+    ReadIndexRejected,
     ReadIndexRequest,
     SnapshotChunk,
     SnapshotProgress,
+    TimeoutNow,
     VoteRequest,
     VoteResponse,
 )
@@ -370,3 +372,17 @@ def test_a_voter_that_is_found_brings_the_first_election_near_and_disturbs_no_le
     raft.step(Heartbeat(2, 1, 1, 0), 50)
     raft.on_voter_found(60)
     assert raft.next_deadline is not None and raft.next_deadline >= 1050
+
+
+def test_a_request_of_an_older_term_gets_the_current_term_and_a_response_gets_nothing():
+    raft = node([1], term=5)
+    for message, answers in (
+        (Heartbeat(2, 1, 3, 0), [HeartbeatResponse(1, 2, 5)]),
+        (TimeoutNow(2, 1, 3), [HeartbeatResponse(1, 2, 5)]),
+        (PreVoteRequest(2, 1, 3, 0, 0), [PreVoteResponse(1, 2, 5, False)]),
+        (VoteRequest(2, 1, 3, 0, 0), [VoteResponse(1, 2, 5, False)]),
+        (ReadIndexRequest(2, 1, 3, 7), [ReadIndexRejected(1, 2, 5, 7)]),
+        (AppendAccepted(2, 1, 3, 9), []),
+    ):
+        raft.step(message, 0)
+        assert now(take(raft)) == answers

@@ -33,7 +33,9 @@ def without_late_completions(monkeypatch):
 
 
 class Owner(Record):
-    relay = None
+    def link(self, port, limits=LIMITS):
+        callbacks = self.hello_to, self.on_link_up, self.on_link_down, self.on_given_up
+        return PeerLink(2, PeerAddresses((LOOPBACK, port)), limits, None, *callbacks)
 
     def hello_to(self, peer):
         self.note("hello")
@@ -71,7 +73,7 @@ async def peer(behaviour, port=0):
 @asynccontextmanager
 async def link_to(port, limits=LIMITS):
     owner = Owner()
-    link = PeerLink(2, PeerAddresses((LOOPBACK, port)), owner, limits)
+    link = owner.link(port, limits)
     link.start()
     try:
         yield link, owner
@@ -135,7 +137,7 @@ async def test_a_peer_of_an_earlier_release_whose_log_was_given_up(caplog):
 
     async with peer(welcome_all) as port:
         owner = Forced()
-        link = PeerLink(2, PeerAddresses((LOOPBACK, port)), owner, LIMITS)
+        link = owner.link(port)
         link.start()
         await owner.heard("hello", 2)
         await link.stop()

@@ -34,8 +34,10 @@ class Caller:
     """A server, and streams to it."""
 
     def __init__(self, limits):
-        self.owner = Owner()
-        self.server = RaftServer(HERE, self.owner, limits)
+        owner = self.owner = Owner()
+        self.server = RaftServer(
+            HERE, limits, owner.on_hello, lambda batch: owner.on_batch(batch), owner.on_ask
+        )
 
     async def start(self):
         port = await self.server.start(LOOPBACK, 0)
