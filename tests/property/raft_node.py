@@ -18,7 +18,7 @@ from odradek.raft.core.messages import Message, SnapshotChunk
 from odradek.raft.core.raft import Raft
 from odradek.raft.core.ready import InstalledSnapshot, Ready
 from odradek.raft.core.types import CONFIGURATION, NO_NODE, Entry, HardState, SnapshotMeta
-from odradek.raft.store.snapshot_store import SnapshotStore
+from odradek.raft.store.snapshot_store import RaftSnapshotStore
 from odradek.raft.store.wal import Wal
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
@@ -107,7 +107,7 @@ class Node:
         self.posted: deque[Callable[[], None]] = deque()
         self.wal = Wal(self.files, WAL, self.id, self, world.segment_bytes)
         self.wal.open()
-        self.store = SnapshotStore(
+        self.store = RaftSnapshotStore(
             self.files, SNAPSHOTS, SteppedFlusher("raft", self.posted.append, self.on_failure)
         )
         self.store.open()

@@ -18,7 +18,7 @@ from odradek.raft.core import (
     snapshot_transfer,
 )
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.membership import Membership, left
+from odradek.raft.core.membership import MembershipHistory, left
 from odradek.raft.core.messages import AppendAccepted, AppendRejected, AppendRequest, SnapshotChunk
 from odradek.raft.core.ready import Ready
 from odradek.raft.core.types import CONFIGURATION, NO_NODE, Entry, HardState
@@ -36,14 +36,14 @@ def even_quorum(patch: pytest.MonkeyPatch) -> None:
 
 
 def commit_by_count_of_an_older_term(patch: pytest.MonkeyPatch) -> None:
-    def committable(self: replication.Replication) -> int:
+    def committable(self: replication.RaftReplicator) -> int:
         own, progress = self._log.durable_index, self.progress
         index = self._membership.configuration.quorum_value(
             lambda v: progress[v].match_index if v in progress else own
         )
         return max(index, self._log.commit)
 
-    patch.setattr(replication.Replication, "committable_index", committable)
+    patch.setattr(replication.RaftReplicator, "committable_index", committable)
 
 
 def vote_not_persisted(patch: pytest.MonkeyPatch) -> None:
@@ -90,7 +90,7 @@ def stale_append_truncates(patch: pytest.MonkeyPatch) -> None:
 
 def previous_entry_not_compared(patch: pytest.MonkeyPatch) -> None:
     def trusting(
-        log: LogView, membership: Membership, message: AppendRequest, lost: bool
+        log: LogView, membership: MembershipHistory, message: AppendRequest, lost: bool
     ) -> AppendAccepted | AppendRejected:
         index = min(message.prev_index, log.last_index)
         changed = replace(message, prev_index=index, prev_term=log.term_at(index) or 0)
@@ -127,14 +127,14 @@ def second_vote_in_a_term(patch: pytest.MonkeyPatch) -> None:
 
 
 def damaged_node_heals_at_the_first_append(patch: pytest.MonkeyPatch) -> None:
-    original = following.Following._answer_append
+    original = following.FollowerState._answer_append
 
-    def hasty(self: following.Following, message: AppendRequest) -> following.Answer | None:
+    def hasty(self: following.FollowerState, message: AppendRequest) -> following.FollowerResponse | None:
         answer = original(self, message)
         self.incomplete = False
         return answer
 
-    patch.setattr(following.Following, "_answer_append", hasty)
+    patch.setattr(following.FollowerState, "_answer_append", hasty)
     patch.setattr(following, "is_refilled", lambda log, told_commit, term: True)
 
 
@@ -171,14 +171,14 @@ def learners_count(patch: pytest.MonkeyPatch) -> None:
 
 
 def removed_leader_counts_itself(patch: pytest.MonkeyPatch) -> None:
-    def committable(self: replication.Replication) -> int:
+    def committable(self: replication.RaftReplicator) -> int:
         own, progress = self._log.durable_index, self.progress
         voters = self._membership.configuration.incoming | {self._node_id}
         index = quorum.quorum_value(progress[v].match_index if v in progress else own for v in voters)
         is_own = self._log.term_at(index) == self._term
         return index if index > self._log.commit and is_own else self._log.commit
 
-    patch.setattr(replication.Replication, "committable_index", committable)
+    patch.setattr(replication.RaftReplicator, "committable_index", committable)
 
 
 def voters_change_in_one_step(patch: pytest.MonkeyPatch) -> None:
@@ -191,10 +191,10 @@ def voters_change_in_one_step(patch: pytest.MonkeyPatch) -> None:
 
 
 def second_change_before_the_first_is_committed(patch: pytest.MonkeyPatch) -> None:
-    original = leadership.Leadership.change_membership
+    original = leadership.LeaderState.change_membership
 
     def eager(
-        self: leadership.Leadership, voters: Iterable[int], learners: Iterable[int], now_ms: int
+        self: leadership.LeaderState, voters: Iterable[int], learners: Iterable[int], now_ms: int
     ) -> bool:
         if self._membership.configuration.is_joint:
             self._append_configuration(left(self._membership.configuration), now_ms)
@@ -203,24 +203,24 @@ def second_change_before_the_first_is_committed(patch: pytest.MonkeyPatch) -> No
         self._membership.index = max(index, self._membership.index)
         return begun
 
-    patch.setattr(leadership.Leadership, "change_membership", eager)
+    patch.setattr(leadership.LeaderState, "change_membership", eager)
 
 
 def truncated_configuration_stays_in_force(patch: pytest.MonkeyPatch) -> None:
-    original = Membership.replace_from
+    original = MembershipHistory.replace_from
 
-    def clinging(self: Membership, first_index: int, entries: Sequence[Entry]) -> None:
+    def clinging(self: MembershipHistory, first_index: int, entries: Sequence[Entry]) -> None:
         kept = [change for change in self._changes if change[0] >= first_index]
         original(self, first_index, entries)
         if not any(entry.kind == CONFIGURATION for entry in entries):
             self._changes += kept
             self._settle()
 
-    patch.setattr(Membership, "replace_from", clinging)
+    patch.setattr(MembershipHistory, "replace_from", clinging)
 
 
 def snapshot_without_its_configuration(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Membership, "reset", lambda self, configuration: None)
+    patch.setattr(MembershipHistory, "reset", lambda self, configuration: None)
 
 
 def read_without_asking(patch: pytest.MonkeyPatch) -> None:
@@ -235,7 +235,7 @@ def read_without_asking(patch: pytest.MonkeyPatch) -> None:
 
 
 def read_before_the_first_entry_of_the_term(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(leadership.Leadership, "is_settled", property(lambda self: True))
+    patch.setattr(leadership.LeaderState, "is_settled", property(lambda self: True))
 
 
 def incomplete_logs_count(patch: pytest.MonkeyPatch) -> None:

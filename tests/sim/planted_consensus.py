@@ -12,8 +12,8 @@ from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.quorum import quorum as node_quorum
 from odradek.raft import group as raft_group
 from odradek.raft.core import election, following, quorum, raft, replication
-from odradek.raft.core.damage import GroupRecord
-from odradek.raft.core.election import Election
+from odradek.raft.core.damage import RecoveredGroup
+from odradek.raft.core.election import ElectionState
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.types import NO_NODE
 from odradek.raft.store.wal import Wal
@@ -54,14 +54,14 @@ def leader_counts_itself_before_it_is_durable(patch: Patches) -> None:
 
 
 def commit_by_count_of_an_older_term(patch: Patches) -> None:
-    def committable(self: replication.Replication) -> int:
+    def committable(self: replication.RaftReplicator) -> int:
         own, progress = self._log.durable_index, self.progress
         index = self._membership.configuration.quorum_value(
             lambda voter: progress[voter].match_index if voter in progress else own
         )
         return max(index, self._log.commit)
 
-    patch.setattr(replication.Replication, "committable_index", committable)
+    patch.setattr(replication.RaftReplicator, "committable_index", committable)
 
 
 def even_quorum_arithmetic(patch: Patches) -> None:
@@ -84,15 +84,15 @@ def vote_for_a_shorter_log(patch: Patches) -> None:
 
 
 def snapshot_without_the_tail_behind_it(patch: Patches) -> None:
-    original = GroupRecord.restored
+    original = RecoveredGroup.restored
 
-    def short(record: GroupRecord, snapshot: Any, *, only_here: bool) -> Any:
+    def short(record: RecoveredGroup, snapshot: Any, *, only_here: bool) -> Any:
         log, hard_state = original(record, snapshot, only_here=only_here)
         if snapshot is not None:
             log = LogView(snapshot.index, snapshot.term, [])
         return log, hard_state
 
-    patch.setattr(GroupRecord, "restored", short)
+    patch.setattr(RecoveredGroup, "restored", short)
 
 
 def stale_leader_acknowledges_proposals(patch: Patches) -> None:
@@ -108,21 +108,21 @@ def stale_leader_acknowledges_proposals(patch: Patches) -> None:
 
 
 def metadata_taken_from_where_the_settings_put_it(patch: Patches) -> None:
-    original = node_quorum.Quorum.start
+    original = node_quorum.LocalQuorum.start
 
-    async def deaf(self: node_quorum.Quorum, metadata_dir: str | None = None) -> None:
+    async def deaf(self: node_quorum.LocalQuorum, metadata_dir: str | None = None) -> None:
         await original(self)
 
-    patch.setattr(node_quorum.Quorum, "start", deaf)
+    patch.setattr(node_quorum.LocalQuorum, "start", deaf)
 
 
 def vote_of_an_emptied_log_counts_as_any_other(patch: Patches) -> None:
-    original = Election.record
+    original = ElectionState.record
 
-    def record(self: Election, voter: int, granted: bool, incomplete: bool) -> None:
+    def record(self: ElectionState, voter: int, granted: bool, incomplete: bool) -> None:
         original(self, voter, granted, False)
 
-    patch.setattr(Election, "record", record)
+    patch.setattr(ElectionState, "record", record)
 
 
 def requests_to_the_controller_go_to_its_listener_for_brokers(patch: Patches) -> None:

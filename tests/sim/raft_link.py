@@ -167,13 +167,13 @@ class RaftLink:
 
         def deliver() -> None:
             link = directory.links.get((address[0], _ASK_PORT))
-            if link is not None and link.greets(self):
+            if link is not None and link.accepts(self):
                 link.on_batch(batch)
 
         directory.network.send(self.machine, target, deliver)
 
-    def greets(self, sender: RaftLink) -> bool:
-        """As `GrpcTransport.on_hello`: only peers are heard, and a node without a log takes their history."""
+    def accepts(self, sender: RaftLink) -> bool:
+        """As `GrpcTransport.on_handshake`: only peers are heard, and a node without a log takes their history."""
         if sender.node_id not in self._peers:
             return False
         try:

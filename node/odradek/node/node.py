@@ -13,13 +13,13 @@ from typing import Any
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.cluster.addresses import ClusterService
-from odradek.node.cluster.auto_topics import AutoTopics
+from odradek.node.cluster.addresses import BrokerAddresses
+from odradek.node.cluster.auto_topics import AutoTopicCreation
 from odradek.node.cluster.broker_endpoints import BrokerEndpoints
-from odradek.node.cluster.data_format import DataFormat
+from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.cluster.directory_reports import DirectoryReports
 from odradek.node.cluster.lease import Lease
-from odradek.node.cluster.lifecycle import BrokerHealth, Lifecycle
+from odradek.node.cluster.lifecycle import BrokerHealth, BrokerLifecycle
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.effective_configs import EffectiveConfigs
@@ -42,8 +42,8 @@ from odradek.node.net.listener import NodeConnections
 from odradek.node.net.peer import Address, Peers
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
-from odradek.node.quorum.feed import Feed
-from odradek.node.quorum.quorum import Quorum
+from odradek.node.quorum.feed import MetadataFeed
+from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.quorum.remote_quorum import RemoteQuorum
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.replication.config import replication_config
@@ -81,7 +81,7 @@ class Node:
         log_dirs: LogDirs,
         ports: NodePorts,
         new_timer: NewTimer,
-        quorum: Quorum | None,
+        quorum: LocalQuorum | None,
         table: Iterable[Api],
     ) -> None:
         self.config = config
@@ -99,7 +99,7 @@ class Node:
         self.warnings = RateLimitedLog(logging.getLogger(__name__))
         self.directory_ids: Mapping[str, bytes] = {}
         """The ids of the log directories by path, once they are known."""
-        self.lifecycle: Lifecycle | None = None
+        self.lifecycle: BrokerLifecycle | None = None
         """Sends the broker's heartbeats. Set at the registration, in a cluster of several nodes."""
         self.described_partitions: dict[bytes, dict[str, Any]] = {}
         """The cache of the Metadata handler, by topic id and listener."""
@@ -112,13 +112,13 @@ class Node:
         )
         self._make_request_path(config, ports, new_timer, table)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.router)
-        self.auto_topics = AutoTopics(self.router, lambda: self.node_config)
+        self.auto_topics = AutoTopicCreation(self.router, lambda: self.node_config)
         self.producer_id_manager = ProducerIdManager(
             self.router, self.node_id if config.is_broker else -1, self.broker_epoch
         )
         self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)
         self._markers = MarkerSender(self.router, self.coordinators, self.current)
-        self.data_format = DataFormat(self.router, lambda: self.image)
+        self.data_format = DataFormatUpgrade(self.router, lambda: self.image)
         self.authenticator = Authenticator(
             lambda: self.node_config,
             self.controller,
@@ -128,7 +128,7 @@ class Node:
             self.access.audit,
         )
         self._make_data_path(config, log_dirs, ports, new_timer)
-        self.cluster = ClusterService(config.node_id, config.advertised_listeners, lambda: self.image)
+        self.cluster = BrokerAddresses(config.node_id, config.advertised_listeners, lambda: self.image)
         self.publish = PublishService(
             self.router, self.access, self.controller, self.auto_topics, self.log_config, ports.random
         )
@@ -167,7 +167,7 @@ class Node:
             self._loop,
             ports.wall_ms,
         )
-        self.feed = Feed(self.controller, ports.wall_ms)
+        self.feed = MetadataFeed(self.controller, ports.wall_ms)
         if config.controller_listeners:
             self.controller.machine.on_entry = self.feed.on_entry
         self.controller.on_leadership_change = self.coordinators.on_leadership_change = self._on_leadership
@@ -245,7 +245,7 @@ class Node:
         )
 
     @property
-    def quorum(self) -> Quorum:
+    def quorum(self) -> LocalQuorum:
         assert self._quorum is not None, "only a controller has Raft groups"
         return self._quorum
 
@@ -319,7 +319,7 @@ class Node:
         return BrokerHealth(
             [ids[log_dir.path] for log_dir in known if log_dir.error is not None],
             [ids[log_dir.path] for log_dir in known if log_dir.unwritable_reason(now_ms) is not None],
-            is_blind=self.config.is_controller and self.quorum.metadata.is_installing,
+            is_metadata_stale=self.config.is_controller and self.quorum.metadata.is_installing,
         )
 
     @property

@@ -17,8 +17,8 @@ _ENTRY_OVERHEAD_BYTES: Final = 64
 """What an entry costs beside its data, in memory and on disk."""
 
 
-class Applied:
-    """`step`, `tell` and the pieces of `snapshot` raise ApplyError."""
+class Applier:
+    """`step`, `notify_leadership` and the pieces of `snapshot` raise ApplyError."""
 
     def __init__(self, group_id: int, machine: StateMachine) -> None:
         self._group_id = group_id
@@ -44,7 +44,7 @@ class Applied:
         except StopIteration:
             self.backlog.popleft()
 
-    def tell(self, is_leader: bool, term: int) -> None:
+    def notify_leadership(self, is_leader: bool, term: int) -> None:
         """See `StateMachine.on_leadership`."""
         try:
             self._machine.on_leadership(is_leader, term)

@@ -10,7 +10,7 @@ from heapq import heappop, heappush
 from odradek.raft.group import RaftGroup
 
 
-class Deadlines:
+class GroupDeadlines:
     """`call_later(seconds, callback)` sets a timer of the event loop."""
 
     def __init__(

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from odradek.common.slices import Steps, prioritize, release
-from odradek.raft.applied import Applied
+from odradek.raft.applied import Applier
 from odradek.raft.core.messages import Message, TimeoutNow
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.raft import Raft
@@ -30,9 +30,9 @@ from odradek.raft.ports import (
     StateMachine,
     TransferError,
 )
-from odradek.raft.requests import Requests, stopped
+from odradek.raft.requests import PendingRequests, stopped
 from odradek.raft.store.snapshot_queue import SnapshotQueue
-from odradek.raft.store.snapshot_store import SnapshotStore
+from odradek.raft.store.snapshot_store import RaftSnapshotStore
 from odradek.raft.store.wal import Wal
 from odradek.raft.store.wal_writer import WalWriter
 
@@ -40,12 +40,12 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class GroupServices:
+class HostContext:
     """What the host lends to its groups."""
 
     wal: Wal
     writer: WalWriter
-    snapshots: SnapshotStore
+    snapshots: RaftSnapshotStore
     snapshot_queue: SnapshotQueue
     run: Callable[[Steps[None]], asyncio.Future[None]]
     """Run steps in slices until the host ends."""
@@ -62,19 +62,19 @@ class GroupServices:
 class RaftGroup:
     """See `RaftHost.open_group`. `damaged` groups hold what is left, but neither vote nor lead."""
 
-    def __init__(self, group_id: int, raft: Raft, machine: StateMachine, services: GroupServices) -> None:
+    def __init__(self, group_id: int, raft: Raft, machine: StateMachine, context: HostContext) -> None:
         self.group_id = group_id
         self.raft = raft
         self.is_urgent = False
         """Set by the user: entries are applied ahead of other long work."""
         # Set by the host: the deadline under which the group is in its heap.
         self.scheduled_ms: int | None = None
-        self._applied = Applied(group_id, machine)
+        self._applied = Applier(group_id, machine)
         self.may_apply = False  # see `load`; to reset it pauses the machine
         self.commit_at_start = raft.log.commit
         self._is_applying = False
-        self._services = services
-        self._requests = Requests(group_id)
+        self._context = context
+        self._requests = PendingRequests(group_id)
         self._unsynced: deque[tuple[int, list[Message]]] = deque()
         self._installing = False
         self._leading_term: int | None = None
@@ -131,7 +131,7 @@ class RaftGroup:
         if error is not None:
             future.set_exception(error)
             return future
-        index = self.raft.propose(proposals, self._services.now_ms())
+        index = self.raft.propose(proposals, self._context.now_ms())
         if index is not None:
             self._requests.add_proposal(index, future)
         elif self.raft.transfer_to != NO_NODE:
@@ -142,7 +142,7 @@ class RaftGroup:
             )
         else:
             future.set_exception(NotLeaderError(self.leader_id))
-        self._services.wake(self)
+        self._context.wake(self)
         return future
 
     def _refusal(self, proposals: Sequence[bytes]) -> Exception | None:
@@ -167,8 +167,8 @@ class RaftGroup:
         if self._failure is not None:
             future.set_exception(stopped(self.group_id, self._failure))
             return future
-        self._requests.add_read(self.raft.read(self._services.now_ms()), future, applied=applied)
-        self._services.wake(self)
+        self._requests.add_read(self.raft.read(self._context.now_ms()), future, applied=applied)
+        self._context.wake(self)
         return future
 
     def transfer_leadership(self, to: int) -> asyncio.Future[None]:
@@ -181,14 +181,14 @@ class RaftGroup:
         raft = self.raft
         if self._failure is not None:
             future.set_exception(stopped(self.group_id, self._failure))
-        elif raft.transfer_leadership(to, self._services.now_ms()):
+        elif raft.transfer_leadership(to, self._context.now_ms()):
             if not self._requests.set_transfer(to, raft.term, future):
                 future.set_exception(TransferError(f"leadership is already being transferred to node {to}"))
         elif raft.role != Role.LEADER:
             future.set_exception(NotLeaderError(self.leader_id))
         else:
             future.set_exception(TransferError(f"leadership cannot be transferred to node {to} now"))
-        self._services.wake(self)
+        self._context.wake(self)
         return future
 
     def change_membership(self, voters: Iterable[int], learners: Iterable[int] = ()) -> asyncio.Future[None]:
@@ -206,7 +206,7 @@ class RaftGroup:
             future.set_exception(stopped(self.group_id, self._failure))
         elif not self.is_leader:
             future.set_exception(NotLeaderError(self.leader_id))
-        elif self.raft.change_membership(target.incoming, target.learners, self._services.now_ms()):
+        elif self.raft.change_membership(target.incoming, target.learners, self._context.now_ms()):
             self._requests.set_change(target, future)
         elif self.raft.role != Role.LEADER:
             future.set_exception(NotLeaderError(self.leader_id))
@@ -216,7 +216,7 @@ class RaftGroup:
                     "another change of the voters, or a leadership transfer, is in progress"
                 )
             )
-        self._services.wake(self)
+        self._context.wake(self)
         return future
 
     @property
@@ -239,7 +239,7 @@ class RaftGroup:
 
     def status(self) -> Status:
         """Who leads and how far everyone is; the members' progress only on the leader."""
-        return status_of(self.raft, self.applied_index, self._services.now_ms())
+        return status_of(self.raft, self.applied_index, self._context.now_ms())
 
     async def wait_until_leader(self) -> None:
         """Return when `is_leader` is true. Raises RaftStoppedError."""
@@ -252,7 +252,7 @@ class RaftGroup:
         """Store a snapshot of the machine soon; nothing when one is under way or nothing was applied since."""
         if not self._snapshot_running and self._has_news:
             self._snapshot_running = True
-            self._services.snapshot_queue.add(self._write_snapshot)
+            self._context.snapshot_queue.add(self._write_snapshot)
 
     @property
     def _has_news(self) -> bool:
@@ -266,32 +266,32 @@ class RaftGroup:
     def receive(self, message: Message) -> None:
         """A message of another node of this group."""
         if self._failure is None:
-            self.raft.step(message, self._services.now_ms())
-            self._services.wake(self)
+            self.raft.step(message, self._context.now_ms())
+            self._context.wake(self)
 
     def on_peer_lost(self, node_id: int) -> None:
         """See `RaftHost.on_peer_lost`."""
         if self._failure is None and self.raft.leader_id == node_id:
-            self.raft.on_leader_lost(self._services.now_ms())
-            self._services.wake(self)
+            self.raft.on_leader_lost(self._context.now_ms())
+            self._context.wake(self)
 
     def on_peer_found(self, node_id: int) -> None:
         """What is sent to that node has a way now."""
         if self._failure is None and node_id in self.raft.configuration.voters:
-            self.raft.on_voter_found(self._services.now_ms())
-            self._services.wake(self)
+            self.raft.on_voter_found(self._context.now_ms())
+            self._context.wake(self)
 
     def on_writable(self, is_writable: bool) -> None:
         """See `WalWriter`."""
         if self._failure is None:
-            self.raft.on_writable(is_writable, self._services.now_ms())
-            self._services.wake(self)
+            self.raft.on_writable(is_writable, self._context.now_ms())
+            self._context.wake(self)
 
     def on_timer(self) -> None:
         """`raft.next_deadline` has come."""
         if self._failure is None:
-            self.raft.on_timer(self._services.now_ms())
-            self._services.wake(self)
+            self.raft.on_timer(self._context.now_ms())
+            self._context.wake(self)
 
     def on_durable(self, number: int) -> None:
         """See `wal.OnDurable`."""
@@ -299,8 +299,8 @@ class RaftGroup:
             return
         while self._unsynced and self._unsynced[0][0] <= number:
             self._send(self._unsynced.popleft()[1])
-        self.raft.on_durable(number, self._services.now_ms())
-        self._services.wake(self)
+        self.raft.on_durable(number, self._context.now_ms())
+        self._context.wake(self)
 
     def process(self) -> None:
         """Do everything that the core asks for now. Raises DiskError, ApplyError."""
@@ -308,16 +308,16 @@ class RaftGroup:
             return
         # A change may be complete because it removed this node: that comes before the loss of the leadership.
         self._requests.settle(self.raft)
-        self._tell_loss()
+        self._notify_leadership_lost()
         while not self._installing and (ready := self.raft.ready()) is not None:
             if ready.snapshot is not None:
                 self._install(ready)
             else:
                 self._perform(ready)
         self._requests.settle(self.raft)
-        self._tell_membership()
+        self._notify_membership()
         if self._applied.backlog and self.may_apply and not self._is_applying:
-            applying = self._services.run(self._apply_backlog())
+            applying = self._context.run(self._apply_backlog())
             if self.is_urgent:
                 prioritize(applying)
 
@@ -333,7 +333,7 @@ class RaftGroup:
         except ApplyError as error:
             raise error.reason  # noqa: B904  # it is the cause itself, or has one
         self.may_apply = True
-        self._services.wake(self)
+        self._context.wake(self)
 
     def stop(self, failure: BaseException) -> None:
         """End: nothing is sent, written, applied or completed any more. Idempotent."""
@@ -347,7 +347,7 @@ class RaftGroup:
 
     def _perform(self, ready: Ready) -> None:
         if ready.must_write:
-            self._services.wal.append(
+            self._context.wal.append(
                 self.on_durable,
                 ready.number,
                 self.group_id,
@@ -383,18 +383,18 @@ class RaftGroup:
         applied.step()
         if applied.index > before:
             self._requests.on_applied(applied.index)
-            self._tell_gain()
-            if applied.log_bytes > max(self._services.snapshot_log_bytes, applied.snapshot_bytes):
+            self._notify_leadership_gained()
+            if applied.log_bytes > max(self._context.snapshot_log_bytes, applied.snapshot_bytes):
                 self.take_snapshot()
 
-    def _tell_loss(self) -> None:
+    def _notify_leadership_lost(self) -> None:
         if self._leading_term is None or self.is_leader:
             return
         self._leading_term = None
         self._requests.on_leadership_lost(self.leader_id)
-        self._applied.tell(False, self.raft.term)
+        self._applied.notify_leadership(False, self.raft.term)
 
-    def _tell_gain(self) -> None:
+    def _notify_leadership_gained(self) -> None:
         start = self.raft.term_start_index
         if self._leading_term is None and start is not None and self._applied.index >= start:
             self._leading_term = self.raft.term
@@ -406,27 +406,27 @@ class RaftGroup:
                     self.raft.node_id,
                     ", ".join(map(str, sorted(emptied))),
                 )
-            self._applied.tell(True, self.raft.term)
+            self._applied.notify_leadership(True, self.raft.term)
             self._requests.wake_leader_waiters()
 
-    def _tell_membership(self) -> None:
+    def _notify_membership(self) -> None:
         configuration = self.raft.configuration
         if configuration != self._told:
             self._told = configuration
-            self._services.on_membership(self)
+            self._context.on_membership(self)
 
     def _send(self, messages: Sequence[Message]) -> None:
         for message in messages:
-            self._services.send(message.to, self.group_id, message)
+            self._context.send(message.to, self.group_id, message)
 
     def _send_chunk(self, chunk: ChunkToSend) -> None:
-        data = self._services.snapshots.read(
+        data = self._context.snapshots.read(
             self.group_id, chunk.index, chunk.index_term, chunk.offset, chunk.length
         )
         if data is None or len(data) != chunk.length:
             self.raft.on_snapshot_unreadable(chunk.to)
             return
-        self._services.send(chunk.to, self.group_id, chunk.message(self.raft.node_id, data))
+        self._context.send(chunk.to, self.group_id, chunk.message(self.raft.node_id, data))
 
     # -- snapshots
 
@@ -436,7 +436,7 @@ class RaftGroup:
             self._step()  # in the place of `_apply_backlog`, which would begin the next entry
             yield
         self._snapshot_waits = False
-        self._services.wake(self)
+        self._context.wake(self)
         if not self._has_news:
             self._snapshot_running = False
             return
@@ -444,7 +444,7 @@ class RaftGroup:
         term = self.raft.log.term_at(index)
         assert term is not None, (index, self.raft.log.base_index)
         configuration = self.raft.configuration_at(index)
-        yield from self._services.snapshots.write(
+        yield from self._context.snapshots.write(
             self.group_id, index, term, configuration, self._applied.snapshot(), self._on_snapshot_stored
         )
 
@@ -453,23 +453,23 @@ class RaftGroup:
         snapshot = ready.snapshot
         assert snapshot is not None
         self._installing = True
-        services, index, term = self._services, snapshot.index, snapshot.term
+        context, index, term = self._context, snapshot.index, snapshot.term
 
         def write() -> Steps[None]:
-            yield from services.snapshots.write(
+            yield from context.snapshots.write(
                 self.group_id, index, term, snapshot.configuration, (snapshot.data,), on_stored
             )
 
         def on_stored(_: SnapshotMeta) -> None:
             if self._failure is None:
                 self._installing = False
-                services.wal.note_reset(self.group_id, index, term)
-                services.wal.note_snapshot(self.group_id, index)
+                context.wal.note_reset(self.group_id, index, term)
+                context.wal.note_snapshot(self.group_id, index)
                 self._applied.add_snapshot(index, snapshot.data)
                 self._perform(ready)
-                services.wake(self)
+                context.wake(self)
 
-        services.snapshot_queue.add(write)
+        context.snapshot_queue.add(write)
 
     def _on_snapshot_stored(self, meta: SnapshotMeta) -> None:
         self._snapshot_running = False
@@ -488,10 +488,10 @@ class RaftGroup:
         log = self.raft.log
         # Followers that are a little behind get entries rather than the snapshot; without any there is no use.
         has_followers = self.raft.configuration.members != {self.raft.node_id}
-        trailing_bytes = self._services.trailing_log_bytes if has_followers else 0
+        trailing_bytes = self._context.trailing_log_bytes if has_followers else 0
         keep_from = log.tail_start(meta.index, trailing_bytes)
         dropped = list(log.all_entries()[: max(0, keep_from - log.base_index)])
         self.raft.on_snapshot_stored(meta, keep_from)
-        self._services.run(release(dropped))
-        self._services.wal.note_snapshot(self.group_id, meta.index)
-        self._services.wake(self)
+        self._context.run(release(dropped))
+        self._context.wal.note_snapshot(self.group_id, meta.index)
+        self._context.wake(self)

@@ -22,8 +22,8 @@ from odradek.raft.core.membership import make_only_member
 from odradek.raft.core.messages import Message
 from odradek.raft.core.raft import Raft
 from odradek.raft.core.types import HardState, Random, SnapshotMeta
-from odradek.raft.deadlines import Deadlines
-from odradek.raft.group import GroupServices, RaftGroup
+from odradek.raft.deadlines import GroupDeadlines
+from odradek.raft.group import HostContext, RaftGroup
 from odradek.raft.ports import (
     ApplyError,
     Batch,
@@ -34,7 +34,7 @@ from odradek.raft.ports import (
     Transport,
 )
 from odradek.raft.store.snapshot_queue import SnapshotQueue
-from odradek.raft.store.snapshot_store import SnapshotStore
+from odradek.raft.store.snapshot_store import RaftSnapshotStore
 from odradek.raft.store.wal import DEFAULT_SEGMENT_BYTES, Wal
 from odradek.raft.store.wal_format import is_blank
 from odradek.raft.store.wal_writer import WalWriter
@@ -121,8 +121,8 @@ class RaftHost:
         self._turn_scheduled = False
         # What this turn has to say, by peer.
         self._outbox: dict[int, list[tuple[int, Message]]] = {}
-        self._deadlines: Deadlines | None = None
-        self._services: GroupServices | None = None
+        self._deadlines: GroupDeadlines | None = None
+        self._context: HostContext | None = None
         self.sync_durations: dict[str, Durations] = {}
         """How long syncs took, by what was synced."""
         self._flusher_factory = flusher if self.settings.threaded else SteppedFlusher
@@ -142,7 +142,7 @@ class RaftHost:
         if self._now_ms is None:
             self._now_ms = lambda: int(loop.time() * 1000)
         self._loop = loop
-        self._deadlines = Deadlines(self._groups, self._now_ms, self._call_later)
+        self._deadlines = GroupDeadlines(self._groups, self._now_ms, self._call_later)
         make_directory(self._disk, self.path)
         self._disk.make_private(self.path)  # entries may hold credentials
         self._disk.sync_dir(self.path.rpartition("/")[0] or ".")  # a killed process may have made it
@@ -154,7 +154,9 @@ class RaftHost:
             self._new_flusher("raft-wal"),
             self.settings.segment_bytes,
         )
-        snapshots = SnapshotStore(self._disk, f"{self.path}/snapshots", self._new_flusher("raft-snapshots"))
+        snapshots = RaftSnapshotStore(
+            self._disk, f"{self.path}/snapshots", self._new_flusher("raft-snapshots")
+        )
         wal.open()
         snapshots.open()
         self._disk.sync_dir(self.path)
@@ -164,7 +166,7 @@ class RaftHost:
         ids = "" if wal.is_blank else self._read(HISTORY_FILE)
         self.given_up = self._read(GIVEN_UP_FILE)
         self.history = History(ids, lambda: wal.is_blank, partial(self._write, HISTORY_FILE), self._give_up)
-        self._services = GroupServices(
+        self._context = HostContext(
             wal,
             WalWriter(self.path, wal, self._call_later, self._on_writable),
             snapshots,
@@ -206,10 +208,10 @@ class RaftHost:
 
         Raises DiskError, and ApplyError or LaterReleaseError when the machine refuses its snapshot.
         """
-        services = self._services
-        assert services is not None, "the host is not started"
+        context = self._context
+        assert context is not None, "the host is not started"
         assert group_id not in self._groups, f"group {group_id} is open already"
-        log, hard_state, snapshot, data = self._restore(services, group_id, only_here=only_here)
+        log, hard_state, snapshot, data = self._restore(context, group_id, only_here=only_here)
         if only_here:
             given_up = make_only_member(self.node_id, log, hard_state.term, snapshot)
             if given_up:
@@ -218,7 +220,7 @@ class RaftHost:
                 self.given_up = ""
                 self._disk.remove(f"{self.path}/{GIVEN_UP_FILE}")
                 self._disk.sync_dir(self.path)
-        elif services.wal.is_blank and may_found and not self.history.ids and set(voters) == {self.node_id}:
+        elif context.wal.is_blank and may_found and not self.history.ids and set(voters) == {self.node_id}:
             # Why: other nodes may found clusters alone under the same cluster id, and be told to be one cluster later.
             self.history.adopt(founded_alone(self._random))
         raft = Raft(
@@ -229,29 +231,29 @@ class RaftHost:
             log,
             hard_state,
             snapshot,
-            services.now_ms(),
+            context.now_ms(),
         )
-        group = RaftGroup(group_id, raft, machine, services)
+        group = RaftGroup(group_id, raft, machine, context)
         if snapshot is not None:
             group.add_snapshot(snapshot.index, data)
         if load:
             group.load(at_once=True)
         if snapshot is not None:
-            services.wal.note_snapshot(group_id, snapshot.index)
+            context.wal.note_snapshot(group_id, snapshot.index)
         if hard_state.damaged:
-            services.wal.append(group.on_durable, 0, group_id, hard_state, 0, 0, (), 0)
+            context.wal.append(group.on_durable, 0, group_id, hard_state, 0, 0, (), 0)
         self._groups[group_id] = group
-        if not services.writer.is_writable:
+        if not context.writer.is_writable:
             group.on_writable(False)
         self._wake(group)
         return group
 
     def _restore(
-        self, services: GroupServices, group_id: int, *, only_here: bool
+        self, context: HostContext, group_id: int, *, only_here: bool
     ) -> tuple[LogView, HardState, SnapshotMeta | None, bytes]:
         """What the disk has of a group, and its snapshot's data; `core.damage` says what counts of a damaged one."""
-        record = services.wal.take_group(group_id)
-        snapshot, data = services.snapshots.load(group_id) or (None, b"")
+        record = context.wal.take_group(group_id)
+        snapshot, data = context.snapshots.load(group_id) or (None, b"")
         is_damaged = record.is_damaged(snapshot.index if snapshot is not None else 0)
         log, hard_state = record.restored(snapshot, only_here=only_here)
         if hard_state.damaged:
@@ -266,7 +268,7 @@ class RaftHost:
                 "%s: group %d continues with the entries that can still be read", self.path, group_id
             )
         if is_damaged or log.last_index != record.last_index:
-            services.wal.note_reset(group_id, log.last_index, log.last_term)
+            context.wal.note_reset(group_id, log.last_index, log.last_term)
         return log, hard_state, snapshot, data
 
     def _begin_history(self, given_up: frozenset[int]) -> None:
@@ -324,13 +326,13 @@ class RaftHost:
             group.stop(RaftStoppedError("the host was stopped"))
         if self._deadlines is not None:
             self._deadlines.cancel()
-        services, self._services = self._services, None
+        context, self._context = self._context, None
         try:
-            if services is not None:
-                services.snapshot_queue.close()
-                services.writer.close()
+            if context is not None:
+                context.snapshot_queue.close()
+                context.writer.close()
                 if self.failure is None:
-                    services.wal.close()
+                    context.wal.close()
         finally:
             for flusher in self._flushers:
                 flusher.close()
@@ -351,8 +353,8 @@ class RaftHost:
         self._guard(self._process)
 
     def _process(self) -> None:
-        services = self._services
-        assert services is not None and self._deadlines is not None
+        context = self._context
+        assert context is not None and self._deadlines is not None
         woken, self._woken = self._woken, {}
         for group in woken.values():
             try:
@@ -360,12 +362,12 @@ class RaftHost:
             except ApplyError as error:
                 self._on_broken(error)
             self._deadlines.schedule(group)
-        services.writer.flush()
+        context.writer.flush()
         # Why after the flush: the sync runs in its thread while the messages are encoded.
         self._send_queued()
-        if holders := services.wal.groups_to_snapshot(self.settings.segments_max):
+        if holders := context.wal.groups_to_snapshot(self.settings.segments_max):
             snapshots = (group.raft.snapshot for group in self._groups.values())
-            if 2 * services.wal.size_bytes > sum(snapshot.size for snapshot in snapshots if snapshot):
+            if 2 * context.wal.size_bytes > sum(snapshot.size for snapshot in snapshots if snapshot):
                 for group_id in holders:
                     if group_id in self._groups:
                         self._groups[group_id].take_snapshot()
@@ -403,7 +405,7 @@ class RaftHost:
         try:
             for _ in steps:
                 yield
-                if self._services is None or self.failure is not None:
+                if self._context is None or self.failure is not None:
                     return
         except ApplyError as error:
             self._on_broken(error)
@@ -413,7 +415,7 @@ class RaftHost:
     def _guard(self, callback: Callable[[], object]) -> None:
         """The boundary of all work on the loop: whatever escapes ends the host, a failing disk and a broken
         invariant alike."""
-        if self._services is None or self.failure is not None:
+        if self._context is None or self.failure is not None:
             return
         try:
             callback()
@@ -425,12 +427,12 @@ class RaftHost:
     def _fail(self, error: Exception) -> None:
         """The disk failed, or an invariant: stop everything, once. What was not confirmed stays
         unconfirmed."""
-        if self.failure is not None or self._services is None:
+        if self.failure is not None or self._context is None:
             return
         self.failure = error
         bug = None if isinstance(error, DiskError | GivenUpError) else error
         logger.error("%s: Raft stops on this node: %s", self.path, error, exc_info=bug)
-        self._services.wal.halt(error)
+        self._context.wal.halt(error)
         for group in self._groups.values():
             group.stop(error)
         if self._deadlines is not None:

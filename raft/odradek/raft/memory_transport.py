@@ -26,12 +26,12 @@ class MemoryNetwork:
         self._hosts.pop(node_id, None)
 
     def cut(self, *sides: set[int]) -> None:
-        """Lose what is sent between the sides, until `mend`."""
+        """Lose what is sent between the sides, until `repair`."""
         self._cut = {
             (a, b) for one in sides for other in sides if one is not other for a in one for b in other
         }
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         """Lose nothing any more."""
         self._cut = set()
 

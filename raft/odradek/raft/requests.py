@@ -19,7 +19,7 @@ from odradek.raft.ports import NotLeaderError, RaftStoppedError, TransferError
 _T = TypeVar("_T")
 
 
-class Requests:
+class PendingRequests:
     """The open requests of one group. All calls on the loop's thread."""
 
     def __init__(self, group_id: int) -> None:

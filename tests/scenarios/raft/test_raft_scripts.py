@@ -10,7 +10,7 @@ tests/scenarios/raft` writes the output anew, for review as prose. Commands:
     deliver                all messages, and their answers, until it is quiet
     deliver 1->2           the messages under way from 1 to 2, without the answers
     lose 1->2 | lose       those messages, or all, are lost
-    cut 1 | 2 3            messages between the sides are lost from now on; `mend` ends it
+    cut 1 | 2 3            messages between the sides are lost from now on; `repair` ends it
     propose 1 a b          two proposals at node 1
     join 4                 a new node that was told of the present nodes; it is no member yet
     change 1 1 2 4 + 5     node 1 is to change the voters to 1 2 4, and the learners to 5
@@ -206,7 +206,7 @@ class Script:
             for b in map(int, right.split()):
                 self.barred |= {(a, b), (b, a)}
 
-    def do_mend(self) -> None:
+    def do_repair(self) -> None:
         self.barred.clear()
 
     def do_propose(self, word: str, *texts: str) -> None:

@@ -70,7 +70,7 @@ class Node:
     def __init__(self, node_id, peers, cluster_id="abc", limits=LIMITS):
         self.record = Record()
         self.cluster_id = cluster_id
-        self.greetings = 0
+        self.handshakes = 0
         self.address = peers[node_id]
         self.transport = GrpcTransport(
             node_id,
@@ -88,14 +88,14 @@ class Node:
         return await self.answer(frame)
 
     def _name_cluster(self):
-        self.greetings += 1
+        self.handshakes += 1
         self.record.ring()
         return self.cluster_id
 
-    async def greets(self, times):
-        """Until it has greeted so many times more, as caller or callee."""
-        wanted = self.greetings + times
-        await self.record.until(lambda: self.greetings >= wanted)
+    async def shakes_hands(self, times):
+        """Until it has made so many more handshakes, as caller or callee."""
+        wanted = self.handshakes + times
+        await self.record.until(lambda: self.handshakes >= wanted)
 
     async def __aenter__(self):
         await self.transport.start(*self.address)

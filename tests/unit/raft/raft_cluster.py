@@ -148,7 +148,7 @@ class Cluster:
         """Power cut: the host ends without a word, and its disk loses what was not synced."""
         self.network.disconnect(node_id)
         host = self.hosts.pop(node_id)
-        host._services = None
+        host._context = None
         del self.groups[node_id], self.machines[node_id]
         self.disks[node_id].crash(Random(node_id))
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.raft.applied import Applied
+from odradek.raft.applied import Applier
 from odradek.raft.core.types import NOOP, NORMAL, Entry
 from odradek.raft.ports import ApplyError
 
@@ -47,7 +47,7 @@ def catch_up(applied):
 
 def test_the_index_follows_the_machine():
     machine = Numbers()
-    applied = Applied(7, machine)
+    applied = Applier(7, machine)
     applied.add_entries(4, [*entries(1, 2), Entry(2, NOOP, b"")])
     applied.step()
     assert (applied.index, machine.state) == (4, [1])
@@ -71,11 +71,11 @@ def test_the_index_follows_the_machine():
     [
         (lambda applied: applied.add_entries(4, entries(1, 13)) or catch_up(applied), 5),
         (lambda applied: applied.add_snapshot(9, b"1,13,") or catch_up(applied), 9),
-        (lambda applied: applied.tell(True, 13), 0),
+        (lambda applied: applied.notify_leadership(True, 13), 0),
     ],
 )
 def test_what_the_machine_raises_names_the_group_and_the_entry(action, index):
     with pytest.raises(ApplyError) as caught:
-        action(Applied(7, Numbers()))
+        action(Applier(7, Numbers()))
     assert (caught.value.group_id, caught.value.index) == (7, index)
     assert isinstance(caught.value.__cause__, ValueError)

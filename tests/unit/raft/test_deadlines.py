@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from odradek.raft.deadlines import Deadlines
+from odradek.raft.deadlines import GroupDeadlines
 
 
 @dataclass
@@ -50,7 +50,7 @@ class Clock:
 def test_each_group_is_called_at_its_deadline():
     clock = Clock()
     groups = {number: Group(number, at_ms) for number, at_ms in enumerate((300, 100, None))}
-    deadlines = Deadlines(groups, lambda: clock.now_ms, clock.call_later)
+    deadlines = GroupDeadlines(groups, lambda: clock.now_ms, clock.call_later)
     for group in groups.values():
         deadlines.schedule(group)
     assert clock.fire() == 101
@@ -67,7 +67,7 @@ def test_each_group_is_called_at_its_deadline():
 def test_no_group_is_called_after_the_end():
     clock = Clock()
     group = Group(1, 100)
-    deadlines = Deadlines({1: group}, lambda: clock.now_ms, clock.call_later)
+    deadlines = GroupDeadlines({1: group}, lambda: clock.now_ms, clock.call_later)
     deadlines.cancel()
     deadlines.schedule(group)
     deadlines.cancel()

@@ -119,7 +119,7 @@ class TestThreeNodes:
         with pytest.raises(NotLeaderError):
             await lost
         assert cluster.machines[old].leadership[-1][0] is False
-        cluster.network.mend()
+        cluster.network.repair()
         await cluster.same([b"a", b"b"])
 
     @in_virtual_time
@@ -132,7 +132,7 @@ class TestThreeNodes:
             await cluster.groups[leader].propose(item)
         disk = cluster.disks[late]
         disk.capacity = disk.used_bytes + 1000  # for the log, and not for the snapshot
-        cluster.network.mend()
+        cluster.network.repair()
         await asyncio.sleep(10)
         assert cluster.hosts[late].failure is None and cluster.machines[late].items != items
         disk.capacity = None
@@ -195,8 +195,8 @@ class TestReads:
     async def test_reads_of_one_turn_cost_one_round(self):
         cluster, leader = await three_nodes()
         await asyncio.gather(*(cluster.groups[leader].read_index() for _ in range(500)))
-        office = cluster.groups[leader].raft._leadership
-        assert office is not None and office.reads.number == 1
+        leadership = cluster.groups[leader].raft._leadership
+        assert leadership is not None and leadership.reads.number == 1
 
     @in_virtual_time
     async def test_a_leader_that_is_cut_off_answers_no_read(self):

@@ -27,7 +27,7 @@ async def test_messages_arrive_in_order_unless_cut():
     network.send(2, [(0, HeartbeatResponse(1, 2, 12))])
     network.send(1, [(0, HeartbeatResponse(2, 1, 13))])
     await asyncio.sleep(0.01)
-    network.mend()
+    network.repair()
     network.send(2, [(0, HeartbeatResponse(1, 2, 14))])
     await asyncio.sleep(0.01)
     network.disconnect(2)

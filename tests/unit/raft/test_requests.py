@@ -12,7 +12,7 @@ from odradek.raft.core.raft import Raft
 from odradek.raft.core.read_index import ReadResult
 from odradek.raft.core.types import HardState
 from odradek.raft.ports import NotLeaderError, RaftStoppedError
-from odradek.raft.requests import Requests
+from odradek.raft.requests import PendingRequests
 
 ONE = Configuration(frozenset({1}))
 
@@ -33,7 +33,7 @@ def leader():
 
 
 async def test_a_proposal_ends_when_it_is_applied():
-    requests, first, second = Requests(0), future(), future()
+    requests, first, second = PendingRequests(0), future(), future()
     requests.add_proposal(4, first)
     requests.add_proposal(6, second)
     requests.on_applied(5)
@@ -43,7 +43,7 @@ async def test_a_proposal_ends_when_it_is_applied():
 
 
 async def test_a_read_ends_when_its_index_is_applied_whatever_comes_first():
-    requests, early, late, refused = Requests(0), future(), future(), future()
+    requests, early, late, refused = PendingRequests(0), future(), future(), future()
     for read_id, waiting in ((1, late), (2, early), (3, refused)):
         requests.add_read(read_id, waiting)
     requests.on_reads([ReadResult(1, 9), ReadResult(2, 5), ReadResult(3, None), ReadResult(4, 1)], 6, 2)
@@ -56,7 +56,7 @@ async def test_a_read_ends_when_its_index_is_applied_whatever_comes_first():
 
 
 async def test_reads_of_one_turn_end_together():
-    requests, both = Requests(0), [future(), future()]
+    requests, both = PendingRequests(0), [future(), future()]
     for waiting in both:
         requests.add_read(1, waiting)
     requests.on_reads([ReadResult(1, 3)], 3, None)
@@ -64,7 +64,7 @@ async def test_reads_of_one_turn_end_together():
 
 
 async def test_lost_leadership_leaves_the_outcome_open():
-    requests, proposal, change, read = Requests(0), future(), nothing(), future()
+    requests, proposal, change, read = PendingRequests(0), future(), nothing(), future()
     requests.add_proposal(4, proposal)
     requests.set_change(ONE, change)
     requests.add_read(1, read)
@@ -75,7 +75,7 @@ async def test_lost_leadership_leaves_the_outcome_open():
 
 
 async def test_a_change_ends_when_its_target_is_committed():
-    requests, raft, change, other = Requests(0), leader(), nothing(), nothing()
+    requests, raft, change, other = PendingRequests(0), leader(), nothing(), nothing()
     requests.set_change(Configuration(frozenset({1, 2})), other)
     requests.settle(raft)
     assert not other.done()
@@ -87,7 +87,7 @@ async def test_a_change_ends_when_its_target_is_committed():
 
 
 async def test_a_transfer_ends_with_the_term_and_fails_when_it_is_given_up():
-    requests, raft, gone, kept = Requests(0), leader(), nothing(), nothing()
+    requests, raft, gone, kept = PendingRequests(0), leader(), nothing(), nothing()
     assert requests.set_transfer(2, raft.term - 1, gone)
     assert not requests.set_transfer(2, raft.term, kept)
     requests.settle(raft)
@@ -98,7 +98,7 @@ async def test_a_transfer_ends_with_the_term_and_fails_when_it_is_given_up():
 
 
 async def test_everything_ends_with_the_group():
-    requests = Requests(7)
+    requests = PendingRequests(7)
     proposal, read, confirmed, change, transfer = future(), future(), future(), nothing(), nothing()
     requests.add_proposal(4, proposal)
     requests.add_read(1, read)
@@ -116,7 +116,7 @@ async def test_everything_ends_with_the_group():
 
 
 async def test_a_request_that_was_cancelled_is_left_alone():
-    requests, proposal = Requests(0), future()
+    requests, proposal = PendingRequests(0), future()
     requests.add_proposal(4, proposal)
     proposal.cancel()
     requests.on_applied(4)

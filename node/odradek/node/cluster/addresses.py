@@ -30,7 +30,7 @@ class BrokerAddress:
     fenced: bool = False
 
 
-class ClusterService:
+class BrokerAddresses:
     def __init__(
         self, node_id: int, advertised: Mapping[str, ListenerConfig], image: Callable[[], MetadataImage]
     ) -> None:

@@ -35,7 +35,7 @@ _EXPECTED: Final = (
 log = logging.getLogger(__name__)
 
 
-class AutoTopics:
+class AutoTopicCreation:
     def __init__(self, router: Router, config: Callable[[], NodeConfig]) -> None:
         self._router = router
         self._config = config

@@ -36,7 +36,7 @@ _FEW_ACLS: Final = 100
 log = logging.getLogger(__name__)
 
 
-class DataFormat:
+class DataFormatUpgrade:
     def __init__(self, router: Router, image: Callable[[], MetadataImage]) -> None:
         self._router = router
         self._image = image

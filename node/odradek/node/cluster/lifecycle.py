@@ -43,14 +43,14 @@ class RegistrationRefusedError(Exception):
 
 class BrokerHealth(NamedTuple):
     """Why others should lead: the ids of log directories that failed, and of those that take no writes for now.
-    `is_blind`: this node does not follow the metadata, and would not hear that it leads no more."""
+    `is_metadata_stale`: this node does not follow the metadata, and would not hear that it leads no more."""
 
     offline: list[bytes]
     unwritable: list[bytes]
-    is_blind: bool = False
+    is_metadata_stale: bool = False
 
 
-class Lifecycle:
+class BrokerLifecycle:
     """Use: `register`, `begin` once the own registration is in the image, await `serving`; at the end `leave`."""
 
     def __init__(
@@ -83,7 +83,7 @@ class Lifecycle:
         self._elapsed_ms = elapsed_ms
         self._is_in_image = is_in_image
         self._serving = asyncio.Event()
-        self._let_go = asyncio.Event()
+        self._may_shut_down = asyncio.Event()
         self._wants_to_leave = self._has_given_up = False
         self._heartbeat_now = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -153,7 +153,7 @@ class Lifecycle:
         self.heartbeat_now()
         try:
             async with asyncio.timeout(timeout_ms / 1000):
-                await self._let_go.wait()
+                await self._may_shut_down.wait()
         except TimeoutError:
             return False
         return not self._has_given_up
@@ -164,7 +164,7 @@ class Lifecycle:
             self._task = None
 
     async def _beat(self) -> None:
-        while not self._let_go.is_set():
+        while not self._may_shut_down.is_set():
             try:
                 pause_ms = await self._beat_once()
             except Exception:  # the boundary of this task: without heartbeats the node would stay fenced
@@ -181,13 +181,13 @@ class Lifecycle:
         """One heartbeat; how long to wait for the next, in ms."""
         sent_ms = self._elapsed_ms()
         health = self._health()
-        if health.is_blind:
+        if health.is_metadata_stale:
             self._lease.drop()  # others lead as soon as the controller reads this
         request = BrokerHeartbeatRequest(
             broker_id=self._registration.broker_id,
             broker_epoch=self.broker_epoch,
             current_metadata_offset=self._metadata_offset(),
-            want_fence=health.is_blind,
+            want_fence=health.is_metadata_stale,
             want_shut_down=self._wants_to_leave,
             offline_log_dirs=health.offline,
             unwritable_log_dirs=health.unwritable,
@@ -205,11 +205,11 @@ class Lifecycle:
         if error_code is not ErrorCode.NONE:
             self._on_silence(_sentence(error_code))
             return _RETRY_MS
-        if answer.is_fenced or health.is_blind:
+        if answer.is_fenced or health.is_metadata_stale:
             if self._serving.is_set():
                 why = (
                     "its disk cannot store the metadata"
-                    if health.is_blind
+                    if health.is_metadata_stale
                     else "the active controller fenced it"
                 )
                 log.warning("this node is fenced, and other nodes lead its partitions: %s", why)
@@ -222,8 +222,8 @@ class Lifecycle:
                 self._is_cut_off = False
                 log.info("the active controller confirms heartbeats again: this node accepts writes")
         if answer.should_shut_down:
-            self._let_go.set()
-        is_near = answer.is_fenced and not health.is_blind
+            self._may_shut_down.set()
+        is_near = answer.is_fenced and not health.is_metadata_stale
         if is_near or self._wants_to_leave:
             return _SOON_MS
         # The lease counts from `sent_ms`, so a slow answer has used up a part of it.
@@ -235,7 +235,7 @@ class Lifecycle:
             self._is_cut_off = True
             if self._wants_to_leave:  # it takes no writes anyway, and the other voters may have stopped too
                 self._has_given_up = True
-                self._let_go.set()
+                self._may_shut_down.set()
             self._refusals.warn(
                 "",
                 "this node accepts no writes until the active controller confirms its heartbeat: %s",

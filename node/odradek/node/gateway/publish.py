@@ -27,7 +27,7 @@ from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from odradek.common.slices import Steps, finish, run
-from odradek.node.cluster.auto_topics import AutoTopics
+from odradek.node.cluster.auto_topics import AutoTopicCreation
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.named_producers import Identity, ProducerPool, producer_id_of
 from odradek.node.gateway.own_requests import PARTITIONS_MAX
@@ -131,7 +131,7 @@ class PublishService:
         router: Router,
         access: Access,
         controller: Controller,
-        auto_topics: AutoTopics,
+        auto_topics: AutoTopicCreation,
         log_config: Callable[[str], LogConfig],
         random: Random,
     ) -> None:

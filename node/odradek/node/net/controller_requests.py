@@ -23,7 +23,7 @@ from odradek.raft.ports import CannotBeAskedError, NotAskedError
 
 
 class ControllerRequests:
-    """`ask` and `address_of` are those of `Quorum`. `brokers` asks the nodes of an earlier release."""
+    """`ask` and `address_of` are those of `LocalQuorum`. `brokers` asks the nodes of an earlier release."""
 
     def __init__(
         self,

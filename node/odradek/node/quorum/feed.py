@@ -42,7 +42,7 @@ class _Observer:
     """By the id of a relayed request."""
 
 
-class Feed:
+class MetadataFeed:
     def __init__(self, controller: Controller, wall_ms: Callable[[], int]) -> None:
         self._controller = controller
         self._wall_ms = wall_ms

@@ -57,13 +57,13 @@ _SETTLED_S: Final = 20.0
 """How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
 _PATIENCE_S: Final = 30.0
 """How long a node waits at its start for voters that its setting leaves out."""
-_WAY_OUT: Final = (
+_FORCE_VOTERS_HINT: Final = (
     "If they are lost for good, `odradek start --force-voters` continues with the data of this node. Data that only the"
     " others had is lost, and they may return only with empty directories"
 )
 
 
-class Quorum:
+class LocalQuorum:
     """Use: `await start()`, `open`, `await current()` whenever it matters, `await stop()`."""
 
     def __init__(
@@ -265,7 +265,7 @@ class Quorum:
             raise ConfigError(
                 f"controller.quorum.voters names node {listed(known.named)}, but the metadata in {self._host.path} has"
                 f" the voters {listed(stored.incoming)}, and this node does not know the addresses of the"
-                f" others: start it once with the old setting, and change it then. {_WAY_OUT}"
+                f" others: start it once with the old setting, and change it then. {_FORCE_VOTERS_HINT}"
             )
         if self.is_alone:
             self.peers.known = replace(self._known, settled=known.settled)
@@ -309,7 +309,7 @@ class Quorum:
             raise ConfigError(
                 f"controller.quorum.voters names node {listed(self._known.named)} only, but the metadata in"
                 f" {self._host.path} has the voters {listed(stored)}, most of which have to agree, and node"
-                f" {listed(away)} does not answer: start the other voters until this node serves. {_WAY_OUT}"
+                f" {listed(away)} does not answer: start the other voters until this node serves. {_FORCE_VOTERS_HINT}"
             )
 
     def _what_is_missing(self) -> str:
@@ -402,12 +402,12 @@ class Quorum:
         """Why by a timer: whether a follower is caught up changes with every entry, and a move is not urgent."""
         self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
         self._follow()
-        if self._setting is not None and self._setting.look():
+        if self._setting is not None and self._setting.advance():
             self._on_carried_out()
         elif self.voter_changes is not None:
-            self.voter_changes.forget_former_members(self._registered | self.peers.learned.keys())
+            self.voter_changes.remove_former_learners(self._registered | self.peers.learned.keys())
         if self.voter_changes is not None and self.metadata.is_leader:
-            self.voter_changes.teach(self._registered)
+            self.voter_changes.add_learners(self._registered)
         self._announce_controller()
         shard_leaders.balance(self._config.node_id, self._shards, self._is_settled)
 

@@ -32,14 +32,16 @@ _FIRST_BYTES_S: Final = 10
 _CONNECT_TIMEOUT_MS: Final = 2_000
 
 
-class End(asyncio.BufferedProtocol):
+class RelaySocket(asyncio.BufferedProtocol):
     """One of two sockets. Until they are joined, it keeps what arrives and calls `on_early`."""
 
-    def __init__(self, buffer: memoryview, on_early: Callable[[End], None] = lambda end: None) -> None:
+    def __init__(
+        self, buffer: memoryview, on_early: Callable[[RelaySocket], None] = lambda end: None
+    ) -> None:
         self._buffer = buffer
         self._on_early = on_early
         self.early = b""
-        self.other: End | None = None
+        self.other: RelaySocket | None = None
         self.transport: asyncio.Transport
         self.on_lost: Callable[[], object] = lambda: None
 
@@ -70,7 +72,7 @@ class End(asyncio.BufferedProtocol):
         if self.other is not None and not self.other.transport.is_closing():
             self.other.transport.resume_reading()
 
-    def join(self, other: End) -> None:
+    def join(self, other: RelaySocket) -> None:
         if self.transport.is_closing() or other.transport.is_closing():
             self.transport.abort()
             other.transport.abort()
@@ -93,7 +95,7 @@ class RaftRelay:
         """Other controllers take Raft's connections only after TLS or a login."""
         self._buffer = memoryview(bytearray(_BUFFER_BYTES))
         self._callers: dict[str, tuple[str, str]] = {}
-        self._connecting: dict[End, asyncio.Task[None]] = {}
+        self._connecting: dict[RelaySocket, asyncio.Task[None]] = {}
 
     # -- from other nodes
 
@@ -102,13 +104,13 @@ class RaftRelay:
 
         That server speaks first, so it is dialled only when the other node has sent something, and thus expects it."""
 
-        def begin(end: End) -> None:
+        def begin(end: RelaySocket) -> None:
             timer.cancel()
             end.transport.pause_reading()
             if end not in self._connecting:
                 self._connecting[end] = asyncio.create_task(self._connect(end, source, refusal))
 
-        end = End(self._buffer, begin)
+        end = RelaySocket(self._buffer, begin)
         end.early = first_bytes
         timer = asyncio.get_running_loop().call_later(_FIRST_BYTES_S, lambda: end.transport.abort())
         end.on_lost = timer.cancel
@@ -117,8 +119,8 @@ class RaftRelay:
     def caller(self, peer: str) -> tuple[str, str]:
         return self._callers.get(peer, (peer, "Raft's connections must come through the controller listener"))
 
-    async def _connect(self, outer: End, source: str, refusal: str) -> None:
-        inner = End(self._buffer)
+    async def _connect(self, outer: RelaySocket, source: str, refusal: str) -> None:
+        inner = RelaySocket(self._buffer)
         try:
             if not self.port:
                 raise ConnectionRefusedError
@@ -163,7 +165,7 @@ class RaftRelay:
         if not self.is_secured:
             yield None
             return
-        outer, secret = End(self._buffer), f"{secrets.token_hex(16)}.invalid:1"
+        outer, secret = RelaySocket(self._buffer), f"{secrets.token_hex(16)}.invalid:1"
         with closing(PeerConnection(self._buffer)) as connection:
             await self._dial(connection, address)
             answer = await connection.request(OpenRaftStreamRequest(), 0, _CONNECT_TIMEOUT_MS)
@@ -172,7 +174,7 @@ class RaftRelay:
                 raise PermissionError(answer.error_message)
             connection.hand_over(outer)
 
-        def on_request(inner: End) -> None:
+        def on_request(inner: RelaySocket) -> None:
             if not inner.early.endswith(b"\r\n\r\n") and len(inner.early) < _PROXY_REQUEST_BYTES_MAX:
                 return
             if not inner.early.startswith(f"CONNECT {secret} ".encode()) or outer.other is not None:
@@ -185,7 +187,7 @@ class RaftRelay:
 
         try:
             loop = asyncio.get_running_loop()
-            proxy = await loop.create_server(lambda: End(self._buffer, on_request), LOOPBACK, 0)
+            proxy = await loop.create_server(lambda: RelaySocket(self._buffer, on_request), LOOPBACK, 0)
             with closing(proxy):
                 yield f"http://{LOOPBACK}:{proxy.sockets[0].getsockname()[1]}", secret
         finally:

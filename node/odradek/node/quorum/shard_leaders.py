@@ -23,7 +23,7 @@ def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int
         preferred = voters[number % len(voters)]
         if group.is_leader and preferred != node_id and is_settled(preferred) and _is_ready(group, preferred):
             moves.append(f"{number} to node {preferred}")
-            group.transfer_leadership(preferred).add_done_callback(_look_at_outcome)
+            group.transfer_leadership(preferred).add_done_callback(_log_failed_transfer)
     if moves:
         log.info("moving coordinators of consumer groups: shard %s", ", ".join(moves))
 
@@ -54,7 +54,7 @@ def _is_ready(group: RaftGroup, node_id: int) -> bool:
     )
 
 
-def _look_at_outcome(transfer: asyncio.Future[None]) -> None:
+def _log_failed_transfer(transfer: asyncio.Future[None]) -> None:
     """A transfer that failed is tried again at the next look."""
     if not transfer.cancelled() and (error := transfer.exception()) is not None:
         log.debug("a coordinator was not moved: %s", error)

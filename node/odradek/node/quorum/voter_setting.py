@@ -48,7 +48,7 @@ class VoterSetting:
         self._leader_id: int | None = None
         self._led_since_s = now_s()
 
-    def look(self) -> bool:
+    def advance(self) -> bool:
         """Do what can be done now; True once the setting is in force in all groups."""
         metadata = self._groups[0]
         membership = metadata.membership
@@ -78,7 +78,7 @@ class VoterSetting:
             if leaving and not away and not membership.is_joint and is_late:
                 metadata.claim_leadership()
         elif away:
-            self._changes.teach(missing - away)
+            self._changes.add_learners(missing - away)
         elif not self._changes.is_busy:
             self._changes.begin(after)
         return False

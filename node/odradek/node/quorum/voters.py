@@ -30,7 +30,7 @@ CATCH_UP_MS: Final = 10_000
 """How long a new voter may take to get the log."""
 ANSWER_MS: Final = 2_000
 """How long most of the voters after a change may take to answer."""
-_LOOK_MS: Final = 20
+_POLL_MS: Final = 20
 
 log = logging.getLogger(__name__)
 
@@ -73,28 +73,34 @@ class VoterChanges:
         if self._work is not None:
             self._work.cancel()
 
-    def teach(self, nodes: frozenset[int]) -> None:
+    def add_learners(self, nodes: frozenset[int]) -> None:
         """Have these nodes learn, where this node leads the metadata group."""
         membership = self._metadata.membership
         if not nodes <= membership.members and not membership.is_joint and not self.is_busy:
             learners = membership.learners | (nodes - membership.incoming)
-            self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+            self._metadata.change_membership(membership.incoming, learners).add_done_callback(
+                _log_failed_step
+            )
 
-    def forget_former_members(self, kept: frozenset[int]) -> None:
+    def remove_former_learners(self, kept: frozenset[int]) -> None:
         """Send nothing more to nodes that only learn and that a node which is left alone cannot reach."""
         membership = self._metadata.membership
         if membership.learners - kept and membership.incoming == self._known and len(self._known) == 1:
             learners = membership.learners & kept
-            self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+            self._metadata.change_membership(membership.incoming, learners).add_done_callback(
+                _log_failed_step
+            )
 
-    async def forget(self, node_id: int) -> None:
+    async def remove_learner(self, node_id: int) -> None:
         """Send nothing more to a node that only learns. Raises ControllerError."""
 
         def is_forgotten() -> bool:
             membership = self._metadata.membership
             if node_id in membership.learners and not membership.is_joint:
                 learners = membership.learners - {node_id}
-                self._metadata.change_membership(membership.incoming, learners).add_done_callback(_forget)
+                self._metadata.change_membership(membership.incoming, learners).add_done_callback(
+                    _log_failed_step
+                )
             return node_id not in membership.learners and self._metadata.is_membership_committed
 
         if not await _until(is_forgotten, CATCH_UP_MS):
@@ -187,7 +193,7 @@ def follow(metadata: RaftGroup, group: RaftGroup) -> None:
     wanted, present = metadata.membership, group.membership
     if not group.is_leader or wanted.is_joint or present.is_joint or wanted == present:
         return
-    group.change_membership(wanted.incoming, wanted.learners).add_done_callback(_forget)
+    group.change_membership(wanted.incoming, wanted.learners).add_done_callback(_log_failed_step)
 
 
 async def _until(is_so: Callable[[], bool], timeout_ms: int) -> bool:
@@ -196,7 +202,7 @@ async def _until(is_so: Callable[[], bool], timeout_ms: int) -> bool:
     while not is_so():
         if after(0) >= deadline:
             return False
-        await asyncio.sleep(_LOOK_MS / 1000)
+        await asyncio.sleep(_POLL_MS / 1000)
     return True
 
 
@@ -204,7 +210,7 @@ def listed(nodes: Iterable[int]) -> str:
     return ", ".join(map(str, sorted(nodes)))
 
 
-def _forget(step: asyncio.Future[None]) -> None:
+def _log_failed_step(step: asyncio.Future[None]) -> None:
     """A step that failed is tried again at the next look."""
     if not step.cancelled() and (error := step.exception()) is not None:
         log.debug("a Raft group does not have the new voters yet: %s", error)

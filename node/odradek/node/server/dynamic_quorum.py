@@ -37,7 +37,7 @@ from odradek.raft.ports import Address
 from odradek.raft.transport.peer_addresses import is_useless
 
 _ASK_AGAIN_S: Final = 0.2
-_LOOK_S: Final = 1.0
+_CHECK_INTERVAL_S: Final = 1.0
 _QUIET_S: Final = 2.0
 """Nodes that start together need a moment."""
 _REQUEST_TIMEOUT_MS: Final = 15_000
@@ -48,7 +48,7 @@ log = logging.getLogger(__name__)
 
 
 class DynamicQuorum:
-    """Use: `await find_quorum(identity)` between `Quorum.start` and `Quorum.open`, then `start()`, `stop()`."""
+    """Use: `await find_quorum(identity)` before `LocalQuorum.open`, then `start()`, `stop()`."""
 
     def __init__(self, node: Node) -> None:
         config = self._config = node.config
@@ -83,22 +83,24 @@ class DynamicQuorum:
             running = [answer for answer in answers.values() if answer.has_log]
             if running:
                 best = max(running, key=lambda answer: answer.leader_id >= 0)
-                obstacle = await self._introduce(best, answers, identity.cluster_id)
+                reason = await self._join_running_quorum(best, answers, identity.cluster_id)
                 self._quorum.first_voters = frozenset(best.voters)
                 # Shards may still be without a log. Their founding needs a vote of the node that answered.
                 may_join_founding = may_found and {self._node_id, best.node_id} <= set(best.voters)
             else:
-                obstacle = self._agree(answers) if may_found else "no controller there has the metadata"
+                reason = (
+                    self._check_founders(answers) if may_found else "no controller there has the metadata"
+                )
                 may_join_founding = True
-            if obstacle is None:
+            if reason is None:
                 self._quorum.learn(self._addresses(answers))
                 return may_join_founding
             if after(0) >= quiet_until:
                 text = "this node waits for the controllers of controller.quorum.bootstrap.servers: %s"
-                self._warnings.warn(obstacle, text, obstacle)
+                self._warnings.warn(reason, text, reason)
             await asyncio.sleep(_ASK_AGAIN_S)
 
-    def _agree(self, answers: Answers) -> str | None:
+    def _check_founders(self, answers: Answers) -> str | None:
         """Why the nodes that answered cannot found a cluster yet."""
         if self._silent:
             silent = "; ".join(f"{format_address(*at)}: {why}" for at, why in self._silent.items())
@@ -121,7 +123,9 @@ class DynamicQuorum:
                 )
         return None
 
-    async def _introduce(self, found: FindQuorumResponse, answers: Answers, cluster_id: str) -> str | None:
+    async def _join_running_quorum(
+        self, found: FindQuorumResponse, answers: Answers, cluster_id: str
+    ) -> str | None:
         """Registers with a running quorum. Returns why that failed."""
         if cluster_id and found.cluster_id not in ("", cluster_id):
             raise ConfigError(
@@ -131,10 +135,10 @@ class DynamicQuorum:
         leader = self._addresses(answers).get(found.leader_id)
         if leader is None:  # the election may need the vote of this node
             return None if self._node_id in found.voters else "they have no leader"
-        obstacle = await self._register(leader)
-        if obstacle is None:
+        reason = await self._register(leader)
+        if reason is None:
             await asyncio.sleep(_ASK_AGAIN_S)  # followers reject this node until they have its record
-        return obstacle
+        return reason
 
     # -- while the node runs
 
@@ -182,13 +186,13 @@ class DynamicQuorum:
             await self._warn_of_other_clusters()
         while True:
             with suppress(TimeoutError):
-                async with asyncio.timeout(_LOOK_S):
+                async with asyncio.timeout(_CHECK_INTERVAL_S):
                     await self._has_news.wait()
             self._has_news.clear()
-            if (obstacle := await self._look()) is not None:
-                self._warnings.warn(obstacle, "this controller cannot join the quorum yet: %s", obstacle)
+            if (reason := await self._maintain()) is not None:
+                self._warnings.warn(reason, "this controller cannot join the quorum yet: %s", reason)
 
-    async def _look(self) -> str | None:
+    async def _maintain(self) -> str | None:
         quorum, image = self._quorum, self._controller.image
         registers = bool(self._config.quorum_bootstrap_servers)
         if not quorum.hears_leader:

@@ -26,11 +26,11 @@ log = logging.getLogger(__name__)
 def bind_grpc_listener(
     config: NodeConfig,
     node: Node,
-    between: Callable[[Servicer], Servicer] | None = None,
+    interceptor: Callable[[Servicer], Servicer] | None = None,
 ) -> GrpcServer | None:
     """The server, bound to its port but not started; None without `odradek.grpc.listener` or the broker role.
 
-    `between` gives the servicer to call in the place of one.
+    `interceptor` gives the servicer to call in the place of one.
 
     Raises ConfigError where it cannot listen, or cannot be secured as the settings say.
     """
@@ -42,7 +42,7 @@ def bind_grpc_listener(
     from odradek.node.api.grpc.server import GrpcServer
     from odradek.node.api.grpc.services import servicers
 
-    served = servicers() if between is None else [between(servicer) for servicer in servicers()]
+    served = servicers() if interceptor is None else [interceptor(servicer) for servicer in servicers()]
     server: GrpcServer = GrpcServer(node, served, lambda: _advertised(config, server))
     host, port = config.grpc_listener
     try:

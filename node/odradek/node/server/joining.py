@@ -12,7 +12,7 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from odradek.node.cluster.lifecycle import Lifecycle, RegistrationRefusedError
+from odradek.node.cluster.lifecycle import BrokerLifecycle, RegistrationRefusedError
 from odradek.node.cluster.registration import registration_request
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
@@ -92,12 +92,12 @@ async def register_broker(
     )
     shortened = topics_that_may_lack_records(node.log_dirs, topics.values(), node.node_id, node.log_config)
 
-    def begin_lifecycle() -> Lifecycle:
+    def begin_lifecycle() -> BrokerLifecycle:
         node.controller.expect_others()
         node.lease.is_alone = False
         request = registration_request(identity.cluster_id, broker, shortened)
         applied_index = node.replication.assignments.applied_index
-        node.lifecycle = Lifecycle(
+        node.lifecycle = BrokerLifecycle(
             config,
             node.router,
             node.lease,

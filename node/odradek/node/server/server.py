@@ -28,7 +28,7 @@ from odradek.node.net.listener import Listener
 from odradek.node.node import Node
 from odradek.node.ports import NodePorts, system_ports
 from odradek.node.quorum.known_voters import KnownVoters, read_known_voters
-from odradek.node.quorum.quorum import Quorum
+from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.requests.api import Route
 from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.server.controller_listener import ControllerListeners
@@ -74,7 +74,7 @@ class Server:
         self,
         config: NodeConfig,
         ports: NodePorts | None = None,
-        between: Interceptor | None = None,
+        interceptor: Interceptor | None = None,
         *,
         force_voters: bool = False,
         lost_directories: Collection[str] = (),
@@ -129,12 +129,12 @@ class Server:
         self._node.controller.subscribe(self._on_image)
         self._routes = self._node.router.routes()
         self.topic_name = self._node.topic_name
-        self._between = between
-        if between is not None:
-            self._routes = {key: between.route(route) for key, route in self._routes.items()}
+        self._interceptor = interceptor
+        if interceptor is not None:
+            self._routes = {key: interceptor.route(route) for key, route in self._routes.items()}
 
-    def _new_quorum(self, known: KnownVoters) -> Quorum:
-        return Quorum(
+    def _new_quorum(self, known: KnownVoters) -> LocalQuorum:
+        return LocalQuorum(
             self._config,
             self._ports,
             self._disk,
@@ -211,8 +211,8 @@ class Server:
             self._node.dialer.prepare()
         for listener in config.client_listeners:
             self._listeners.append(await self._bind(listener))
-        between = None if self._between is None else self._between.servicer
-        self._grpc = bind_grpc_listener(config, self._node, between)
+        interceptor = None if self._interceptor is None else self._interceptor.servicer
+        self._grpc = bind_grpc_listener(config, self._node, interceptor)
         try:
             self._log_dirs.start(self._ports.wall_ms())
         except DiskLockedError:

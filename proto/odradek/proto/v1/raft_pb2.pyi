@@ -7,12 +7,12 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class AskRequest(_message.Message):
-    __slots__ = ("hello", "frame")
-    HELLO_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("handshake", "frame")
+    HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
     FRAME_FIELD_NUMBER: _ClassVar[int]
-    hello: Hello
+    handshake: HandshakeRequest
     frame: bytes
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., frame: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, handshake: _Optional[_Union[HandshakeRequest, _Mapping]] = ..., frame: _Optional[bytes] = ...) -> None: ...
 
 class AskResponse(_message.Message):
     __slots__ = ("frame",)
@@ -21,20 +21,20 @@ class AskResponse(_message.Message):
     def __init__(self, frame: _Optional[bytes] = ...) -> None: ...
 
 class ExchangeRequest(_message.Message):
-    __slots__ = ("hello", "batch")
-    HELLO_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("handshake", "batch")
+    HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
-    hello: Hello
+    handshake: HandshakeRequest
     batch: RaftBatch
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., batch: _Optional[_Union[RaftBatch, _Mapping]] = ...) -> None: ...
+    def __init__(self, handshake: _Optional[_Union[HandshakeRequest, _Mapping]] = ..., batch: _Optional[_Union[RaftBatch, _Mapping]] = ...) -> None: ...
 
 class ExchangeResponse(_message.Message):
-    __slots__ = ("welcome",)
-    WELCOME_FIELD_NUMBER: _ClassVar[int]
-    welcome: Welcome
-    def __init__(self, welcome: _Optional[_Union[Welcome, _Mapping]] = ...) -> None: ...
+    __slots__ = ("handshake",)
+    HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
+    handshake: HandshakeResponse
+    def __init__(self, handshake: _Optional[_Union[HandshakeResponse, _Mapping]] = ...) -> None: ...
 
-class Hello(_message.Message):
+class HandshakeRequest(_message.Message):
     __slots__ = ("protocol_version", "cluster_id", "node_id", "incarnation", "to", "history", "is_blank", "host", "port")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -56,7 +56,7 @@ class Hello(_message.Message):
     port: int
     def __init__(self, protocol_version: _Optional[int] = ..., cluster_id: _Optional[str] = ..., node_id: _Optional[int] = ..., incarnation: _Optional[int] = ..., to: _Optional[int] = ..., history: _Optional[str] = ..., is_blank: _Optional[bool] = ..., host: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
 
-class Welcome(_message.Message):
+class HandshakeResponse(_message.Message):
     __slots__ = ("protocol_version", "cluster_id", "node_id", "incarnation", "history")
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]

@@ -3,8 +3,8 @@
 A group is *damaged* on a node when something may be missing that the node had made durable: entries that it
 acknowledged, or a vote. A torn end that was never synced is no damage.
 
-1. `GroupRecord` collects what the write-ahead log still tells of a group, and decides whether something is missing.
-2. A damaged group begins with nothing, not even its snapshot (`GroupRecord.restored`). What is left of its log may end
+1. `RecoveredGroup` collects what the write-ahead log still tells of a group, and decides whether something is missing.
+2. A damaged group begins with nothing, not even its snapshot (`RecoveredGroup.restored`). Its remaining log may end
    with entries that a later leader replaced, and a leader that knows nothing of the loss could add to it.
 3. Until it is refilled the node neither votes nor campaigns, and it accepts nothing: to everything that the leader
    sends it answers that its log was lost, and how far it is refilled (`following`).
@@ -27,7 +27,7 @@ from odradek.raft.core.types import NO_NODE, Entry, HardState, SnapshotMeta
 _UNKNOWN_LAST: Final = 1 << 63
 
 
-class Run(NamedTuple):
+class EntryRun(NamedTuple):
     """Entries without a gap, after the one at `prev_index`; (0, 0) for the beginning of a log."""
 
     prev_index: int
@@ -52,13 +52,13 @@ class Run(NamedTuple):
 
 
 @dataclass(slots=True)
-class GroupRecord:
+class RecoveredGroup:
     """One group as the write-ahead log tells it, write by write."""
 
     hard_state: HardState = field(default_factory=HardState)
-    run: Run = field(default_factory=lambda: Run(0, 0, []))
+    run: EntryRun = field(default_factory=lambda: EntryRun(0, 0, []))
     # Runs that ended where entries are missing.
-    former: list[Run] = field(default_factory=list)
+    former: list[EntryRun] = field(default_factory=list)
     # Invariant: the log once durably ended here. Ending earlier means loss, unless a snapshot makes up for it.
     expected_last: int = 0
     # The end of entries that cannot be read and that no later entry has been seen to follow; 0: there are none.
@@ -106,7 +106,7 @@ class GroupRecord:
         """End the log at `index`, in the newest run that has this entry, or in a new one."""
         runs = [*self.former, self.run]
         fitting = [run for run in runs if run.term_at(index) == term]
-        self.run = fitting[-1] if fitting else Run(index, term, [])
+        self.run = fitting[-1] if fitting else EntryRun(index, term, [])
         self.former = [run for run in runs if run is not self.run]
         del self.run.entries[index - self.run.prev_index :]
 

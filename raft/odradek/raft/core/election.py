@@ -32,7 +32,7 @@ HOLD_TIMEOUTS: Final = 4
 force. For that long even a leader lasts that no quorum answers."""
 
 
-class Election:
+class ElectionState:
     """Deadline, contact with the leader, and the ballots of the campaign under way.
 
     `timeout_ms` is the election timeout in force: the configured one, or a multiple after failed elections."""
@@ -94,7 +94,7 @@ class Election:
             self.reset_deadline(now_ms)  # the candidate's request may come long after the news of its term
 
     @property
-    def is_on_trial(self) -> bool:
+    def is_leader_unproven(self) -> bool:
         """Whether no leader has held since the last election."""
         return self._trial_ms is not None
 

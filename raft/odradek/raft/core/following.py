@@ -13,7 +13,7 @@ from dataclasses import replace
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.damage import is_refilled
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.membership import Membership
+from odradek.raft.core.membership import MembershipHistory
 from odradek.raft.core.messages import (
     AppendAccepted,
     AppendRejected,
@@ -27,11 +27,11 @@ from odradek.raft.core.ready import InstalledSnapshot
 from odradek.raft.core.snapshot_transfer import IncomingSnapshot
 from odradek.raft.core.types import WAITING_ENTRY_BYTES, SnapshotMeta
 
-Words = AppendRequest | Heartbeat | SnapshotChunk
-Answer = AppendAccepted | AppendRejected | HeartbeatResponse | SnapshotProgress
+LeaderMessage = AppendRequest | Heartbeat | SnapshotChunk
+FollowerResponse = AppendAccepted | AppendRejected | HeartbeatResponse | SnapshotProgress
 
 
-class Following:
+class FollowerState:
     """`snapshot` is the newest one on the disk; `installed` one that was received and not handed out yet. `damaged` and
     `incomplete`: see `HardState`."""
 
@@ -52,7 +52,7 @@ class Following:
         self,
         config: RaftConfig,
         log: LogView,
-        membership: Membership,
+        membership: MembershipHistory,
         snapshot: SnapshotMeta | None,
         damaged: bool,
         incomplete: bool,
@@ -83,19 +83,23 @@ class Following:
         """Its sender leads no more."""
         self._incoming.drop()
 
-    def answer(self, words: Words) -> Answer | None:
+    def answer(self, message: LeaderMessage) -> FollowerResponse | None:
         """Take words of the leader of the present term. An `AppendAccepted` vouches for the disk: it leaves after
         the next write, everything else at once, also in a term that is not durable yet. A `HeartbeatResponse` says that
         this node has voted for no newer leader, which a crash cannot change: votes leave only when they are durable."""
-        if isinstance(words, Heartbeat):
-            return self._answer_heartbeat(words)
-        answer = self._answer_append(words) if isinstance(words, AppendRequest) else self._answer_chunk(words)
-        if self._log.last_term == words.term:
+        if isinstance(message, Heartbeat):
+            return self._answer_heartbeat(message)
+        answer = (
+            self._answer_append(message)
+            if isinstance(message, AppendRequest)
+            else self._answer_chunk(message)
+        )
+        if self._log.last_term == message.term:
             # With an entry of this leader it holds all that was committed before the leader's term.
             self.incomplete = False
         return answer
 
-    def _answer_append(self, message: AppendRequest) -> Answer | None:
+    def _answer_append(self, message: AppendRequest) -> FollowerResponse | None:
         if not self.is_writable:
             # What is committed is applied also while the disk is full, as long as memory can hold it.
             new = message.entries[max(self._log.last_index - message.prev_index, 0) :]
@@ -109,8 +113,8 @@ class Following:
             self.damaged = False
         return self._accepted(message, message.prev_index, answer.index)
 
-    def _accepted(self, words: Words, prev_index: int, index: int) -> Answer | None:
-        sender, to, term = words.to, words.sender, words.term
+    def _accepted(self, message: LeaderMessage, prev_index: int, index: int) -> FollowerResponse | None:
+        sender, to, term = message.to, message.sender, message.term
         if not self.damaged:
             # Answers that wait for a disk which takes nothing would fill the memory. The leader asks again.
             return AppendAccepted(sender, to, term, index) if self.is_writable else None
@@ -118,7 +122,7 @@ class Following:
         assert index_term is not None, (index, self._log.base_index)
         return AppendRejected(sender, to, term, prev_index, index, index_term, log_lost=True)
 
-    def _answer_heartbeat(self, message: Heartbeat) -> Answer:
+    def _answer_heartbeat(self, message: Heartbeat) -> FollowerResponse:
         log = self._log
         if message.commit > log.last_index:
             # The leader takes this node for one that holds what it lost, and would send nothing by itself.
@@ -135,7 +139,7 @@ class Following:
         in_memory = 0 if self.is_writable else log.commit
         return HeartbeatResponse(message.to, message.sender, message.term, message.read_round, in_memory)
 
-    def _answer_chunk(self, chunk: SnapshotChunk) -> Answer | None:
+    def _answer_chunk(self, chunk: SnapshotChunk) -> FollowerResponse | None:
         log, incoming = self._log, self._incoming
         sender, to, term = chunk.to, chunk.sender, chunk.term
         if chunk.index <= log.commit:
@@ -167,7 +171,7 @@ class Following:
 
 
 def answer_append(
-    log: LogView, membership: Membership, message: AppendRequest, log_lost: bool
+    log: LogView, membership: MembershipHistory, message: AppendRequest, log_lost: bool
 ) -> AppendAccepted | AppendRejected:
     """Merge a leader's append into the log, or say where to look for common ground.
 

@@ -14,9 +14,9 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 
 from odradek.raft.core.config import RaftConfig
-from odradek.raft.core.following import Answer
+from odradek.raft.core.following import FollowerResponse
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.membership import Membership, changed, encode_configuration, left
+from odradek.raft.core.membership import MembershipHistory, changed, encode_configuration, left
 from odradek.raft.core.messages import (
     AppendAccepted,
     AppendRejected,
@@ -29,11 +29,11 @@ from odradek.raft.core.messages import (
 )
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.read_index import PendingReads, ReadRounds
-from odradek.raft.core.replication import Replication
+from odradek.raft.core.replication import RaftReplicator
 from odradek.raft.core.types import CONFIGURATION, NO_NODE, NOOP, NORMAL, WAITING_ENTRY_BYTES, Entry
 
 
-class Leadership:
+class LeaderState:
     """Lives as long as this node leads in `term`."""
 
     __slots__ = (
@@ -53,7 +53,13 @@ class Leadership:
     )
 
     def __init__(
-        self, node_id: int, term: int, config: RaftConfig, log: LogView, membership: Membership, now_ms: int
+        self,
+        node_id: int,
+        term: int,
+        config: RaftConfig,
+        log: LogView,
+        membership: MembershipHistory,
+        now_ms: int,
     ) -> None:
         self._node_id = node_id
         self._term = term
@@ -63,7 +69,7 @@ class Leadership:
         # Proposals that wait for commitment or for this node's disk, as (last index, bytes): memory holds them.
         self._unsettled: deque[tuple[int, int]] = deque()
         self._unsettled_bytes = 0
-        self.replication = Replication(node_id, term, membership, config, log, now_ms)
+        self.replication = RaftReplicator(node_id, term, membership, config, log, now_ms)
         self.reads = ReadRounds(node_id, config.reads_waiting_max)
         # The successor while the leadership is being handed over.
         self.transfer_to = NO_NODE
@@ -141,7 +147,7 @@ class Leadership:
     def maybe_commit(self, now_ms: int) -> None:
         """Commit what a quorum holds, and end a change of membership whose joint configuration is committed."""
         log = self._log
-        self.replication.restore_trust()
+        self.replication.readmit_recovered()
         index = self.replication.committable_index()
         is_news = log.commit_to(index)
         settled = min(log.commit, log.durable_index)
@@ -166,15 +172,17 @@ class Leadership:
         self._transfer_asked = False
         return True
 
-    def maybe_step_aside(self, now_ms: int) -> None:
+    def maybe_transfer_leadership(self, now_ms: int) -> None:
         """This node's disk takes no entries: hand over to the voter that holds most. Not before a quorum has committed
         something without this node: only then it is sure that others can write, and elect a leader. A voter that did
         not take over, perhaps because its disk is full as well, is asked again after all others."""
         log, progress = self._log, self.replication.progress
         if log.commit > log.durable_index:
-            heirs = sorted((self._membership.configuration.incoming & progress.keys()) - self._passed_over)
-            if heirs:
-                self.begin_transfer(max(heirs, key=lambda voter: progress[voter].match_index), now_ms)
+            successors = sorted(
+                (self._membership.configuration.incoming & progress.keys()) - self._passed_over
+            )
+            if successors:
+                self.begin_transfer(max(successors, key=lambda voter: progress[voter].match_index), now_ms)
             else:
                 self._passed_over.clear()
 
@@ -183,9 +191,9 @@ class Leadership:
         has removed itself, the voter that holds most."""
         progress, to = self.replication.progress, self.transfer_to
         if self.is_over:
-            heirs = sorted(self._membership.configuration.incoming)
-            heir = max(heirs, key=lambda voter: progress[voter].match_index)
-            yield TimeoutNow(self._node_id, heir, self._term)
+            successors = sorted(self._membership.configuration.incoming)
+            successor = max(successors, key=lambda voter: progress[voter].match_index)
+            yield TimeoutNow(self._node_id, successor, self._term)
         elif to in progress and not self._transfer_asked and progress[to].match_index >= self._log.last_index:
             self._transfer_asked = True
             yield TimeoutNow(self._node_id, to, self._term)
@@ -205,22 +213,22 @@ class Leadership:
 
     # -- answers
 
-    def on_answer(self, message: Answer, now_ms: int) -> None:
+    def on_answer(self, message: FollowerResponse, now_ms: int) -> None:
         """Take an answer of this term. That of a node which gets nothing any more is late, and means nothing."""
         progress = self.replication.progress.get(message.sender)
         if progress is None:
             return
         news = False
         if isinstance(message, AppendAccepted):
-            if message.index >= progress.whole_after:
-                if progress.whole_after:
+            if message.index >= progress.recovery_index:
+                if progress.recovery_index:
                     # Accepted after the loss: the word of it was a late one, and this node counts already.
-                    progress.on_whole()
+                    progress.on_recovered()
                 news = progress.on_accepted(message.index)
             else:
                 progress.on_uncounted(message.index)
         elif isinstance(message, AppendRejected):
-            if message.log_lost and not progress.whole_after:
+            if message.log_lost and not progress.recovery_index:
                 self._log.append([Entry(self._term, NOOP, b"")])
                 progress.on_log_lost(message.prev_index, self._log.last_index)
             self.replication.on_rejected(message)
@@ -230,7 +238,7 @@ class Leadership:
         else:
             progress.on_snapshot_progress(message.index, message.next_offset)
         progress.on_contact(now_ms, self._log.last_index)
-        self.replication.restore_trust()
+        self.replication.readmit_recovered()
         if news:
             self.maybe_commit(now_ms)
 
@@ -243,7 +251,7 @@ class Leadership:
         if own_read_id is not None and not self.reads.gather(self._node_id, own_read_id):
             pending.finish(own_read_id, None)
         if self.is_settled and self.reads.begin(self._log.commit):
-            yield from self.replication.questions(self.reads.number)
+            yield from self.replication.read_heartbeats(self.reads.number)
         for reader, read_id, index in self.reads.take_confirmed(self._membership.configuration):
             if reader == self._node_id:
                 pending.finish(read_id, index)

@@ -21,7 +21,7 @@ MEMBERS_MAX: Final = 1000
 """Of each kind: a bound for what is read from a disk or a wire."""
 
 
-class Membership:
+class MembershipHistory:
     """The configurations of one log, from its base on. `is_recorded`: `base` was found on the disk."""
 
     __slots__ = ("_base", "_changes", "configuration", "index", "is_recorded")
@@ -100,7 +100,9 @@ def make_only_member(node_id: int, log: LogView, term: int, snapshot: SnapshotMe
     """Put a configuration with this node alone at the end of a log that has another one: it is in force at once. The
     members that are gone by it. `term` is the newest that this node knows."""
     alone = Configuration(frozenset({node_id}))
-    membership = Membership(snapshot.configuration if snapshot is not None else alone, snapshot is not None)
+    membership = MembershipHistory(
+        snapshot.configuration if snapshot is not None else alone, snapshot is not None
+    )
     membership.replace_from(log.base_index + 1, log.all_entries())
     if membership.configuration != alone:
         # Why a new term: the others may have entries at this index.

@@ -20,7 +20,7 @@ class ProgressState(IntEnum):
     SNAPSHOT = 2
 
 
-class Progress:
+class FollowerProgress:
     """Progress of one follower; lives as long as the leadership."""
 
     __slots__ = (
@@ -34,12 +34,12 @@ class Progress:
         "match_index",
         "next_index",
         "probe_sent",
+        "recovery_index",
         "sent_commit",
         "snapshot",
         "snapshot_offset",
         "state",
         "was_heard",
-        "whole_after",
     )
 
     def __init__(self, next_index: int, now_ms: int) -> None:
@@ -61,7 +61,7 @@ class Progress:
         # While it has lost its log: how far it says to be refilled, and the entry that settles what it may have
         # promised and forgotten; 0 otherwise.
         self.held_index = 0
-        self.whole_after = 0
+        self.recovery_index = 0
         self._inflight: deque[tuple[int, int]] = deque()
         self._inflight_bytes = 0
 
@@ -132,12 +132,12 @@ class Progress:
         self.probe_sent = False
         return True
 
-    def on_log_lost(self, prev_index: int, whole_after: int) -> None:
+    def on_log_lost(self, prev_index: int, recovery_index: int) -> None:
         """First word of it, in answer to a message about `prev_index`: the follower lost entries it had acknowledged,
-        so nothing known of it holds any more. It counts again some time after the entry `whole_after`."""
+        so nothing known of it holds any more. It counts again some time after the entry `recovery_index`."""
         self.match_index = self.held_index = 0
         self.next_index = prev_index + 1
-        self.whole_after = whole_after
+        self.recovery_index = recovery_index
         if self.state != ProgressState.SNAPSHOT:
             self._enter(ProgressState.PROBE)
 
@@ -168,9 +168,9 @@ class Progress:
             self.next_index = index + 1
             self.probe_sent = False
 
-    def on_whole(self) -> None:
+    def on_recovered(self) -> None:
         """It may count again as soon as it says so: tell it."""
-        self.held_index = self.whole_after = 0
+        self.held_index = self.recovery_index = 0
         self.probe_sent = False
 
     def on_heartbeat_response(self) -> None:

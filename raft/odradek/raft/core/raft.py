@@ -16,17 +16,17 @@ from typing import Any
 
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.election import (
-    Election,
+    ElectionState,
     accepts_log,
     may_found,
     may_vote,
     pre_vote_requests,
     vote_requests,
 )
-from odradek.raft.core.following import Answer, Following
-from odradek.raft.core.leadership import Leadership
+from odradek.raft.core.following import FollowerResponse, FollowerState
+from odradek.raft.core.leadership import LeaderState
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.membership import Membership
+from odradek.raft.core.membership import MembershipHistory
 from odradek.raft.core.messages import (
     AppendAccepted,
     AppendRejected,
@@ -49,7 +49,7 @@ from odradek.raft.core.messages import (
 from odradek.raft.core.quorum import Configuration, VoteResult
 from odradek.raft.core.read_index import PendingReads
 from odradek.raft.core.ready import ChunkToSend, Ready
-from odradek.raft.core.replication import Replication
+from odradek.raft.core.replication import RaftReplicator
 from odradek.raft.core.types import NO_NODE, HardState, Random, Role, SnapshotMeta
 
 
@@ -70,7 +70,7 @@ class Raft:
     ) -> None:
         self.node_id = node_id
         base = snapshot.configuration if snapshot is not None else Configuration(frozenset(voters))
-        self._membership = Membership(base, snapshot is not None)
+        self._membership = MembershipHistory(base, snapshot is not None)
         self._membership.replace_from(log.base_index + 1, log.all_entries())
         self.config = config
         self.log = log
@@ -79,11 +79,13 @@ class Raft:
         self._term = max(hard_state.term, log.last_term)
         self._vote = hard_state.vote if self._term == hard_state.term else NO_NODE
         incomplete = hard_state.incomplete or log.last_index == 0
-        self._following = Following(config, log, self._membership, snapshot, hard_state.damaged, incomplete)
+        self._following = FollowerState(
+            config, log, self._membership, snapshot, hard_state.damaged, incomplete
+        )
         # Why the minimum: the commit index is noted beside entries, and the last of those writes may be torn.
         self.log.commit_to(min(hard_state.commit, log.last_index))
-        self._election = Election(config, random, now_ms)
-        self._leadership: Leadership | None = None
+        self._election = ElectionState(config, random, now_ms)
+        self._leadership: LeaderState | None = None
         self._reads = PendingReads(random)
         self._number = 0
         self._durable = self._handed_out = hard_state._replace(commit=0, incomplete=incomplete)
@@ -117,7 +119,7 @@ class Raft:
         return self._following.snapshot
 
     @property
-    def replication(self) -> Replication | None:
+    def replication(self) -> RaftReplicator | None:
         """While leading: what is known of the followers."""
         return self._leadership.replication if self._leadership is not None else None
 
@@ -226,7 +228,7 @@ class Raft:
         if self.role == Role.CANDIDATE and self._durable[:2] == (self._term, self.node_id):
             # The own vote counts like any other: when it can no longer be forgotten.
             self._election.record(self.node_id, True, self._following.incomplete)
-            self._on_ballot(now_ms)
+            self._count_votes(now_ms)
         if self._leadership is not None:
             self._leadership.maybe_commit(now_ms)
 
@@ -262,7 +264,7 @@ class Raft:
         """What has to be done now, or None. Each part is handed out once."""
         chunks: list[ChunkToSend] = []
         if self._leadership is not None:
-            self._work_in_office(self._leadership, chunks)
+            self._collect_leader_output(self._leadership, chunks)
         self._forward_reads()
         log = self.log
         state = self.hard_state._replace(commit=0)
@@ -304,14 +306,14 @@ class Raft:
         self._now, self._after = [], []
         return ready
 
-    def _work_in_office(self, office: Leadership, chunks: list[ChunkToSend]) -> None:
-        for item in office.replication.appends(self.snapshot):
+    def _collect_leader_output(self, leadership: LeaderState, chunks: list[ChunkToSend]) -> None:
+        for item in leadership.replication.appends(self.snapshot):
             if isinstance(item, ChunkToSend):
                 chunks.append(item)
             else:
                 self._now.append(item)
-        self._now.extend(office.handover())
-        if office.is_over:
+        self._now.extend(leadership.handover())
+        if leadership.is_over:
             # What it had to say about its own removal leaves with this `Ready`.
             self._become_follower(self._term, None)
 
@@ -405,7 +407,7 @@ class Raft:
         self._election.begin(now_ms)
         self._after.extend(vote_requests(self.node_id, self.configuration, self._term, self.log, is_transfer))
 
-    def _on_ballot(self, now_ms: int) -> None:
+    def _count_votes(self, now_ms: int) -> None:
         result = self._election.result(self.configuration)
         if result == VoteResult.LOST:
             self.role = Role.FOLLOWER
@@ -420,7 +422,7 @@ class Raft:
         lacking = self._election.needed_incomplete(self.configuration)
         self.emptied_voters = lacking if self.log.last_index else frozenset()
         self._following.incomplete = False
-        self._leadership = Leadership(
+        self._leadership = LeaderState(
             self.node_id, self._term, self.config, self.log, self._membership, now_ms
         )
 
@@ -451,7 +453,7 @@ class Raft:
     def _on_pre_vote_response(self, message: PreVoteResponse, now_ms: int) -> None:
         if self.role == Role.PRE_CANDIDATE and (not message.granted or message.term == self._term + 1):
             self._election.record(message.sender, message.granted, message.incomplete)
-            self._on_ballot(now_ms)
+            self._count_votes(now_ms)
 
     def _on_vote_request(self, message: VoteRequest, now_ms: int) -> None:
         is_free = may_vote(self.hard_state, self.leader_id, message.sender)
@@ -465,9 +467,9 @@ class Raft:
     def _on_vote_response(self, message: VoteResponse, now_ms: int) -> None:
         if self.role == Role.CANDIDATE:
             self._election.record(message.sender, message.granted, message.incomplete)
-            self._on_ballot(now_ms)
+            self._count_votes(now_ms)
 
-    def _on_words_of_leader(self, message: AppendRequest | Heartbeat | SnapshotChunk, now_ms: int) -> None:
+    def _on_leader_message(self, message: AppendRequest | Heartbeat | SnapshotChunk, now_ms: int) -> None:
         was_damaged = self._following.damaged
         answer = self._following.answer(message)
         if isinstance(answer, AppendAccepted):
@@ -479,13 +481,13 @@ class Raft:
             # second one.
             self._vote = self.leader_id
 
-    def _on_answer(self, message: Answer, now_ms: int) -> None:
+    def _on_answer(self, message: FollowerResponse, now_ms: int) -> None:
         if self._leadership is not None:
             self._leadership.on_answer(message, now_ms)
-            if self._election.is_on_trial:
+            if self._election.is_leader_unproven:
                 self._election.on_heard(self._leadership.replication.quorum_contact_ms(now_ms))
             if not self._following.is_writable:
-                self._leadership.maybe_step_aside(now_ms)
+                self._leadership.maybe_transfer_leadership(now_ms)
 
     def _on_timeout_now(self, message: TimeoutNow, now_ms: int) -> None:
         if self._may_campaign:
@@ -505,12 +507,12 @@ _HANDLERS: dict[type, Callable[[Raft, Any, int], None]] = {
     PreVoteResponse: Raft._on_pre_vote_response,
     VoteRequest: Raft._on_vote_request,
     VoteResponse: Raft._on_vote_response,
-    AppendRequest: Raft._on_words_of_leader,
+    AppendRequest: Raft._on_leader_message,
     AppendAccepted: Raft._on_answer,
     AppendRejected: Raft._on_answer,
-    Heartbeat: Raft._on_words_of_leader,
+    Heartbeat: Raft._on_leader_message,
     HeartbeatResponse: Raft._on_answer,
-    SnapshotChunk: Raft._on_words_of_leader,
+    SnapshotChunk: Raft._on_leader_message,
     SnapshotProgress: Raft._on_answer,
     TimeoutNow: Raft._on_timeout_now,
     ReadIndexRequest: Raft._on_read_index_request,

@@ -17,15 +17,15 @@ from functools import partial
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.damage import may_count_again
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.membership import Membership
+from odradek.raft.core.membership import MembershipHistory
 from odradek.raft.core.messages import AppendRejected, AppendRequest, Heartbeat
-from odradek.raft.core.progress import Progress, ProgressState
+from odradek.raft.core.progress import FollowerProgress, ProgressState
 from odradek.raft.core.ready import ChunkToSend
 from odradek.raft.core.types import SnapshotMeta
 
 
-class Replication:
-    """One `Progress` per follower, the heartbeat and the check-quorum deadline."""
+class RaftReplicator:
+    """One `FollowerProgress` per follower, the heartbeat and the check-quorum deadline."""
 
     __slots__ = (
         "_config",
@@ -44,7 +44,7 @@ class Replication:
         self,
         node_id: int,
         term: int,
-        membership: Membership,
+        membership: MembershipHistory,
         config: RaftConfig,
         log: LogView,
         now_ms: int,
@@ -57,7 +57,7 @@ class Replication:
         # The entry that opens the term comes next.
         self.term_start_index = log.last_index + 1
         self.progress = {
-            member: Progress(self.term_start_index, now_ms)
+            member: FollowerProgress(self.term_start_index, now_ms)
             for member in sorted(membership.configuration.members)
             if member != node_id
         }
@@ -77,13 +77,13 @@ class Replication:
         for member in sorted(members):
             self._departing.pop(member, None)
             if member != self._node_id and member not in self.progress:
-                self.progress[member] = Progress(self._log.last_index, now_ms)
+                self.progress[member] = FollowerProgress(self._log.last_index, now_ms)
         beats = self._config.election_timeout_ms // self._config.heartbeat_interval_ms
         for member in self.progress:
             if member not in members:
                 self._departing.setdefault(member, beats)
 
-    def _see_off(self) -> None:
+    def _forget_departed(self) -> None:
         """Forget removed members that know it, or have had their time to hear it."""
         index = self._membership.index
         if self._log.commit < index:
@@ -126,14 +126,14 @@ class Replication:
         """The regular heartbeat, to everyone."""
         self.heartbeat_deadline_ms = _next_beat(now_ms, self._config)
         if self._departing:
-            self._see_off()
+            self._forget_departed()
         for member, progress in self.progress.items():
-            if progress.whole_after:
+            if progress.recovery_index:
                 # Its answers to heartbeats set off nothing, so this is where a lost message is sent again.
                 progress.probe_sent = False
             yield self._heartbeat(member, read_round)
 
-    def questions(self, read_round: int) -> Iterator[Heartbeat]:
+    def read_heartbeats(self, read_round: int) -> Iterator[Heartbeat]:
         """Heartbeats out of turn, to those whose word counts: is this node still the leader?"""
         for voter in sorted(self._membership.configuration.voters):
             if voter in self.progress:
@@ -150,7 +150,7 @@ class Replication:
                 yield message
 
     def _next_for(
-        self, voter: int, progress: Progress, snapshot: SnapshotMeta | None
+        self, voter: int, progress: FollowerProgress, snapshot: SnapshotMeta | None
     ) -> AppendRequest | ChunkToSend | None:
         config, log = self._config, self._log
         if progress.is_paused(config.inflight_appends_max, config.inflight_bytes_max):
@@ -176,11 +176,11 @@ class Replication:
         size = sum(len(entry.data) for entry in entries)
         # A follower that lost its log takes the news that an entry of this term is committed for the sign that it
         # counts again.
-        commit = min(log.commit, self.term_start_index - 1) if progress.whole_after else log.commit
+        commit = min(log.commit, self.term_start_index - 1) if progress.recovery_index else log.commit
         progress.on_sent(prev_index + len(entries), size, commit)
         return AppendRequest(self._node_id, voter, self._term, prev_index, prev_term, commit, tuple(entries))
 
-    def _next_chunk(self, voter: int, progress: Progress) -> ChunkToSend:
+    def _next_chunk(self, voter: int, progress: FollowerProgress) -> ChunkToSend:
         snapshot, offset = progress.snapshot, progress.snapshot_offset
         assert snapshot is not None
         progress.probe_sent = True
@@ -196,21 +196,21 @@ class Replication:
             length,
         )
 
-    def restore_trust(self) -> None:
+    def readmit_recovered(self) -> None:
         """Let followers that lost their logs count again, once they are refilled and no older promise can matter."""
         if self._log.commit < self.term_start_index:
             return  # there is no sign yet by which to tell them
         for member, progress in self.progress.items():
-            if progress.whole_after and progress.held_index >= progress.whole_after:
-                is_holder = partial(self._holds, progress.whole_after)
+            if progress.recovery_index and progress.held_index >= progress.recovery_index:
+                is_holder = partial(self._holds, progress.recovery_index)
                 if may_count_again(self._membership.configuration, member, is_holder):
-                    progress.on_whole()
+                    progress.on_recovered()
 
     def _holds(self, index: int, voter: int) -> bool:
         if voter == self._node_id:
             return self._log.durable_index >= index
         progress = self.progress[voter]
-        return not progress.whole_after and progress.match_index >= index
+        return not progress.recovery_index and progress.match_index >= index
 
     def on_rejected(self, message: AppendRejected) -> None:
         """Find the last place at which both logs may agree, and continue from there."""

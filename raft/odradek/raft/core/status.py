@@ -10,7 +10,7 @@ from typing import Final
 from odradek.raft.core.progress import ProgressState
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.raft import Raft
-from odradek.raft.core.replication import Replication
+from odradek.raft.core.replication import RaftReplicator
 from odradek.raft.core.types import NO_NODE, Role
 
 CAUGHT_UP_MS: Final = 1_000
@@ -75,7 +75,7 @@ def status_of(raft: Raft, applied_index: int, now_ms: int) -> Status:
     )
 
 
-def _members(raft: Raft, replication: Replication, now_ms: int) -> Iterator[MemberStatus]:
+def _members(raft: Raft, replication: RaftReplicator, now_ms: int) -> Iterator[MemberStatus]:
     configuration = raft.configuration
     for member in sorted(configuration.members | {raft.node_id}):
         is_voter = member in configuration.voters

@@ -29,7 +29,7 @@ _WRITE_BYTES: Final = 256 * 1024
 KEPT: Final = 2
 
 
-class SnapshotStore:
+class RaftSnapshotStore:
     """All calls on the loop's thread; only syncs happen elsewhere."""
 
     def __init__(self, disk: Disk, path: str, flusher: Flusher) -> None:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.raft.core.damage import GroupRecord
+from odradek.raft.core.damage import RecoveredGroup
 from odradek.raft.core.types import Entry, HardState
 from odradek.raft.store.wal_format import (
     ENTRIES,
@@ -23,7 +23,7 @@ from odradek.raft.store.wal_format import (
     hard_state_part,
     segment_part,
 )
-from odradek.raft.store.wal_recovery import Recovery, Segment, recover
+from odradek.raft.store.wal_recovery import Recovery, WalSegment, recover
 from odradek.storage.disk.failed_sync import clear_failed_sync, has_failed_sync, mark_failed_sync
 from odradek.storage.disk.flusher import Flusher, PathSync
 from odradek.storage.disk.port import Disk, DiskFullError, DiskSyncError, File, replace_file
@@ -67,12 +67,12 @@ class Wal:
         self._flusher = flusher
         self._names = PathSync(disk, path, is_directory=True, must_exist=True)
         self._segment_bytes = segment_bytes
-        self._segments: deque[Segment] = deque()
+        self._segments: deque[WalSegment] = deque()
         self._file: File | None = None
         # The file before the newest one, while that is not durable yet.
         self._full: File | None = None
         self._states: dict[int, _GroupState] = {}
-        self._records: dict[int, GroupRecord] = {}
+        self._records: dict[int, RecoveredGroup] = {}
         self._unknown_loss = False
         self._batch = 0
         self._durable_batch = 0
@@ -135,11 +135,11 @@ class Wal:
         self._file.sync()
         self._durable_batch = self._batch
 
-    def take_group(self, group_id: int) -> GroupRecord:
+    def take_group(self, group_id: int) -> RecoveredGroup:
         """What the log held of a group when it was opened; handed out once, then forgotten."""
         record = self._records.pop(group_id, None)
         if record is None:
-            record = GroupRecord(hard_state_lost=self._unknown_loss)
+            record = RecoveredGroup(hard_state_lost=self._unknown_loss)
         self._states.setdefault(group_id, _GroupState(record.hard_state, record.last_index, record.last_term))
         return record
 
@@ -260,7 +260,7 @@ class Wal:
         Why in one batch with `parts`, and after them: the states speak of entries that may be in `parts`.
         """
         self._file = self._disk.open(self._name(number), create=True)
-        self._segments.append(Segment(number, 0))
+        self._segments.append(WalSegment(number, 0))
         self._write([segment_part(self._node_id, number), *parts, *self._state_parts()])
         self._opening_batch = self._batch
 
@@ -314,7 +314,7 @@ class Wal:
         if self._file is not None:
             self._remove_covered()
 
-    def _blocking(self, segment: Segment) -> list[int]:
+    def _blocking(self, segment: WalSegment) -> list[int]:
         """The groups whose entries in this file are still needed."""
         return [
             group_id for group_id, index in segment.last_indexes.items() if self._is_needed(group_id, index)

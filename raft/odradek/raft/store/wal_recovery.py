@@ -9,7 +9,7 @@ so only entries can be missing, and that shows).
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from odradek.raft.core.damage import GroupRecord
+from odradek.raft.core.damage import RecoveredGroup
 from odradek.raft.store.wal_format import (
     ENTRIES,
     HARD_STATE,
@@ -25,7 +25,7 @@ from odradek.raft.store.wal_format import (
 
 
 @dataclass(slots=True)
-class Segment:
+class WalSegment:
     """One file: its number, its intact size in bytes, and the last index it holds per group."""
 
     number: int
@@ -38,8 +38,8 @@ class Recovery:
     """`segments` are those to keep, in order. `unknown_loss`: a part was lost that may have held any
     group."""
 
-    groups: dict[int, GroupRecord] = field(default_factory=dict)
-    segments: list[Segment] = field(default_factory=list)
+    groups: dict[int, RecoveredGroup] = field(default_factory=dict)
+    segments: list[WalSegment] = field(default_factory=list)
     last_batch: int = 0
     corrupt_frames: int = 0
     unknown_loss: bool = False
@@ -60,7 +60,7 @@ class _Scan:
     def __init__(self, recovery: Recovery, node_id: int, durable: int) -> None:
         self._recovery = recovery
         self._node_id = node_id
-        self._waiting: list[tuple[Segment, int, Frame | _Problem]] = []
+        self._waiting: list[tuple[WalSegment, int, Frame | _Problem]] = []
         self._has_problem = False
         self._durable = durable
         # The batch that the next frame must belong to, None when anything may follow; and the same as a lower
@@ -68,7 +68,7 @@ class _Scan:
         self._expected: int | None = None
         self._at_least = 1
 
-    def add_file(self, segment: Segment, data: bytes) -> None:
+    def add_file(self, segment: WalSegment, data: bytes) -> None:
         position = 0
         while position < len(data):
             frame = decode_frame(data, position)
@@ -92,7 +92,7 @@ class _Scan:
                     self._apply_waiting()
             position = frame.end
 
-    def _add_problem(self, segment: Segment, position: int, batch: int, frame: Frame | None) -> None:
+    def _add_problem(self, segment: WalSegment, position: int, batch: int, frame: Frame | None) -> None:
         self._has_problem = True
         self._waiting.append((segment, position, _Problem(batch, frame)))
 
@@ -154,7 +154,7 @@ def recover(node_id: int, files: Sequence[tuple[int, bytes]]) -> Recovery:
     has_begun = bool(files) and len(files[first][1]) > SEGMENT_BATCH_SIZE
     scan = _Scan(recovery, node_id, durable=int(has_begun))
     for number, data in files[first:]:
-        segment = Segment(number, 0)
+        segment = WalSegment(number, 0)
         recovery.segments.append(segment)
         scan.add_file(segment, data)
     scan.finish()
@@ -164,7 +164,7 @@ def recover(node_id: int, files: Sequence[tuple[int, bytes]]) -> Recovery:
     return recovery
 
 
-def _apply(recovery: Recovery, segment: Segment, frame: Frame, node_id: int) -> None:
+def _apply(recovery: Recovery, segment: WalSegment, frame: Frame, node_id: int) -> None:
     segment.size = frame.end
     recovery.last_batch = frame.batch
     payload = frame.payload
@@ -182,10 +182,10 @@ def _apply(recovery: Recovery, segment: Segment, frame: Frame, node_id: int) -> 
         group.add_hard_state(*decode_hard_state(payload))
 
 
-def _group(recovery: Recovery, group_id: int) -> GroupRecord:
+def _group(recovery: Recovery, group_id: int) -> RecoveredGroup:
     group = recovery.groups.get(group_id)
     if group is None:
-        group = recovery.groups[group_id] = GroupRecord(hard_state_lost=recovery.unknown_loss)
+        group = recovery.groups[group_id] = RecoveredGroup(hard_state_lost=recovery.unknown_loss)
     return group
 
 

@@ -3,7 +3,7 @@ connection of the stream, so that one that breaks is noticed by both at once.
 
 Decides when to dial (at once, then with growing pauses; at once again when the peer shows that it lives) and what one
 write carries (everything that waits, up to a limit, so that a busy stream makes larger writes and not more of them).
-Does not decide where (`peer_addresses`), what is lost (`outbox`) or who is welcome (`greeting`, at the other side).
+Does not decide where (`peer_addresses`), what is lost (`queue`) or who is welcome (`greeting`, at the other side).
 Invariants: one stream at a time; every `on_link_up` is followed by one `on_link_down`; what waited when a stream broke
 is never written to the next one, because the peer may be another process.
 
@@ -24,19 +24,19 @@ import grpc.aio
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.raft.core.messages import Message
 from odradek.raft.ports import Address, Batch, CannotBeAskedError, NotAskedError, Relay
-from odradek.raft.transport.handshake import Hello, Welcome, given_up
+from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse, given_up
 from odradek.raft.transport.limits import BATCHES_PER_RECEIPT, WANTS_RECEIPTS, TransportLimits
 from odradek.raft.transport.message_codec import (
     MalformedBatchError,
     decode_answer,
-    decode_welcome,
+    decode_handshake_response,
     encode_ask,
     encode_batch,
-    encode_hello,
+    encode_handshake,
     weigh,
 )
-from odradek.raft.transport.outbox import Outbox
 from odradek.raft.transport.peer_addresses import PeerAddresses
+from odradek.raft.transport.send_queue import SendQueue
 
 logger = logging.getLogger(__name__)
 
@@ -64,8 +64,8 @@ class PeerLink:
         addresses: PeerAddresses,
         limits: TransportLimits,
         relay: Relay | None,
-        hello_to: Callable[[int], Hello],
-        on_up: Callable[[Welcome], None],
+        handshake_for: Callable[[int], HandshakeRequest],
+        on_up: Callable[[HandshakeResponse], None],
         on_down: Callable[[int], None],
         on_given_up: Callable[[str], None],
     ) -> None:
@@ -75,16 +75,18 @@ class PeerLink:
         """While the stream is up."""
         self._last_failure = "it has not answered yet"
         self._relay = relay
-        self._hello_to = hello_to
+        self._handshake_for = handshake_for
         self._on_up, self._on_down, self._on_given_up = on_up, on_down, on_given_up
         self._limits = limits
-        self._outbox: Outbox[tuple[int, Message]] = Outbox(limits.queue_bytes_max, limits.queue_messages_max)
+        self._queue: SendQueue[tuple[int, Message]] = SendQueue(
+            limits.queue_bytes_max, limits.queue_messages_max
+        )
         self._lost_before = 0
         self._loop = asyncio.get_running_loop()
         self._work = asyncio.Event()
-        self._hurry = asyncio.Event()
+        self._dial_now = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._conversation: asyncio.Task[_LinkBrokenError] | None = None
+        self._attempt_task: asyncio.Task[_LinkBrokenError] | None = None
         self._was_up = False
         self._last_refusal = ""
         self._refusals = RateLimitedLog(logger)
@@ -102,7 +104,7 @@ class PeerLink:
     @property
     def lost_messages(self) -> int:
         """Thrown away since the start, because the peer was away or did not keep up."""
-        return self._outbox.lost
+        return self._queue.lost
 
     def start(self) -> None:
         assert self._task is None, f"the link to node {self.peer} runs already"
@@ -112,7 +114,7 @@ class PeerLink:
         """What is sent from now on has no way; tells the owner if that is news."""
         if self.is_up:
             self._channel = None
-            self._outbox.clear()
+            self._queue.clear()
             self._on_down(self.peer)
 
     async def stop(self) -> None:
@@ -124,8 +126,8 @@ class PeerLink:
 
     def send(self, batch: Batch) -> None:
         """Queue; what does not fit is lost, oldest first."""
-        outbox, now_ms = self._outbox, self._now_ms()
-        lost = outbox.lost
+        queue, now_ms = self._queue, self._now_ms()
+        lost = queue.lost
         for item in batch:
             weight = weigh(item[1])
             if weight > self._limits.message_bytes_max:
@@ -136,8 +138,8 @@ class PeerLink:
                     self._limits.message_bytes_max,
                 )
                 continue
-            outbox.put(item, weight, now_ms)
-        if self.is_up and outbox.lost > lost == self._lost_before:
+            queue.put(item, weight, now_ms)
+        if self.is_up and queue.lost > lost == self._lost_before:
             # Once until the queue is empty again.
             logger.warning("node %d is too slow: the oldest Raft messages for it are dropped", self.peer)
         self._work.set()
@@ -149,7 +151,7 @@ class PeerLink:
         if channel is None:
             raise NotAskedError(f"node {self.peer} is not reachable at {host}:{port}: {self._last_failure}")
         method: Any = channel.unary_unary(ASK_METHOD)
-        call = method(encode_ask(self._hello_to(self.peer), frame), timeout=timeout_ms / 1000)
+        call = method(encode_ask(self._handshake_for(self.peer), frame), timeout=timeout_ms / 1000)
         answer = self._loop.create_task(_outcome(call))
         try:
             # Why not awaited itself: gRPC cancels the call when the channel is closed, which is no reason to end the
@@ -165,46 +167,44 @@ class PeerLink:
         finally:
             answer.cancel()
 
-    def hurry(self) -> None:
+    def dial_now(self) -> None:
         """The peer lives: dial now instead of later."""
-        self._hurry.set()
+        self._dial_now.set()
 
     def on_told(self, address: Address) -> None:
         """The peer lives, and says that it listens there."""
         if self.addresses.on_told(address, is_connected=self.is_up):
-            self._dial_anew()
+            self._restart_dial()
 
     def redial(self) -> None:
         """End the stream, and see who answers now."""
         self.addresses.start_over()
-        self._dial_anew()
+        self._restart_dial()
 
-    def _dial_anew(self) -> None:
-        self._hurry.set()
-        if self._conversation is not None:
-            self._conversation.cancel()
+    def _restart_dial(self) -> None:
+        self._dial_now.set()
+        if self._attempt_task is not None:
+            self._attempt_task.cancel()
 
     # -- the loop of attempts
 
     async def _run(self) -> None:
         failures = 0
         while True:
-            self._hurry.clear()
+            self._dial_now.clear()
             self._was_up = False
-            conversation = self._loop.create_task(self._attempt())
-            self._conversation = conversation
+            attempt = self._loop.create_task(self._attempt())
+            self._attempt_task = attempt
             try:
-                await asyncio.wait([conversation])
+                await asyncio.wait([attempt])
             finally:
-                self._conversation = None
-                if not conversation.done():  # this link is being stopped
-                    conversation.cancel()
-                    await asyncio.wait([conversation])
+                self._attempt_task = None
+                if not attempt.done():  # this link is being stopped
+                    attempt.cancel()
+                    await asyncio.wait([attempt])
             # Cancelled but not stopped: `redial`.
-            is_redialled = conversation.cancelled()
-            broken = (
-                _LinkBrokenError("it is being connected again") if is_redialled else conversation.result()
-            )
+            is_redialled = attempt.cancelled()
+            broken = _LinkBrokenError("it is being connected again") if is_redialled else attempt.result()
             failures = 1 if self._was_up else failures + 1
             self._last_failure = str(broken)
             if not self._was_up and not is_redialled:
@@ -219,7 +219,7 @@ class PeerLink:
     async def _pause(self, pause_ms: int) -> None:
         try:
             async with asyncio.timeout(pause_ms / 1000):
-                await self._hurry.wait()
+                await self._dial_now.wait()
         except TimeoutError:
             return
 
@@ -250,7 +250,7 @@ class PeerLink:
         raised, because nobody looks at it when the link is stopped in that moment."""
         try:
             async with self._relay.proxy_to(self.address) if self._relay else nullcontext() as proxy:
-                return await self._converse(proxy)
+                return await self._run_stream(proxy)
         except _LinkBrokenError as broken:
             return broken
         except OSError as error:
@@ -260,7 +260,7 @@ class PeerLink:
             logger.exception("the connection to node %d failed", self.peer)
             return _LinkBrokenError(repr(error))
 
-    async def _converse(self, proxy: tuple[str, str] | None) -> _LinkBrokenError:
+    async def _run_stream(self, proxy: tuple[str, str] | None) -> _LinkBrokenError:
         """Returns why a stream that was up ended; raises _LinkBrokenError when there was none."""
         way: list[tuple[str, Any]]
         if proxy is None:  # a proxy for the world is none for the neighbours
@@ -270,9 +270,9 @@ class PeerLink:
         channel = grpc.aio.insecure_channel(target, options=_options(self._limits) + way)
         try:
             call: Any = channel.stream_stream(METHOD)(metadata=(WANTS_RECEIPTS,))
-            welcome = await self._greet(call)
+            response = await self._shake_hands(call)
             try:
-                self._begin(channel, welcome)
+                self._begin(channel, response)
                 broken = await self._write_all(call)
                 logger.info("the connection to node %d broke: %s", self.peer, broken)
                 return broken
@@ -281,33 +281,33 @@ class PeerLink:
         finally:
             await channel.close()
 
-    async def _greet(self, call: Any) -> Welcome:
-        hello = self._hello_to(self.peer)
+    async def _shake_hands(self, call: Any) -> HandshakeResponse:
+        handshake = self._handshake_for(self.peer)
         try:
-            async with asyncio.timeout(self._limits.greeting_timeout_ms / 1000):
-                await call.write(encode_hello(hello))
+            async with asyncio.timeout(self._limits.handshake_timeout_ms / 1000):
+                await call.write(encode_handshake(handshake))
                 answer = await call.read()
             if answer is grpc.aio.EOF:
                 raise _LinkBrokenError("it closed the connection without an answer")
-            welcome = decode_welcome(answer)
+            response = decode_handshake_response(answer)
         except TimeoutError:
-            raise _LinkBrokenError(f"no answer in {self._limits.greeting_timeout_ms} ms") from None
+            raise _LinkBrokenError(f"no answer in {self._limits.handshake_timeout_ms} ms") from None
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError, MalformedBatchError) as error:
             raise await _reason(call, error) from error
-        if welcome.node_id != self.peer:
-            raise _LinkBrokenError(f"node {welcome.node_id} answers there", is_refusal=True)
-        if welcome.history != hello.history and not hello.is_blank:
+        if response.node_id != self.peer:
+            raise _LinkBrokenError(f"node {response.node_id} answers there", is_refusal=True)
+        if response.history != handshake.history and not handshake.is_blank:
             # An earlier release, which does not know histories.
             raise _LinkBrokenError(given_up(self.peer), is_refusal=True)
-        return welcome
+        return response
 
-    def _begin(self, channel: grpc.aio.Channel, welcome: Welcome) -> None:
+    def _begin(self, channel: grpc.aio.Channel, response: HandshakeResponse) -> None:
         self._channel = channel
         self._was_up = True
         self.addresses.on_answer()
         self._last_refusal = ""
-        self._outbox.drop_older(self._now_ms() - self._limits.queue_age_ms_max)
-        self._lost_before = self._outbox.lost
+        self._queue.drop_older(self._now_ms() - self._limits.queue_age_ms_max)
+        self._lost_before = self._queue.lost
         logger.info("connected to node %d at %s:%d", self.peer, *self.address)
         if self.address != self.addresses.configured:
             logger.warning(
@@ -316,7 +316,7 @@ class PeerLink:
                 *self.addresses.configured,
                 *self.address,
             )
-        self._on_up(welcome)
+        self._on_up(response)
 
     async def _write_all(self, call: Any) -> _LinkBrokenError:
         """Until the stream breaks.
@@ -325,7 +325,7 @@ class PeerLink:
         most two receipts are outstanding, and a busy peer gets fewer and larger batches.
         """
         call.add_done_callback(lambda _: self._work.set())
-        outbox, work, write_bytes_max = self._outbox, self._work, self._limits.write_bytes_max
+        queue, work, write_bytes_max = self._queue, self._work, self._limits.write_bytes_max
         written = receipts = 0
 
         async def count_receipts() -> None:
@@ -339,12 +339,12 @@ class PeerLink:
         try:
             while not call.done():
                 may_write = not receipts or written < (receipts + 1) * BATCHES_PER_RECEIPT
-                if may_write and (batch := outbox.take(write_bytes_max)):
+                if may_write and (batch := queue.take(write_bytes_max)):
                     written += 1
                     await call.write(encode_batch(batch))
                     continue
-                if not outbox:
-                    self._lost_before = outbox.lost
+                if not queue:
+                    self._lost_before = queue.lost
                 work.clear()
                 await work.wait()
         except (grpc.aio.AioRpcError, asyncio.InvalidStateError) as error:

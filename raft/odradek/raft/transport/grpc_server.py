@@ -17,15 +17,15 @@ import grpc
 import grpc.aio
 
 from odradek.raft.ports import Batch
-from odradek.raft.transport.handshake import Hello, Refusal, Welcome
+from odradek.raft.transport.handshake import HandshakeRefusal, HandshakeRequest, HandshakeResponse
 from odradek.raft.transport.limits import BATCHES_PER_RECEIPT, WANTS_RECEIPTS, TransportLimits
 from odradek.raft.transport.message_codec import (
     MalformedBatchError,
     decode_ask,
     decode_batch,
-    decode_hello,
+    decode_handshake,
     encode_answer,
-    encode_welcome,
+    encode_handshake_response,
 )
 
 logger = logging.getLogger(__name__)
@@ -34,7 +34,7 @@ SERVICE: Final = "odradek.proto.v1.RaftTransportService"
 
 
 @dataclass(slots=True, eq=False)
-class _Stream:
+class _IncomingStream:
     """`ended` holds the sentence with which it is ended from this side."""
 
     node_id: int
@@ -53,14 +53,14 @@ class RaftServer:
         self,
         node_id: int,
         limits: TransportLimits,
-        on_hello: Callable[[Hello, str], Welcome | Refusal],
+        on_handshake: Callable[[HandshakeRequest, str], HandshakeResponse | HandshakeRefusal],
         on_batch: Callable[[Batch], None],
         on_ask: Callable[[bytes], Awaitable[bytes]],
     ) -> None:
         self.node_id = node_id
-        self._on_hello, self._on_batch, self._on_ask = on_hello, on_batch, on_ask
+        self._on_handshake, self._on_batch, self._on_ask = on_handshake, on_batch, on_ask
         self._limits = limits
-        self._streams: dict[int, _Stream] = {}
+        self._streams: dict[int, _IncomingStream] = {}
         self._asked: set[asyncio.Future[bytes]] = set()
         self._server: grpc.aio.Server | None = None
 
@@ -107,29 +107,31 @@ class RaftServer:
         return tuple(self._streams)
 
     async def _exchange(self, _: AsyncIterator[bytes], context: Any) -> None:
-        hello = await self._read_hello(context)
-        answer = self._on_hello(hello, context.peer())
-        if isinstance(answer, Refusal):
+        handshake = await self._read_handshake(context)
+        answer = self._on_handshake(handshake, context.peer())
+        if isinstance(answer, HandshakeRefusal):
             code = grpc.StatusCode.UNAVAILABLE if answer.is_passing else grpc.StatusCode.FAILED_PRECONDITION
             if answer.is_given_up:
                 code = grpc.StatusCode.DATA_LOSS
             await context.abort(code, answer.sentence)
             return
-        self.end_stream(hello.node_id, "a newer connection of the same node replaced this one")
+        self.end_stream(handshake.node_id, "a newer connection of the same node replaced this one")
         ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        stream = self._streams[hello.node_id] = _Stream(hello.node_id, hello.incarnation, ended)
+        stream = self._streams[handshake.node_id] = _IncomingStream(
+            handshake.node_id, handshake.incarnation, ended
+        )
         try:
-            await context.write(encode_welcome(answer))
+            await context.write(encode_handshake_response(answer))
             await self._listen(stream, context)
         finally:
-            if self._streams.get(hello.node_id) is stream:
-                del self._streams[hello.node_id]
+            if self._streams.get(handshake.node_id) is stream:
+                del self._streams[handshake.node_id]
 
     async def _ask(self, data: bytes, context: Any) -> bytes:
         try:
-            hello, frame = decode_ask(data)
-            judged = self._on_hello(hello, context.peer())
-            if isinstance(judged, Refusal):
+            handshake, frame = decode_ask(data)
+            judged = self._on_handshake(handshake, context.peer())
+            if isinstance(judged, HandshakeRefusal):
                 await context.abort(grpc.StatusCode.FAILED_PRECONDITION, judged.sentence)
             # Why a task of its own: gRPC cancels this one when the caller gives up, and what it began has to end in one
             # piece.
@@ -141,10 +143,10 @@ class RaftServer:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
             raise AssertionError("abort does not return") from error
 
-    async def _listen(self, stream: _Stream, context: Any) -> None:
+    async def _listen(self, stream: _IncomingStream, context: Any) -> None:
         """Until one side ends the stream."""
         # Why a task of its own: cancelling the one that gRPC made can leave a stream that never ends for the peer.
-        reader = asyncio.get_running_loop().create_task(self._hand_on(stream, context))
+        reader = asyncio.get_running_loop().create_task(self._deliver_batches(stream, context))
         try:
             either: list[asyncio.Future[Any]] = [reader, stream.ended]
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
@@ -153,21 +155,21 @@ class RaftServer:
         finally:
             reader.cancel()
 
-    async def _read_hello(self, context: Any) -> Hello:
+    async def _read_handshake(self, context: Any) -> HandshakeRequest:
         try:
-            async with asyncio.timeout(self._limits.greeting_timeout_ms / 1000):
+            async with asyncio.timeout(self._limits.handshake_timeout_ms / 1000):
                 data = await context.read()
         except TimeoutError:
             await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "no greeting arrived")
         if data is grpc.aio.EOF:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "no greeting arrived")
         try:
-            return decode_hello(data)
+            return decode_handshake(data)
         except MalformedBatchError as error:
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
             raise AssertionError("abort does not return") from error
 
-    async def _hand_on(self, stream: _Stream, context: Any) -> None:
+    async def _deliver_batches(self, stream: _IncomingStream, context: Any) -> None:
         read, on_batch, ended = context.read, self._on_batch, stream.ended
         try:
             wants_receipts = WANTS_RECEIPTS in tuple(context.invocation_metadata())

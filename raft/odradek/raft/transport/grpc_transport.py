@@ -19,10 +19,10 @@ from odradek.raft.ports import Address, Batch, NotAskedError, Relay
 from odradek.raft.transport.handshake import (
     PROTOCOL_VERSION,
     Handshake,
-    Hello,
+    HandshakeRefusal,
+    HandshakeRequest,
+    HandshakeResponse,
     History,
-    Refusal,
-    Welcome,
 )
 from odradek.raft.transport.limits import TransportLimits
 from odradek.raft.transport.peer_addresses import PeerAddresses
@@ -106,7 +106,7 @@ class GrpcTransport:
         assert self._port is None, "the transport is started already"
         from odradek.raft.transport.grpc_server import RaftServer
 
-        server = RaftServer(self.node_id, self.limits, self.on_hello, self._on_batch, self._on_ask)
+        server = RaftServer(self.node_id, self.limits, self.on_handshake, self._on_batch, self._on_ask)
         self._port = await server.start(host, port)
         self._server = server
         self._adjust()
@@ -155,9 +155,9 @@ class GrpcTransport:
 
     # -- for the links and the server
 
-    def hello_to(self, peer: int) -> Hello:
+    def handshake_for(self, peer: int) -> HandshakeRequest:
         history = self.history
-        return Hello(
+        return HandshakeRequest(
             PROTOCOL_VERSION,
             self._cluster_id(),
             self.node_id,
@@ -168,10 +168,10 @@ class GrpcTransport:
             *self._own,
         )
 
-    def on_link_up(self, welcome: Welcome) -> None:
+    def on_link_up(self, response: HandshakeResponse) -> None:
         """The peer hears this node until `on_link_down`."""
-        peer = welcome.node_id
-        self._handshake.on_link_up(peer, welcome.incarnation)
+        peer = response.node_id
+        self._handshake.on_link_up(peer, response.incarnation)
         if self._server is not None:
             source = self._server.incarnation_of(peer)
             if source is not None and not self._handshake.is_heard(peer, source):
@@ -188,28 +188,32 @@ class GrpcTransport:
         """A peer says that the cluster goes on without the log of this node."""
         self.history.give_up(reason)
 
-    def on_hello(self, hello: Hello, caller: str) -> Welcome | Refusal:
+    def on_handshake(self, handshake: HandshakeRequest, caller: str) -> HandshakeResponse | HandshakeRefusal:
         """`caller` is gRPC's name for the other end of the connection."""
         source, objection = self.relay.caller(caller) if self.relay else (caller, "")
         cluster_id, history = self._cluster_id(), self.history
-        refusal = Refusal(objection) if objection else self._handshake.judge(hello, cluster_id, history)
-        link = self._links.get(hello.node_id)
+        refusal = (
+            HandshakeRefusal(objection)
+            if objection
+            else self._handshake.check(handshake, cluster_id, history)
+        )
+        link = self._links.get(handshake.node_id)
         if refusal is not None:
             if refusal.redial and link is not None:
                 link.redial()
             elif refusal.is_passing and link is not None and not link.is_up:
-                link.hurry()
-            self._log_refusal(refusal, hello.node_id, source)
+                link.dial_now()
+            self._log_refusal(refusal, handshake.node_id, source)
             return refusal
-        self._refused.pop(hello.node_id, None)
-        if history.is_blank() and hello.history > history.ids:
-            history.adopt(hello.history)
-            self._greet_anew()
+        self._refused.pop(handshake.node_id, None)
+        if history.is_blank() and handshake.history > history.ids:
+            history.adopt(handshake.history)
+            self._repeat_handshakes()
         if link is not None:
-            link.on_told((hello.host, hello.port))
+            link.on_told((handshake.host, handshake.port))
             if not link.is_up:
-                link.hurry()
-        return Welcome(PROTOCOL_VERSION, cluster_id, self.node_id, self.incarnation, history.ids)
+                link.dial_now()
+        return HandshakeResponse(PROTOCOL_VERSION, cluster_id, self.node_id, self.incarnation, history.ids)
 
     # -- streams
 
@@ -231,11 +235,11 @@ class GrpcTransport:
         for peer, address in self._peers.items():
             if peer not in self._links:
                 known = PeerAddresses(address, self.former_peers.get(peer))
-                callbacks = self.hello_to, self.on_link_up, self.on_link_down, self.on_given_up
+                callbacks = self.handshake_for, self.on_link_up, self.on_link_down, self.on_given_up
                 link = self._links[peer] = PeerLink(peer, known, self.limits, self.relay, *callbacks)
                 link.start()
 
-    def _greet_anew(self) -> None:
+    def _repeat_handshakes(self) -> None:
         """All peers, because some may belong to another history than this node does now."""
         if self._server is not None:
             for peer in self._server.sources:
@@ -250,7 +254,7 @@ class GrpcTransport:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def _log_refusal(self, refusal: Refusal, node_id: int, source: str) -> None:
+    def _log_refusal(self, refusal: HandshakeRefusal, node_id: int, source: str) -> None:
         """One line per node until the reason changes; strangers may come with any number of ids."""
         if refusal.is_passing or self._refused.get(node_id) == refusal.sentence:
             return

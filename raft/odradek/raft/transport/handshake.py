@@ -49,7 +49,7 @@ class History:
 
 
 @dataclass(frozen=True, slots=True)
-class Hello:
+class HandshakeRequest:
     """Who calls, and the node it expects here. `cluster_id` is empty before the cluster is founded. `host` and `port`:
     where the caller says that it listens; a node of an earlier release says nothing."""
 
@@ -65,7 +65,7 @@ class Hello:
 
 
 @dataclass(frozen=True, slots=True)
-class Welcome:
+class HandshakeResponse:
     """Who answers."""
 
     protocol_version: int
@@ -76,7 +76,7 @@ class Welcome:
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class HandshakeRefusal:
     """`sentence` is for the operator. `is_passing`: it will be known in a moment whether the caller is welcome.
     `redial`: for that, end our own stream to the node and connect again, to learn who lives there now.
     `is_given_up`: the caller's log may never take part again."""
@@ -114,17 +114,17 @@ class Handshake:
             if node_id != self._node_id
         }
 
-    def judge(self, hello: Hello, cluster_id: str, history: History) -> Refusal | None:
+    def check(self, caller: HandshakeRequest, cluster_id: str, history: History) -> HandshakeRefusal | None:
         """None: the caller is welcome. `cluster_id` and `history` are those of this node; the id may be empty still."""
-        sentence = self._misfit(hello, cluster_id)
+        sentence = self._mismatch(caller, cluster_id)
         if sentence is not None:
-            return Refusal(sentence)
-        refusal = self._compare(hello, history)
-        if refusal is None and hello.node_id not in self._peers:
-            return Refusal(
-                f"controller.quorum.voters of node {self._node_id} does not name node {hello.node_id}"
+            return HandshakeRefusal(sentence)
+        refusal = self._compare_histories(caller, history)
+        if refusal is None and caller.node_id not in self._peers:
+            return HandshakeRefusal(
+                f"controller.quorum.voters of node {self._node_id} does not name node {caller.node_id}"
             )
-        return refusal or self._identify(hello) or self._meet(hello, cluster_id)
+        return refusal or self._check_incarnation(caller) or self._check_reachable(caller, cluster_id)
 
     def on_link_up(self, node_id: int, incarnation: int) -> None:
         """`incarnation` answered at the address of the peer `node_id`."""
@@ -153,69 +153,72 @@ class Handshake:
             _remember(peer.impostors, incarnation)
         return incarnation not in peer.impostors
 
-    def _misfit(self, hello: Hello, cluster_id: str) -> str | None:
-        if hello.protocol_version != PROTOCOL_VERSION:
+    def _mismatch(self, caller: HandshakeRequest, cluster_id: str) -> str | None:
+        if caller.protocol_version != PROTOCOL_VERSION:
             return (
-                f"node {hello.node_id} uses version {hello.protocol_version} of the Raft protocol, "
+                f"node {caller.node_id} uses version {caller.protocol_version} of the Raft protocol, "
                 f"node {self._node_id} uses version {PROTOCOL_VERSION}"
             )
-        if hello.cluster_id and cluster_id and hello.cluster_id != cluster_id:
+        if caller.cluster_id and cluster_id and caller.cluster_id != cluster_id:
             return (
-                f"node {hello.node_id} belongs to cluster {hello.cluster_id}, "
+                f"node {caller.node_id} belongs to cluster {caller.cluster_id}, "
                 f"node {self._node_id} to cluster {cluster_id}"
             )
-        if hello.node_id == self._node_id:
+        if caller.node_id == self._node_id:
             return f"node.id={self._node_id} is set on two nodes: give each node its own"
-        if hello.to != self._node_id:
+        if caller.to != self._node_id:
             return (
-                f"node {hello.node_id} expects node {hello.to} at the address of node {self._node_id}: "
+                f"node {caller.node_id} expects node {caller.to} at the address of node {self._node_id}: "
                 "correct the addresses in controller.quorum.voters"
             )
         return None
 
-    def _identify(self, hello: Hello) -> Refusal | None:
-        peer = self._peers[hello.node_id]
+    def _check_incarnation(self, caller: HandshakeRequest) -> HandshakeRefusal | None:
+        peer = self._peers[caller.node_id]
         host, port = peer.address
-        if hello.incarnation in peer.impostors:
-            return Refusal(
-                f"node.id={hello.node_id} is set on two nodes: another process answers at {host}:{port}, the address "
-                "of that node in controller.quorum.voters"
+        if caller.incarnation in peer.impostors:
+            return HandshakeRefusal(
+                f"node.id={caller.node_id} is set on two nodes: another process answers at {host}:{port}, the"
+                " address of that node in controller.quorum.voters"
             )
-        if peer.linked is None or peer.linked == hello.incarnation:
+        if peer.linked is None or peer.linked == caller.incarnation:
             return None
-        redial = hello.incarnation not in peer.suspects
-        _remember(peer.suspects, hello.incarnation)
-        sentence = f"node {hello.node_id} may run twice: node {self._node_id} checks which one answers at {host}:{port}"
-        return Refusal(sentence, is_passing=True, redial=redial)
+        redial = caller.incarnation not in peer.suspects
+        _remember(peer.suspects, caller.incarnation)
+        sentence = (
+            f"node {caller.node_id} may run twice: node {self._node_id} checks which one answers"
+            f" at {host}:{port}"
+        )
+        return HandshakeRefusal(sentence, is_passing=True, redial=redial)
 
-    def _meet(self, hello: Hello, cluster_id: str) -> Refusal | None:
+    def _check_reachable(self, caller: HandshakeRequest, cluster_id: str) -> HandshakeRefusal | None:
         """A node without a cluster joins nodes that it has found itself. Others may look for a node of their cluster
         that had this address before."""
-        peer = self._peers[hello.node_id]
-        if cluster_id or not hello.cluster_id or peer.linked == hello.incarnation:
+        peer = self._peers[caller.node_id]
+        if cluster_id or not caller.cluster_id or peer.linked == caller.incarnation:
             return None
         host, port = peer.address
         sentence = (
-            f"node {self._node_id} has no data yet, and cannot reach node {hello.node_id} at {host}:{port}, its address"
-            f" in controller.quorum.voters of node {self._node_id}"
+            f"node {self._node_id} has no data yet, and cannot reach node {caller.node_id} at {host}:{port}, its"
+            f" address in controller.quorum.voters of node {self._node_id}"
         )
-        return Refusal(sentence, is_passing=True)
+        return HandshakeRefusal(sentence, is_passing=True)
 
-    def _compare(self, hello: Hello, history: History) -> Refusal | None:
-        theirs, ours, is_blank = hello.history, history.ids, history.is_blank()
-        if theirs == ours or hello.is_blank or (is_blank and theirs > ours):
+    def _compare_histories(self, caller: HandshakeRequest, history: History) -> HandshakeRefusal | None:
+        theirs, ours, is_blank = caller.history, history.ids, history.is_blank()
+        if theirs == ours or caller.is_blank or (is_blank and theirs > ours):
             return None
         if _founding(theirs) != _founding(ours):
-            return Refusal(
-                f"node {hello.node_id} and node {self._node_id} have the data of two different clusters with the same"
+            return HandshakeRefusal(
+                f"node {caller.node_id} and node {self._node_id} have the data of two different clusters with the same"
                 " cluster id: keep the data of one, and start the other node with empty directories"
             )
         if theirs.startswith(ours):
-            return Refusal(given_up(self._node_id))
+            return HandshakeRefusal(given_up(self._node_id))
         if ours.startswith(theirs):
-            return Refusal(given_up(hello.node_id), is_given_up=not is_blank)
-        return Refusal(
-            f"node {hello.node_id} and node {self._node_id} continued without each other (`--force-voters`), and their"
+            return HandshakeRefusal(given_up(caller.node_id), is_given_up=not is_blank)
+        return HandshakeRefusal(
+            f"node {caller.node_id} and node {self._node_id} continued without each other (`--force-voters`), and their"
             " logs differ: keep the data of one, and start the other node with empty directories"
         )
 

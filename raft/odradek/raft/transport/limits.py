@@ -27,7 +27,7 @@ class TransportLimits:
     """Per peer."""
     queue_age_ms_max: int = 500
     """What waited longer for a connection to come up is lost: an election timeout later nobody needs it."""
-    greeting_timeout_ms: int = 2000
+    handshake_timeout_ms: int = 2000
     """From dialling to the other side's welcome, and from a connection to its hello."""
     retry_first_ms: int = 50
     retry_max_ms: int = 1000

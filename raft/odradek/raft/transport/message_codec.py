@@ -13,16 +13,16 @@ Source: `proto/odradek/proto/v1/raft.proto`.
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import fields, is_dataclass
+from dataclasses import asdict, fields, is_dataclass
 from types import NoneType, UnionType
-from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from google.protobuf.message import DecodeError
 
 from odradek.proto.v1 import raft_pb2
 from odradek.raft.core.messages import Message
 from odradek.raft.ports import Batch
-from odradek.raft.transport.handshake import Hello, Welcome
+from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse
 
 MESSAGE_BYTES_MAX: Final = 128
 """No message takes more on the wire, beside what `weigh` counts for the values it carries."""
@@ -30,6 +30,7 @@ _ITEM_BYTES_MAX: Final = 48
 """The same for an item of a repeated field, and for a nested structure."""
 _ENVELOPE: Final = ("sender", "to")
 _PLAIN: Final = (int, bool, str, bytes)
+_T = TypeVar("_T", HandshakeRequest, HandshakeResponse)
 
 
 class MalformedBatchError(ValueError):
@@ -39,7 +40,7 @@ class MalformedBatchError(ValueError):
 class _Kind(NamedTuple):
     """One class of messages, and its place in the envelope."""
 
-    place: str
+    case: str
     write: Callable[[Message, Any], None]
     """Into the protobuf message."""
     read: Callable[[int, int, Any], Message]
@@ -53,7 +54,7 @@ def encode_batch(batch: Batch) -> bytes:
     add = request.batch.messages.add
     for group_id, message in batch:
         kind = _KINDS[type(message)]
-        kind.write(message, getattr(add(group_id=group_id), kind.place))
+        kind.write(message, getattr(add(group_id=group_id), kind.case))
     return request.SerializeToString()
 
 
@@ -71,9 +72,9 @@ def decode_batch(data: bytes, sender: int, to: int) -> list[tuple[int, Message]]
     batch = []
     try:
         for item in request.batch.messages:
-            place = item.WhichOneof("kind")
-            if place is not None:
-                batch.append((item.group_id, _BY_PLACE[place].read(sender, to, getattr(item, place))))
+            case = item.WhichOneof("kind")
+            if case is not None:
+                batch.append((item.group_id, _BY_CASE[case].read(sender, to, getattr(item, case))))
     except ValueError as error:  # a class refuses its values
         raise MalformedBatchError(str(error)) from error
     return batch
@@ -84,34 +85,34 @@ def weigh(message: Message) -> int:
     return MESSAGE_BYTES_MAX + _KINDS[type(message)].weigh(message)
 
 
-def encode_hello(hello: Hello) -> bytes:
+def encode_handshake(handshake: HandshakeRequest) -> bytes:
     """The first ExchangeRequest of a stream."""
-    return raft_pb2.ExchangeRequest(hello=_hello_message(hello)).SerializeToString()
+    return raft_pb2.ExchangeRequest(handshake=_to_proto(handshake)).SerializeToString()
 
 
-def decode_hello(data: bytes) -> Hello:
+def decode_handshake(data: bytes) -> HandshakeRequest:
     """Raises MalformedBatchError."""
     try:
         request = raft_pb2.ExchangeRequest.FromString(data)
     except DecodeError as error:
         raise MalformedBatchError(str(error)) from error
-    if not request.HasField("hello"):
+    if not request.HasField("handshake"):
         raise MalformedBatchError("a hello was expected")
-    return _hello(request.hello)
+    return _from_proto(HandshakeRequest, request.handshake)
 
 
-def encode_ask(hello: Hello, frame: bytes) -> bytes:
+def encode_ask(handshake: HandshakeRequest, frame: bytes) -> bytes:
     """The AskRequest that carries `frame`."""
-    return raft_pb2.AskRequest(hello=_hello_message(hello), frame=frame).SerializeToString()
+    return raft_pb2.AskRequest(handshake=_to_proto(handshake), frame=frame).SerializeToString()
 
 
-def decode_ask(data: bytes) -> tuple[Hello, bytes]:
+def decode_ask(data: bytes) -> tuple[HandshakeRequest, bytes]:
     """Who asks, and the frame. Raises MalformedBatchError."""
     try:
         request = raft_pb2.AskRequest.FromString(data)
     except DecodeError as error:
         raise MalformedBatchError(str(error)) from error
-    return _hello(request.hello), request.frame
+    return _from_proto(HandshakeRequest, request.handshake), request.frame
 
 
 def encode_answer(frame: bytes) -> bytes:
@@ -127,29 +128,29 @@ def decode_answer(data: bytes) -> bytes:
         raise MalformedBatchError(str(error)) from error
 
 
-def _hello_message(hello: Hello) -> raft_pb2.Hello:
-    return raft_pb2.Hello(**{field.name: getattr(hello, field.name) for field in fields(hello)})
+def _to_proto(value: HandshakeRequest) -> raft_pb2.HandshakeRequest:
+    return raft_pb2.HandshakeRequest(**{field.name: getattr(value, field.name) for field in fields(value)})
 
 
-def _hello(message: raft_pb2.Hello) -> Hello:
-    return Hello(**{field.name: getattr(message, field.name) for field in fields(Hello)})
+def _from_proto(cls: type[_T], message: object) -> _T:
+    return cls(**{field.name: getattr(message, field.name) for field in fields(cls)})
 
 
-def encode_welcome(welcome: Welcome) -> bytes:
+def encode_handshake_response(response: HandshakeResponse) -> bytes:
     """The first and only ExchangeResponse of a stream."""
-    body = raft_pb2.Welcome(**{field.name: getattr(welcome, field.name) for field in fields(welcome)})
-    return raft_pb2.ExchangeResponse(welcome=body).SerializeToString()
+    body = raft_pb2.HandshakeResponse(**asdict(response))
+    return raft_pb2.ExchangeResponse(handshake=body).SerializeToString()
 
 
-def decode_welcome(data: bytes) -> Welcome:
+def decode_handshake_response(data: bytes) -> HandshakeResponse:
     """Raises MalformedBatchError."""
     try:
         response = raft_pb2.ExchangeResponse.FromString(data)
     except DecodeError as error:
         raise MalformedBatchError(str(error)) from error
-    if not response.HasField("welcome"):
+    if not response.HasField("handshake"):
         raise MalformedBatchError("a welcome was expected")
-    return Welcome(**{field.name: getattr(response.welcome, field.name) for field in fields(Welcome)})
+    return _from_proto(HandshakeResponse, response.handshake)
 
 
 # -- the codec, derived once at import
@@ -157,17 +158,15 @@ def decode_welcome(data: bytes) -> Welcome:
 
 def _derive_kinds(classes: Sequence[type]) -> dict[type, _Kind]:
     """Raises TypeError when classes and schema disagree."""
-    places = {field.name for field in raft_pb2.RaftMessage.DESCRIPTOR.oneofs_by_name["kind"].fields}
+    cases = {field.name for field in raft_pb2.RaftMessage.DESCRIPTOR.oneofs_by_name["kind"].fields}
     kinds = {cls: _derive_kind(cls) for cls in classes}
-    if places != {kind.place for kind in kinds.values()}:
-        raise TypeError(
-            f"classes {sorted(kind.place for kind in kinds.values())}, but schema {sorted(places)}"
-        )
+    if cases != {kind.case for kind in kinds.values()}:
+        raise TypeError(f"classes {sorted(kind.case for kind in kinds.values())}, but schema {sorted(cases)}")
     return kinds
 
 
 def _derive_kind(cls: type) -> _Kind:
-    source = _Source()
+    source = _CodecSource()
     lines = source.writing(cls, "value", "body", _ENVELOPE) or ["pass"]
     values = source.reading(cls, "body", _ENVELOPE)
     text = "\n".join(
@@ -182,11 +181,11 @@ def _derive_kind(cls: type) -> _Kind:
     )
     made: dict[str, Any] = dict(source.names)
     exec(compile(text, f"<codec of {cls.__name__}>", "exec"), made)
-    place = re.sub(r"(?<!^)(?=[A-Z])", "_", cls.__name__).lower()
-    return _Kind(place, made["write"], made["read"], made["weigh"])
+    case = re.sub(r"(?<!^)(?=[A-Z])", "_", cls.__name__).lower()
+    return _Kind(case, made["write"], made["read"], made["weigh"])
 
 
-class _Source:
+class _CodecSource:
     """The text of one class's functions. `names` are the classes that the text mentions; every nested loop has a
     variable of its own."""
 
@@ -296,4 +295,4 @@ def _indented(lines: Sequence[str]) -> list[str]:
 
 
 _KINDS: Final = _derive_kinds(get_args(Message))
-_BY_PLACE: Final = {kind.place: kind for kind in _KINDS.values()}
+_BY_CASE: Final = {kind.case: kind for kind in _KINDS.values()}

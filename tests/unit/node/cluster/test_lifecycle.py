@@ -6,7 +6,7 @@ import pytest
 
 from odradek.node.cluster import lifecycle as module
 from odradek.node.cluster.lease import Lease
-from odradek.node.cluster.lifecycle import BrokerHealth, Lifecycle, RegistrationRefusedError
+from odradek.node.cluster.lifecycle import BrokerHealth, BrokerLifecycle, RegistrationRefusedError
 from odradek.node.config import NodeConfig
 from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
@@ -67,7 +67,7 @@ def made(controller, settings=None, shortened_topics=()):
     registration = BrokerRegistrationRequest(
         broker_id=1, cluster_id="c", shortened_topics=list(shortened_topics)
     )
-    return Lifecycle(
+    return BrokerLifecycle(
         config,
         controller,
         lease,
@@ -138,7 +138,7 @@ async def test_a_node_that_does_not_follow_the_metadata_gives_up_its_lease_and_a
     lifecycle, lease = made(controller)
     lifecycle.begin()
     await lifecycle.serving()
-    lifecycle._health = lambda: BrokerHealth([], [], is_blind=True)
+    lifecycle._health = lambda: BrokerHealth([], [], is_metadata_stale=True)
     seen = []
     asked = asyncio.Event()
 

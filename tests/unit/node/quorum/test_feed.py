@@ -12,7 +12,7 @@ from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.records import EMPTY_FRAME, ProducerIdsRecord, append_records
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError
 from odradek.node.quorum import feed as feed_module
-from odradek.node.quorum.feed import Feed
+from odradek.node.quorum.feed import MetadataFeed
 from odradek.node.quorum.remote_quorum import RemoteQuorum
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import PollControllerRequest
@@ -47,7 +47,7 @@ def controller(node_id):
         metadata=groups[0],
         peers=SimpleNamespace(addresses_at=lambda *_: {1: ("h", 1), 2: ("h", 2)}),
     )
-    node.feed = Feed(node, lambda: 0)
+    node.feed = MetadataFeed(node, lambda: 0)
     machine.on_entry = node.feed.on_entry
     return node
 

@@ -13,7 +13,7 @@ from tests.unit.raft.raft_cluster import damage, in_virtual_time
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.log_dirs.identity import claim_directories, identify, join_cluster
 from odradek.node.ports import system_ports
-from odradek.node.quorum.quorum import Quorum
+from odradek.node.quorum.quorum import LocalQuorum
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.ports import LaterReleaseError, RaftError
 from odradek.raft.transport.handshake import History
@@ -108,7 +108,7 @@ def made(network, node_id, voters, disk=None, fail=failed):
     async def answer(frame):
         return b"%d: %s" % (node_id, frame)
 
-    return Quorum(
+    return LocalQuorum(
         config(node_id, voters),
         ports,
         disk or MemoryDisk(),

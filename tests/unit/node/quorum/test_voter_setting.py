@@ -13,7 +13,7 @@ from tests.unit.raft.raft_cluster import run
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.ports import system_ports
 from odradek.node.quorum.known_voters import read_known_voters
-from odradek.node.quorum.quorum import Quorum
+from odradek.node.quorum.quorum import LocalQuorum
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 
@@ -103,7 +103,7 @@ class Cluster:
             raft_transport=connect,
             flusher=SteppedFlusher,
         )
-        quorum = Quorum(
+        quorum = LocalQuorum(
             known.apply_to(config),
             ports,
             disk,

@@ -85,7 +85,7 @@ async def test_who_is_no_member_learns_first():
 
 
 async def test_a_learner_that_is_behind_is_waited_for(monkeypatch):
-    monkeypatch.setattr(module, "_LOOK_MS", 0)
+    monkeypatch.setattr(module, "_POLL_MS", 0)
     group = Group(frozenset((1, 3)), frozenset((2,)))
     group.learned = 9
     changes = VoterChanges(group, KNOWN)
@@ -139,7 +139,7 @@ async def test_leadership_that_was_lost_before_the_call():
 
 
 async def test_leadership_that_is_lost_meanwhile(monkeypatch):
-    monkeypatch.setattr(module, "_LOOK_MS", 0)
+    monkeypatch.setattr(module, "_POLL_MS", 0)
     group = Group(frozenset((1, 3)))
     group.learned = 9
     group.on_step = lambda: setattr(group, "is_leader", False)
@@ -193,7 +193,7 @@ async def test_a_change_whose_client_is_gone_may_fail_and_is_logged(monkeypatch,
 
 
 async def test_a_change_is_complete_when_all_shards_have_followed(monkeypatch):
-    monkeypatch.setattr(module, "_LOOK_MS", 0)
+    monkeypatch.setattr(module, "_POLL_MS", 0)
     metadata, shard = Group(), Group()
     changes = VoterChanges(metadata, KNOWN, [shard])
     change = asyncio.ensure_future(changes.change(frozenset((1,)), until_committed=True))

@@ -9,7 +9,7 @@ from tests.support.security.pki import Authority
 
 from odradek.node.config import ConfigError, load_config
 from odradek.node.net.peer import PeerConnection, PeerUnavailableError
-from odradek.node.quorum.quorum import Quorum
+from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.server import dynamic_quorum
 from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey
@@ -261,14 +261,14 @@ async def test_a_feature_waits_for_a_controller_that_is_no_broker(controllers):
 async def test_a_controller_that_is_reading_its_log_does_not_pass_for_an_empty_one(
     controllers, monkeypatch, caplog
 ):
-    may_go_on, start = asyncio.Event(), Quorum.start
+    may_go_on, start = asyncio.Event(), LocalQuorum.start
 
     async def slow_start(quorum, folder):
         if quorum is controllers.nodes[1]._quorum:
             await may_go_on.wait()
         await start(quorum, folder)
 
-    monkeypatch.setattr(Quorum, "start", slow_start)
+    monkeypatch.setattr(LocalQuorum, "start", slow_start)
     monkeypatch.setattr(dynamic_quorum, "_QUIET_S", 0)
     starts = [controllers.launch(number, controllers.servers(1, 2)) for number in (1, 2)]
     await until(lambda: "it is still reading its metadata" in caplog.text)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.raft.core.damage import GroupRecord, is_refilled, may_count_again
+from odradek.raft.core.damage import RecoveredGroup, is_refilled, may_count_again
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.types import NO_NODE, NORMAL, Entry, HardState, SnapshotMeta
@@ -16,7 +16,7 @@ def entries(*terms):
 
 def record(*terms, term=2, vote=1):
     """A whole log with a hard state."""
-    found = GroupRecord()
+    found = RecoveredGroup()
     found.add(1, 0, entries(*terms), 0)
     found.add_hard_state(HardState(term, vote), len(terms))
     return found
@@ -68,7 +68,7 @@ def test_an_unknown_loss_concerns_votes_and_entries():
 
 
 def test_a_snapshot_of_which_the_log_knows_nothing_means_that_the_log_is_lost():
-    assert GroupRecord().is_damaged(5) and not GroupRecord().is_damaged(0)
+    assert RecoveredGroup().is_damaged(5) and not RecoveredGroup().is_damaged(0)
 
 
 def test_a_damaged_group_begins_with_nothing_and_in_no_older_term():

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.raft.core.test_raft import entries, leader, node, now, role, take
 
 from odradek.raft.core.config import RaftConfig
-from odradek.raft.core.election import Election, may_vote
+from odradek.raft.core.election import ElectionState, may_vote
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.messages import AppendRequest, PreVoteRequest, PreVoteResponse, VoteResponse
 from odradek.raft.core.quorum import Configuration, VoteResult
@@ -19,7 +19,7 @@ THREE = Configuration(frozenset({1, 2, 3}))
 
 
 def election():
-    return Election(CONFIG, Random(1), 0)
+    return ElectionState(CONFIG, Random(1), 0)
 
 
 def test_deadlines_are_drawn_anew_between_one_and_two_timeouts():

@@ -6,9 +6,9 @@ import pytest
 from tests.unit.raft.core.test_raft import after, leader, node, now, role, take
 
 from odradek.raft.core.config import RaftConfig
-from odradek.raft.core.following import Following, answer_append
+from odradek.raft.core.following import FollowerState, answer_append
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.membership import Membership, encode_configuration
+from odradek.raft.core.membership import MembershipHistory, encode_configuration
 from odradek.raft.core.messages import (
     AppendAccepted,
     AppendRejected,
@@ -34,7 +34,7 @@ from odradek.raft.core.types import (
 )
 
 CONFIG = RaftConfig()
-MEMBERSHIP = Membership(Configuration(frozenset({1, 2})), True)
+MEMBERSHIP = MembershipHistory(Configuration(frozenset({1, 2})), True)
 
 
 def entries(*terms):
@@ -54,11 +54,11 @@ def test_the_commit_index_follows_only_what_the_request_proved():
 
 
 def following(log, damaged=False):
-    return Following(CONFIG, log, MEMBERSHIP, None, damaged, False)
+    return FollowerState(CONFIG, log, MEMBERSHIP, None, damaged, False)
 
 
 def test_what_an_append_brings_is_in_force_and_what_it_replaces_is_not():
-    log, membership = LogView(0, 0, []), Membership(Configuration(frozenset({1, 2})), True)
+    log, membership = LogView(0, 0, []), MembershipHistory(Configuration(frozenset({1, 2})), True)
     three, four = (Configuration(frozenset(range(1, count + 1))) for count in (3, 4))
     change = Entry(1, CONFIGURATION, encode_configuration(three))
     answer_append(log, membership, AppendRequest(1, 2, 1, 0, 0, 0, (*entries(1), change)), log_lost=False)
@@ -90,7 +90,7 @@ def test_a_damaged_log_accepts_and_confirms_nothing_until_the_leader_says_that_i
 
 def test_a_damaged_log_is_not_whole_with_a_snapshot_alone():
     log = LogView(0, 0, [])
-    subject = Following(CONFIG, log, Membership(MEMBERSHIP.configuration, False), None, True, True)
+    subject = FollowerState(CONFIG, log, MembershipHistory(MEMBERSHIP.configuration, False), None, True, True)
     chunk = SnapshotChunk(1, 2, 3, 9, 3, MEMBERSHIP.configuration, 3, 0, b"abc")
     assert subject.answer(chunk) == AppendRejected(2, 1, 3, 9, 9, 3, True) and subject.damaged
     assert subject.answer(chunk) == AppendRejected(2, 1, 3, 9, 9, 3, True)
@@ -100,8 +100,8 @@ def test_a_damaged_log_is_not_whole_with_a_snapshot_alone():
 
 
 def test_a_snapshot_brings_its_configuration():
-    log, membership = LogView(0, 0, entries(1)), Membership(Configuration(frozenset({1, 2})), False)
-    subject = Following(CONFIG, log, membership, None, False, True)
+    log, membership = LogView(0, 0, entries(1)), MembershipHistory(Configuration(frozenset({1, 2})), False)
+    subject = FollowerState(CONFIG, log, membership, None, False, True)
     joint = Configuration(frozenset({1, 2}), frozenset({1, 3}), frozenset({3}))
     answer = subject.answer(SnapshotChunk(1, 2, 3, 9, 2, joint, 3, 0, b"abc"))
     assert answer == AppendAccepted(2, 1, 3, 9) and membership.configuration == joint
@@ -112,8 +112,8 @@ def test_a_snapshot_brings_its_configuration():
 
 def test_a_stored_snapshot_lets_go_of_the_log_before_it_but_not_of_its_configuration():
     three = Configuration(frozenset({1, 2, 3}))
-    log, membership = LogView(0, 0, []), Membership(Configuration(frozenset({1, 2})), False)
-    subject = Following(CONFIG, log, membership, None, False, True)
+    log, membership = LogView(0, 0, []), MembershipHistory(Configuration(frozenset({1, 2})), False)
+    subject = FollowerState(CONFIG, log, membership, None, False, True)
     change = Entry(3, CONFIGURATION, encode_configuration(three))
     subject.answer(AppendRequest(1, 2, 3, 0, 0, 3, (*entries(3), change, *entries(3))))
     log.take_committed(1 << 20)

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from odradek.raft.core.membership import (
-    Membership,
+    MembershipHistory,
     changed,
     decode_configuration,
     encode_configuration,
@@ -28,7 +28,7 @@ PLAIN = Entry(1, NORMAL, b"x")
 
 
 def test_truncation_brings_back_the_one_before():
-    membership = Membership(of(1), is_recorded=False)
+    membership = MembershipHistory(of(1), is_recorded=False)
     membership.replace_from(1, [entry(of(1, 2)), PLAIN, entry(of(3))])
     membership.replace_from(4, [PLAIN])
     assert membership.configuration == of(3)
@@ -39,7 +39,7 @@ def test_truncation_brings_back_the_one_before():
 
 
 def test_compaction_keeps_what_is_in_force_at_the_base():
-    membership = Membership(of(1), is_recorded=False)
+    membership = MembershipHistory(of(1), is_recorded=False)
     membership.replace_from(1, [PLAIN, entry(of(1, 2)), PLAIN, entry(of(1, 2, 3))])
     membership.compact(1)
     assert membership.needs_record is False and membership.at(1) == of(1)
@@ -74,7 +74,7 @@ def test_other_bytes_are_refused(data):
 
 
 def test_a_voter_that_is_left_out_may_lead_until_that_is_committed():
-    membership = Membership(Configuration(frozenset({1, 2})), is_recorded=True)
+    membership = MembershipHistory(Configuration(frozenset({1, 2})), is_recorded=True)
     without = Configuration(frozenset({2, 3}))
     membership.replace_from(5, [Entry(1, CONFIGURATION, encode_configuration(without))])
     assert [membership.may_lead(node_id, 4) for node_id in (1, 2, 3, 4)] == [True, True, True, False]

@@ -1,6 +1,6 @@
 """What a leader knows of a follower: late, repeated and lost answers."""
 
-from odradek.raft.core.progress import Progress, ProgressState
+from odradek.raft.core.progress import FollowerProgress, ProgressState
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.types import SnapshotMeta
 
@@ -8,7 +8,7 @@ WINDOW = (2, 1000)
 
 
 def replicating(match, next_index):
-    progress = Progress(match + 1, 0)
+    progress = FollowerProgress(match + 1, 0)
     progress.on_accepted(match)
     progress.next_index = next_index
     return progress
@@ -43,7 +43,7 @@ def test_probing_goes_down_but_never_below_the_match():
     progress = replicating(7, 12)
     progress.on_rejected(11, 1)
     assert progress.next_index == 8
-    progress = Progress(5, 0)
+    progress = FollowerProgress(5, 0)
     progress.on_sent(4, 0, 0)
     assert progress.on_rejected(4, 9)
     assert progress.next_index == 4
@@ -52,7 +52,7 @@ def test_probing_goes_down_but_never_below_the_match():
 def test_a_lost_log_forgets_the_match():
     progress = replicating(7, 12)
     progress.on_log_lost(11, 15)
-    assert (progress.state, progress.match_index, progress.whole_after) == (ProgressState.PROBE, 0, 15)
+    assert (progress.state, progress.match_index, progress.recovery_index) == (ProgressState.PROBE, 0, 15)
     progress.on_refilled(11, 0, True, 1, last_index=15)
     assert (progress.next_index, progress.probe_sent) == (1, False)
     progress.on_sent(15, 10, 0)
@@ -62,12 +62,12 @@ def test_a_lost_log_forgets_the_match():
     # Refilled, it is asked again at the next heartbeat, not at once.
     progress.on_refilled(0, 15, True, 16, last_index=15)
     assert (progress.held_index, progress.next_index, progress.probe_sent) == (15, 16, True)
-    progress.on_whole()
-    assert (progress.held_index, progress.whole_after, progress.probe_sent) == (0, 0, False)
+    progress.on_recovered()
+    assert (progress.held_index, progress.recovery_index, progress.probe_sent) == (0, 0, False)
 
 
 def test_a_lost_log_does_not_begin_the_snapshot_again_that_is_on_its_way():
-    progress = Progress(5, 0)
+    progress = FollowerProgress(5, 0)
     progress.begin_snapshot(SnapshotMeta(40, 2, 100, Configuration(frozenset({1, 2, 3}))))
     progress.on_snapshot_progress(40, 50)
     progress.on_log_lost(7, 45)

@@ -4,10 +4,10 @@ import pytest
 
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.log_view import LogView
-from odradek.raft.core.membership import Membership
+from odradek.raft.core.membership import MembershipHistory
 from odradek.raft.core.messages import AppendRejected, AppendRequest
 from odradek.raft.core.quorum import Configuration
-from odradek.raft.core.replication import Replication
+from odradek.raft.core.replication import RaftReplicator
 from odradek.raft.core.types import NORMAL, Entry
 
 CONFIG = RaftConfig(
@@ -19,9 +19,9 @@ def entries(*terms):
     return [Entry(term, NORMAL, b"0123456789") for term in terms]
 
 
-def office(log, term=3, voters=3):
-    return Replication(
-        1, term, Membership(Configuration(frozenset(range(1, voters + 1))), True), CONFIG, log, 0
+def leadership(log, term=3, voters=3):
+    return RaftReplicator(
+        1, term, MembershipHistory(Configuration(frozenset(range(1, voters + 1))), True), CONFIG, log, 0
     )
 
 
@@ -36,7 +36,7 @@ def sent(replication, to=2):
 
 def test_one_probe_then_a_window_of_messages_of_bounded_size():
     log = LogView(0, 0, entries(1))
-    replication = office(log)
+    replication = leadership(log)
     log.append(entries(3, 3, 3, 3, 3, 3, 3))
     assert sent(replication) == [(1, 2)]
     assert sent(replication) == []
@@ -48,14 +48,14 @@ def test_one_probe_then_a_window_of_messages_of_bounded_size():
 
 def test_an_entry_larger_than_the_limit_travels_alone():
     log = LogView(0, 0, [])
-    replication = office(log)
+    replication = leadership(log)
     log.append([Entry(3, NORMAL, b"x" * 1000), Entry(3, NORMAL, b"")])
     assert sent(replication) == [(0, 1)]
 
 
 def test_news_of_the_commit_index_goes_out_once():
     log = LogView(0, 0, entries(1))
-    replication = office(log)
+    replication = leadership(log)
     log.append(entries(3))
     list(replication.appends(None))
     replication.progress[2].on_accepted(2)
@@ -68,7 +68,7 @@ def test_news_of_the_commit_index_goes_out_once():
 def test_a_heartbeat_promises_no_more_than_the_follower_holds():
     log = LogView(0, 0, entries(1, 1, 1))
     log.commit_to(3)
-    replication = office(log)
+    replication = leadership(log)
     replication.progress[2].on_accepted(2)
     assert [(beat.to, beat.commit) for beat in replication.heartbeats(140, 0)] == [(2, 2), (3, 0)]
     # On the grid that all groups of a node share.
@@ -77,7 +77,7 @@ def test_a_heartbeat_promises_no_more_than_the_follower_holds():
 
 def test_an_answer_to_a_heartbeat_finds_out_about_lost_appends():
     log = LogView(0, 0, entries(1))
-    replication = office(log)
+    replication = leadership(log)
     log.append(entries(3))
     list(replication.appends(None))
     replication.progress[2].on_accepted(1)
@@ -90,7 +90,7 @@ def test_an_answer_to_a_heartbeat_finds_out_about_lost_appends():
 
 def test_only_the_own_term_is_committed_by_counting():
     log = LogView(0, 0, entries(1, 2))
-    replication = office(log)
+    replication = leadership(log)
     replication.progress[2].on_accepted(2)
     assert replication.committable_index() == 0
     log.append(entries(3))
@@ -105,7 +105,7 @@ def test_only_the_own_term_is_committed_by_counting():
     ("voters", "answers", "expected"), [(4, 1, False), (4, 2, True), (5, 1, False), (5, 2, True)]
 )
 def test_check_quorum(voters, answers, expected):
-    replication = office(LogView(0, 0, []), voters=voters)
+    replication = leadership(LogView(0, 0, []), voters=voters)
     for voter in range(2, 2 + answers):
         replication.progress[voter].contact_ms = 900
     assert replication.has_quorum(1000, 1000) is expected

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from odradek.raft.core.config import RaftConfig
-from odradek.raft.core.election import BACK_OFF_MAX, HOLD_TIMEOUTS, Election
+from odradek.raft.core.election import BACK_OFF_MAX, HOLD_TIMEOUTS, ElectionState
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.quorum import Configuration, VoteResult
 from odradek.raft.core.raft import Raft
@@ -118,7 +118,7 @@ def test_a_long_time_without_a_majority_slows_nothing():
 
 
 def test_the_timeout_doubles_once_for_each_timeout_that_was_too_short():
-    election = Election(CONFIG, Random(1), 0)
+    election = ElectionState(CONFIG, Random(1), 0)
     for now_ms, is_transfer, factor in ((0, False, 1), (100, False, 1), (600, True, 1), (1_100, False, 2)):
         election.on_new_term(now_ms, is_transfer=is_transfer)
         assert election.timeout_ms == factor * TIMEOUT_MS, now_ms
@@ -130,7 +130,7 @@ def test_the_timeout_doubles_once_for_each_timeout_that_was_too_short():
 
 
 def test_a_leader_that_pauses_again_and_again_keeps_the_longer_timeout():
-    election = Election(CONFIG, Random(1), 0)
+    election = ElectionState(CONFIG, Random(1), 0)
     for now_ms in (0, 1_000):
         election.on_new_term(now_ms, is_transfer=False)
     for now_ms in range(1_000, 20_000, 100):
@@ -140,7 +140,7 @@ def test_a_leader_that_pauses_again_and_again_keeps_the_longer_timeout():
 
 
 def test_a_voter_gives_way_once_in_a_term_and_only_after_failed_elections():
-    election = Election(CONFIG, Random(1), 0)
+    election = ElectionState(CONFIG, Random(1), 0)
     for now_ms, results in ((0, [VoteResult.WON]), (1_000, [VoteResult.PENDING, VoteResult.WON])):
         election.on_new_term(now_ms, is_transfer=False)
         for result in results:

@@ -7,7 +7,7 @@ import pytest
 
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.types import SnapshotMeta
-from odradek.raft.store.snapshot_store import SnapshotStore
+from odradek.raft.store.snapshot_store import RaftSnapshotStore
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 from odradek.storage.disk.port import DiskFullError
@@ -28,7 +28,7 @@ class Bench:
         self.posted = deque()
         self.failures = []
         self.done = []
-        self.store = SnapshotStore(
+        self.store = RaftSnapshotStore(
             self.disk, "s", SteppedFlusher("raft", self.posted.append, self.failures.append)
         )
         self.store.open()

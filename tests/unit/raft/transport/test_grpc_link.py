@@ -16,11 +16,11 @@ from odradek.raft.ports import CannotBeAskedError, NotAskedError
 from odradek.raft.transport import grpc_link
 from odradek.raft.transport.grpc_link import PeerLink, _target
 from odradek.raft.transport.grpc_server import SERVICE
-from odradek.raft.transport.handshake import PROTOCOL_VERSION, Hello, Welcome
-from odradek.raft.transport.message_codec import decode_batch, decode_hello, encode_welcome
+from odradek.raft.transport.handshake import PROTOCOL_VERSION, HandshakeRequest, HandshakeResponse
+from odradek.raft.transport.message_codec import decode_batch, decode_handshake, encode_handshake_response
 from odradek.raft.transport.peer_addresses import PeerAddresses
 
-WELCOME = Welcome(PROTOCOL_VERSION, "abc", 2, 200)
+RESPONSE = HandshakeResponse(PROTOCOL_VERSION, "abc", 2, 200)
 HOUR_MS = 3_600_000
 
 
@@ -34,15 +34,15 @@ def without_late_completions(monkeypatch):
 
 class Owner(Record):
     def link(self, port, limits=LIMITS):
-        callbacks = self.hello_to, self.on_link_up, self.on_link_down, self.on_given_up
+        callbacks = self.handshake_for, self.on_link_up, self.on_link_down, self.on_given_up
         return PeerLink(2, PeerAddresses((LOOPBACK, port)), limits, None, *callbacks)
 
-    def hello_to(self, peer):
-        self.note("hello")
-        return Hello(PROTOCOL_VERSION, "abc", 1, 100, peer)
+    def handshake_for(self, peer):
+        self.note("handshake")
+        return HandshakeRequest(PROTOCOL_VERSION, "abc", 1, 100, peer)
 
-    def on_link_up(self, welcome):
-        assert welcome == WELCOME
+    def on_link_up(self, accept):
+        assert accept == RESPONSE
         self.note("up")
 
     def on_link_down(self, peer):
@@ -81,9 +81,9 @@ async def link_to(port, limits=LIMITS):
         await link.stop()
 
 
-async def welcome(context):
-    assert decode_hello(await context.read()) == Hello(PROTOCOL_VERSION, "abc", 1, 100, 2)
-    await context.write(encode_welcome(WELCOME))
+async def accept(context):
+    assert decode_handshake(await context.read()) == HandshakeRequest(PROTOCOL_VERSION, "abc", 1, 100, 2)
+    await context.write(encode_handshake_response(RESPONSE))
 
 
 def chunk(number, size=0):
@@ -102,7 +102,7 @@ async def test_a_peer_that_does_not_keep_up_loses_the_oldest(caplog):
     resume, done, numbers = asyncio.Event(), asyncio.Event(), list[int]()
 
     async def slow(context):
-        await welcome(context)
+        await accept(context)
         await resume.wait()
         await read_numbers(context, numbers, last=999)
         done.set()
@@ -120,28 +120,28 @@ async def test_a_peer_that_does_not_keep_up_loses_the_oldest(caplog):
         assert [line for line in caplog.messages if "is too slow" in line] == [
             "node 2 is too slow: the oldest Raft messages for it are dropped"
         ]
-        assert owner.events == ["hello", "up"]
+        assert owner.events == ["handshake", "up"]
 
 
 async def test_a_peer_of_an_earlier_release_whose_log_was_given_up(caplog):
-    """It welcomes this node, because it knows no histories."""
+    """It accepts this node, because it knows no histories."""
 
-    async def welcome_all(context):
+    async def accept_all(context):
         await context.read()
-        await context.write(encode_welcome(WELCOME))
+        await context.write(encode_handshake_response(RESPONSE))
         await context.read()
 
     class Forced(Owner):
-        def hello_to(self, peer):
-            return replace(super().hello_to(peer), history="1111")
+        def handshake_for(self, peer):
+            return replace(super().handshake_for(peer), history="1111")
 
-    async with peer(welcome_all) as port:
+    async with peer(accept_all) as port:
         owner = Forced()
         link = owner.link(port)
         link.start()
-        await owner.heard("hello", 2)
+        await owner.heard("handshake", 2)
         await link.stop()
-    assert owner.events == ["hello", "hello"]
+    assert owner.events == ["handshake", "handshake"]
     (line,) = caplog.messages
     assert "the cluster continued without node 2" in line
 
@@ -150,7 +150,7 @@ async def test_what_waited_when_a_stream_broke_is_not_for_the_next_process():
     reached, lives, numbers = asyncio.Event(), list[int](), list[int]()
 
     async def first_deaf_then_eager(context):
-        await welcome(context)
+        await accept(context)
         lives.append(1)
         if len(lives) == 1:
             await reached.wait()
@@ -169,14 +169,14 @@ async def test_what_waited_when_a_stream_broke_is_not_for_the_next_process():
         link.send([chunk(77)])
         await reached.wait()
         assert numbers == [77]
-        assert owner.events == ["hello", "up", "down", "hello", "up"]
+        assert owner.events == ["handshake", "up", "down", "handshake", "up"]
 
 
 @pytest.mark.parametrize(
     ("behaviour", "line"),
     [
         (
-            lambda context: context.write(encode_welcome(replace(WELCOME, node_id=3))),
+            lambda context: context.write(encode_handshake_response(replace(RESPONSE, node_id=3))),
             "rejects the connection of this node: node 3 answers there",
         ),
         (
@@ -191,32 +191,32 @@ async def test_what_waited_when_a_stream_broke_is_not_for_the_next_process():
     ],
     ids=["other node", "refused", "mute", "noise", "not now", "cancelled", "silent"],
 )
-async def test_a_peer_that_does_not_welcome_is_never_up_and_dialled_again(behaviour, line, caplog):
-    limits = replace(LIMITS, greeting_timeout_ms=20 if "20 ms" in line else 10_000)
+async def test_a_peer_that_does_not_accept_is_never_up_and_dialled_again(behaviour, line, caplog):
+    limits = replace(LIMITS, handshake_timeout_ms=20 if "20 ms" in line else 10_000)
     async with peer(behaviour) as port, link_to(port, limits) as (link, owner):
-        await owner.heard("hello", 10)
-        assert set(owner.events) == {"hello"} and not link.is_up
+        await owner.heard("handshake", 10)
+        assert set(owner.events) == {"handshake"} and not link.is_up
         assert len([found for found in caplog.messages if line in found]) == 1
 
 
 async def test_a_node_that_does_not_run_is_logged_in_plain_words(caplog):
     (port,) = free_ports(1)
     async with link_to(port) as (_, owner):
-        await owner.heard("hello", 10)
+        await owner.heard("handshake", 10)
     assert caplog.messages[0].endswith("in controller.quorum.voters: connection refused")
 
 
 async def test_redial_ends_the_stream_and_begins_another():
     patient = replace(LIMITS, retry_first_ms=HOUR_MS, retry_max_ms=HOUR_MS)
-    async with peer(_welcome_and_stay) as port, link_to(port, patient) as (link, owner):
+    async with peer(_accept_and_stay) as port, link_to(port, patient) as (link, owner):
         await owner.heard("up")
         link.redial()
         await owner.heard("up", 2)
-        assert owner.events == ["hello", "up", "down", "hello", "up"]
+        assert owner.events == ["handshake", "up", "down", "handshake", "up"]
 
 
-async def _welcome_and_stay(context):
-    await welcome(context)
+async def _accept_and_stay(context):
+    await accept(context)
     await context.read()
 
 
@@ -248,7 +248,7 @@ async def test_a_request_is_answered_by_the_node_that_was_asked(pair):
 async def test_a_request_to_a_node_that_is_away_is_not_sent():
     peers = addresses(1, 2)
     async with Node(1, peers) as one:
-        await one.greets(2)
+        await one.shakes_hands(2)
         with pytest.raises(NotAskedError, match=f"node 2 is not reachable at {LOOPBACK}:{peers[2][1]}"):
             await one.transport.ask(2, b"", 10_000)
         with pytest.raises(NotAskedError, match="address of node 3"):
@@ -332,7 +332,7 @@ async def test_a_peer_that_owes_two_receipts_gets_the_rest_in_one_batch():
     resume, sizes = asyncio.Event(), asyncio.Queue()
 
     async def busy(context):
-        await welcome(context)
+        await accept(context)
         await context.write(b"")
         for number in range(9):
             if number == 8:

@@ -109,7 +109,7 @@ async def test_what_was_said_long_before_is_not():
     peers = addresses(1, 2)
     async with Node(1, peers, limits=replace(LIMITS, queue_age_ms_max=1)) as one:
         one.say(2, 5)
-        await one.greets(3)  # at least 20 ms of pauses
+        await one.shakes_hands(3)  # at least 20 ms of pauses
         async with Node(2, peers) as two:
             await one.record.heard("found 2")
             one.say(2, 6)
@@ -210,7 +210,7 @@ async def test_another_cluster_that_is_not_founded_yet_is_not_met_at_a_former_ad
     stranger = Node(2, before | {1: addresses(1)[1]}, cluster_id="")
     async with one, stranger, Node(3, after):
         await one.record.heard("found 3")
-        await stranger.greets(5)
+        await stranger.shakes_hands(5)
         assert one.record.events == ["found 3"]
 
 
@@ -224,7 +224,7 @@ async def test_another_cluster_is_refused_once_in_words_and_taken_in_when_that_i
         one.say(2, 1)
         two.say(1, 1)
         await _lines(caplog, "rejects the connection of this node", 4)
-        await two.greets(20)
+        await two.shakes_hands(20)
         assert one.record.events == ["found 3"] and two.record.events == []
         lines = [
             line for line in caplog.messages if "node 2 belongs to cluster xyz, node 1 to cluster abc" in line

@@ -12,15 +12,15 @@ from odradek.raft.core.messages import AppendRequest, Heartbeat, Message, Snapsh
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.types import Entry
 from odradek.raft.transport import message_codec
-from odradek.raft.transport.handshake import Hello, Welcome
+from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse
 from odradek.raft.transport.message_codec import (
     MalformedBatchError,
     decode_batch,
-    decode_hello,
-    decode_welcome,
+    decode_handshake,
+    decode_handshake_response,
     encode_batch,
-    encode_hello,
-    encode_welcome,
+    encode_handshake,
+    encode_handshake_response,
     weigh,
 )
 
@@ -106,10 +106,10 @@ def test_a_kind_of_a_newer_sender_is_left_out():
     [
         b"",
         b"\xff\xff\xff",
-        encode_hello(Hello(1, "", 1, 1, 2)),
+        encode_handshake(HandshakeRequest(1, "", 1, 1, 2)),
         encode_batch([(1, Heartbeat(1, 2, 3, 4))])[:-1],
     ],
-    ids=["empty", "noise", "hello", "cut"],
+    ids=["empty", "noise", "handshake", "cut"],
 )
 def test_what_is_no_batch_is_refused(data):
     with pytest.raises(MalformedBatchError):
@@ -125,22 +125,24 @@ def test_a_value_that_its_class_refuses_is_malformed():
 
 @given(st.binary(max_size=300))
 def test_noise_never_does_more_than_be_refused(data):
-    for decode in (lambda data: decode_batch(data, SENDER, TO), decode_hello, decode_welcome):
+    for decode in (lambda data: decode_batch(data, SENDER, TO), decode_handshake, decode_handshake_response):
         try:
             decode(data)
         except MalformedBatchError:
             continue
 
 
-def test_greetings_survive():
-    hello = Hello(1, "cluster", 1, 2**64 - 1, 2, "history", is_blank=True, host="h", port=65535)
-    welcome = Welcome(1, "", 2, 0, "history")
-    assert decode_hello(encode_hello(hello)) == hello
-    assert decode_welcome(encode_welcome(welcome)) == welcome
+def test_handshakes_survive():
+    handshake = HandshakeRequest(
+        1, "cluster", 1, 2**64 - 1, 2, "history", is_blank=True, host="h", port=65535
+    )
+    accepted = HandshakeResponse(1, "", 2, 0, "history")
+    assert decode_handshake(encode_handshake(handshake)) == handshake
+    assert decode_handshake_response(encode_handshake_response(accepted)) == accepted
     with pytest.raises(MalformedBatchError):
-        decode_hello(encode_batch([(0, Heartbeat(1, 2, 3, 4))]))
+        decode_handshake(encode_batch([(0, Heartbeat(1, 2, 3, 4))]))
     with pytest.raises(MalformedBatchError):
-        decode_welcome(b"")
+        decode_handshake_response(b"")
 
 
 # -- a class that the schema does not know cannot go unnoticed
@@ -186,7 +188,7 @@ def test_a_message_of_the_schema_without_class_fails():
 def test_absence_of_a_value_is_a_value(monkeypatch):
     """No message has an optional field yet: the text for one is read here."""
     monkeypatch.setattr(message_codec, "_fields", lambda cls, omit=(): list(cls.__annotations__.items()))
-    source = message_codec._Source()
+    source = message_codec._CodecSource()
     assert source.writing(_Shape, "v", "b") == [
         "b.name = v.name",
         "if v.text is not None:",

@@ -17,7 +17,7 @@ from weakref import WeakSet
 
 from odradek.node.config.listeners import GRPC_LISTENER, format_address
 from odradek.node.net.own_host import EVERYWHERE
-from odradek.node.quorum.raft_relay import End
+from odradek.node.quorum.raft_relay import RelaySocket
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.security.tls.transport import TlsTransport
 
@@ -87,7 +87,7 @@ class TlsRelay:
     def _accept(self) -> asyncio.BaseProtocol:
         tls, outer = (
             self._certificates.of(GRPC_LISTENER),
-            End(self._buffer, lambda end: end.transport.pause_reading()),
+            RelaySocket(self._buffer, lambda end: end.transport.pause_reading()),
         )
 
         def address() -> str:
@@ -112,8 +112,8 @@ class TlsRelay:
         self._open.add(transport)
         return transport
 
-    async def _connect(self, outer: End, caller: Caller) -> None:
-        inner, name = End(self._buffer), _new_name()
+    async def _connect(self, outer: RelaySocket, caller: Caller) -> None:
+        inner, name = RelaySocket(self._buffer), _new_name()
         inner.on_lost = lambda: self.callers.pop(_SCHEME + name, None)
         try:
             with socket.socket(socket.AF_UNIX) as own:

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NoReturn, TypeVar
 
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.cluster.data_format import DataFormat
+from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.security.audit import Audit
@@ -52,7 +52,7 @@ class Authenticator:
         self,
         config: Callable[[], NodeConfig],
         controller: Controller,
-        data_format: DataFormat,
+        data_format: DataFormatUpgrade,
         current: Callable[[], Awaitable[None]],
         wall_ms: Callable[[], int],
         audit: Audit,

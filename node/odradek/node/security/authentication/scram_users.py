@@ -21,7 +21,7 @@ from typing import Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import run
-from odradek.node.cluster.data_format import DataFormat
+from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
@@ -49,7 +49,7 @@ log = logging.getLogger(__name__)
 
 
 class ScramUsers:
-    def __init__(self, config: NodeConfig, controller: Controller, data_format: DataFormat) -> None:
+    def __init__(self, config: NodeConfig, controller: Controller, data_format: DataFormatUpgrade) -> None:
         """Raises ConfigError."""
         self._config = config
         self._controller = controller

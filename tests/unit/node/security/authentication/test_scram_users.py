@@ -15,7 +15,7 @@ from tests.unit.node.server.test_controller_listener import until
 from odradek.node.config import ConfigError
 from odradek.node.metadata.image import EMPTY_IMAGE
 from odradek.node.metadata.tables import ScramRecord
-from odradek.node.quorum.quorum import Quorum
+from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.security.authentication.scram_users import ScramUsers
 from odradek.proto.kafka.codec import decode_exactly
 from odradek.proto.kafka.errors import ErrorCode as E
@@ -95,7 +95,7 @@ async def test_no_password_counts_before_the_controller_has_read_its_log(cluster
         is_reading.set()
         await asyncio.Event().wait()
 
-    monkeypatch.setattr(Quorum, "start", read_for_ever)
+    monkeypatch.setattr(LocalQuorum, "start", read_for_ever)
     cluster.start(1)
     await is_reading.wait()
     assert (await cluster.login(1, "admin", "first"))[0] == E.NETWORK_EXCEPTION

@@ -220,7 +220,7 @@ async def unregister_controller(
         lambda image: ControllerResult(removal if old in image.controllers else [], None)
     )
     assert node.quorum.voter_changes is not None
-    await node.quorum.voter_changes.forget(old)
+    await node.quorum.voter_changes.remove_learner(old)
     return UnregisterControllerResponse(error_message=None)
 
 

@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock
 import pytest
 from tests.unit.node.api.kafka.handlers.responses import NOT_ASKED, error, pick
 
-from odradek.node.cluster.addresses import ClusterService
+from odradek.node.cluster.addresses import BrokerAddresses
 from odradek.node.config import ListenerConfig
 
 ELR = "eligible.leader.replicas.version"
@@ -60,7 +60,7 @@ async def test_this_node_is_where_the_listener_of_the_client_is_advertised(kafka
         "A": ListenerConfig("A", "outside", 0, "PLAINTEXT"),
         "B": ListenerConfig("B", "", 9093, "PLAINTEXT"),
     }
-    kafka.node.cluster = ClusterService(1, advertised, lambda: kafka.node.image)
+    kafka.node.cluster = BrokerAddresses(1, advertised, lambda: kafka.node.image)
     for listener, address in (("A", ("outside", 19092)), ("B", ("dialled", 9093))):
         response = await kafka.ask("DESCRIBE_CLUSTER", context={"listener": listener})
         assert pick(response.brokers, "host port") == [address]

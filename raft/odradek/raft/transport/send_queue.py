@@ -12,13 +12,13 @@ from typing import Generic, NamedTuple, TypeVar
 T = TypeVar("T")
 
 
-class _Waiting(NamedTuple, Generic[T]):
+class _QueuedItem(NamedTuple, Generic[T]):
     weight: int
     since_ms: int
     item: T
 
 
-class Outbox(Generic[T]):
+class SendQueue(Generic[T]):
     """`bytes_max` and `items_max` bound what waits. `lost` counts what was thrown away since the start."""
 
     def __init__(self, bytes_max: int, items_max: int) -> None:
@@ -26,7 +26,7 @@ class Outbox(Generic[T]):
         self.lost = 0
         self._bytes_max = bytes_max
         self._items_max = items_max
-        self._waiting: deque[_Waiting[T]] = deque()
+        self._waiting: deque[_QueuedItem[T]] = deque()
         self._bytes = 0
 
     def __len__(self) -> int:
@@ -41,7 +41,7 @@ class Outbox(Generic[T]):
         if weight > self._bytes_max:
             self.lost += 1
             return
-        self._waiting.append(_Waiting(weight, now_ms, item))
+        self._waiting.append(_QueuedItem(weight, now_ms, item))
         self._bytes += weight
         while self._bytes > self._bytes_max or len(self._waiting) > self._items_max:
             self._drop_first()
