@@ -343,7 +343,7 @@ class Server:
     async def _open_http_listener(self) -> None:
         if self._config.http_listener is None:
             return
-        # Imported only here: h11 and prometheus-client cost 5 MB and a tenth of a second.
+        # Imported here, because most nodes have no HTTP listener.
         from odradek.node.api.http.server import HttpServer
         from odradek.node.api.http.sources import Sources
 

@@ -1,4 +1,4 @@
-"""The HTTP listener: health checks and Prometheus metrics.
+"""The HTTP listener, on uvicorn and Starlette: health checks and Prometheus metrics.
 
-Start with `server` for the routes, and `families` for the metrics.
+Start with `routes` for the paths, and `families` for the metrics. `connection` has TLS and the limits.
 """

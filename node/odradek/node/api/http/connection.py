@@ -1,267 +1,195 @@
-"""One HTTP/1.1 connection: bytes to requests and answers to bytes, with limits on everything. h11 knows the protocol.
+"""Serves one HTTP/1.1 connection with uvicorn, and adds the limits that uvicorn lacks.
 
-Decides when a peer is cut off: a request that is not whole within `REQUEST_S` of its first byte, a connection without
-a request for `IDLE_S`, an answer that the peer does not take within `ANSWER_S`, a head or a body that is too large.
-Bytes of a next request are not read while one is answered. What is answered is decided by `respond`, which runs as a
-task per request: this listener is for a scrape every few seconds, not for clients.
+A connection is closed if a request is not complete `REQUEST_S` after its first byte, if the client has not read the
+response after `RESPONSE_S`, if no request begins for `IDLE_S`, or if a head or a body is too large. Nothing is read
+while a request is answered, so a client that has closed only its own side still gets the response.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+import ssl
+import sys
 from http import HTTPStatus
-from typing import Final, NamedTuple, cast
+from typing import Any, Final
 
 import h11
+from starlette.responses import Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from uvicorn import Config
+from uvicorn.protocols.http.h11_impl import H11Protocol
+from uvicorn.server import ServerState
 
-from odradek.common.slices import Steps, run
-from odradek.node.runtime.memory_limit import Claim
+from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.node.config.listeners import HTTP_LISTENER
+from odradek.node.node import Node
+from odradek.node.security.tls.transport import TlsTransport
 
+CONNECTIONS_MAX: Final = 64
 HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 4 * 1024
 REQUEST_S: Final = 5.0
+RESPONSE_S: Final = 30.0
 IDLE_S: Final = 120.0
-ANSWER_S: Final = 30.0
 
 log = logging.getLogger(__name__)
+_SILENT: Final = logging.Logger("uvicorn", logging.CRITICAL)
+"""Replaces uvicorn's logger, with which any client could fill the log: it writes a line for each invalid request."""
 
 
-class Request(NamedTuple):
-    """`method` is GET or HEAD; `path` is without the query. `certificate` is the client's, in DER."""
-
-    method: str
-    path: str
-    accept: str
-    authorization: str | None
-    peer_host: str
-    certificate: bytes | None
-
-    def __repr__(self) -> str:
-        return f"{self.method} {self.path}"
+def response_headers(content_type: str, length: int) -> dict[str, str]:
+    return {"content-type": content_type, "content-length": str(length), "cache-control": "no-store"}
 
 
-class Response(NamedTuple):
-    """`chunks` are the body; its length is known before the first byte leaves. `claim` is told the progress."""
-
-    status: HTTPStatus
-    content_type: str
-    chunks: list[bytes]
-    claim: Claim | None = None
-    headers: Sequence[tuple[str, str]] = ()
+def plain(status: int, text: str, *headers: tuple[str, str]) -> Response:
+    """Build a plain-text response. A name may occur several times in `headers`."""
+    response = Response(text, status, response_headers("text/plain; charset=utf-8", len(text.encode())))
+    for header in headers:
+        response.headers.append(*header)
+    return response
 
 
-def plain(status: HTTPStatus, text: str) -> Response:
-    return Response(status, "text/plain; charset=utf-8", [text.encode()])
+class HttpConnections(ServerState):
+    """The open connections of the listener, and uvicorn's settings for them."""
 
+    def __init__(self, app: ASGIApp, node: Node) -> None:
+        super().__init__()
+        self._node = node
+        self.refusals = RateLimitedLog(log)
+        self.config = Config(
+            app,
+            http=HttpConnection,
+            ws="none",
+            lifespan="off",
+            workers=1,  # or it parses WEB_CONCURRENCY
+            log_config=None,
+            proxy_headers=False,  # ACLs match the address of the socket, never X-Forwarded-For
+            timeout_keep_alive=int(2 * IDLE_S),  # the connection's own timer decides
+            h11_max_incomplete_event_size=HEAD_BYTES_MAX,
+        )
+        self.config.load()
 
-class HttpConnection(asyncio.Protocol):
-    """`on_open` returns False where there is no room for one more connection."""
+    def new_protocol(self) -> asyncio.BaseProtocol:
+        """Return the protocol for an accepted socket: a connection, behind TLS if the listener has it."""
+        connection, certificates = HttpConnection(self), self._node.certificates
+        if not self._node.config.security_of(HTTP_LISTENER).uses_tls:
+            return connection
+        tls, state = certificates.of(HTTP_LISTENER), connection.app_state
+        # Health probes have no certificate. So the handshake only asks for one, and `security` requires it.
+        if tls.server_context.verify_mode == ssl.CERT_REQUIRED:
+            tls.server_context.verify_mode = ssl.CERT_OPTIONAL
 
-    def __init__(
-        self,
-        respond: Callable[[Request], Awaitable[Response]],
-        on_open: Callable[[HttpConnection], bool],
-        on_close: Callable[[HttpConnection], None],
-    ) -> None:
-        self._respond = respond
-        self._on_open = on_open
-        self._on_close = on_close
-        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
-        self._transport: asyncio.Transport | None = None
-        self._request: h11.Request | None = None
-        self._body_bytes = 0
-        self._in_request = False  # bytes of one have come, it is not whole
-        self._task: asyncio.Task[None] | None = None
-        self._timer: asyncio.TimerHandle | None = None
-        self._writable = asyncio.Event()
-        self._writable.set()
-        self.peer_host = ""
-        self.certificate: bytes | None = None
+        def on_failure(reason: str) -> None:
+            certificates.on_failed_handshake(HTTP_LISTENER, state["peer_host"], reason)
 
-    # -- asyncio's side
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
-        self.peer_host = (transport.get_extra_info("peername") or ("",))[0]
-        if not self._on_open(self):
-            self._transport.abort()
-            return
-        self._cut_off_in(IDLE_S)
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._transport = None
-        self._on_close(self)
-        if self._timer is not None:
-            self._timer.cancel()
-        if self._task is not None:
-            self._task.cancel()
-            self._task = None  # its traceback will refer to this connection
-
-    def data_received(self, data: bytes) -> None:
-        self._http.receive_data(data)
-        if self._task is None:
-            if not self._in_request:
-                # From the first byte of a request on; more bytes do not win more time.
-                self._in_request = True
-                self._cut_off_in(REQUEST_S)
-            self._advance()
-
-    def eof_received(self) -> None:
-        # A half-closed peer still gets its answer: nothing is read, and so no end is seen, while one is made.
-        assert self._task is None, "the end of a connection that is not read"
-        self._http.receive_data(b"")
-        self._advance()
-
-    def pause_writing(self) -> None:
-        self._writable.clear()
-
-    def resume_writing(self) -> None:
-        self._writable.set()
+        return TlsTransport(tls, None, connection, lambda der: state.update(certificate=der), on_failure)
 
     def abort(self) -> None:
-        if self._transport is not None:
-            self._transport.abort()
+        for connection in list(self.connections):
+            connection.transport.abort()
 
-    # -- requests
 
-    def _advance(self) -> None:
-        """Take what has come in, up to the end of one request."""
-        try:
-            while self._take(self._http.next_event()):
-                pass
-        except h11.RemoteProtocolError as error:
-            error.__traceback__ = None  # a frame of h11 in it refers to the error
-            self._refuse(HTTPStatus(error.error_status_hint), str(error))
+class HttpConnection(H11Protocol):
+    """uvicorn's protocol with timeouts and size limits. Routes find `app_state` as `request.state`."""
 
-    def _take(self, event: object) -> bool:
-        """One event; True when there may be another one."""
-        if isinstance(event, h11.Request):
-            self._request = event
-            self._body_bytes = 0
-        elif isinstance(event, h11.Data):
-            self._body_bytes += len(event.data)
-            if self._body_bytes > BODY_BYTES_MAX:
-                self._refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "a request must not have a body")
-                return False
-        elif isinstance(event, h11.EndOfMessage):
-            self._answer()
-            return False
-        elif isinstance(event, h11.ConnectionClosed) or event is h11.PAUSED:
-            self._close()
-            return False
-        return event is not h11.NEED_DATA
+    def __init__(self, shared: HttpConnections) -> None:
+        super().__init__(shared.config, shared, {"certificate": None})
+        self.app, self.logger, self.access_log = self._serve, _SILENT, False
+        self._refusals = shared.refusals
+        self._is_idle = True
+        self._task: asyncio.Task[Any] | None = None
+        self._timer: asyncio.TimerHandle | None = None
 
-    def _answer(self) -> None:
-        assert self._transport is not None and self._request is not None
-        self._in_request = False
-        self._transport.pause_reading()
-        self._cut_off_in(ANSWER_S)
-        self._task = asyncio.get_running_loop().create_task(self._run(self._request))
-
-    async def _run(self, request: h11.Request) -> None:
-        """The task boundary of a request: a bug in what answers it costs a 500 and a line in the log."""
-        method = request.method.decode("latin-1")
-        if method in ("GET", "HEAD"):
-            headers = _header(request, b"accept"), _header(request, b"authorization") or None
-            asked = Request(method, _path(request), *headers, self.peer_host, self.certificate)
-            try:
-                response = await self._respond(asked)
-            except Exception:
-                log.exception("bug: HTTP request %s %s failed", method, _path(request))
-                response = plain(
-                    HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: the log of the node has the details\n"
-                )
-        else:
-            response = plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n")._replace(
-                headers=[("allow", "GET, HEAD")]
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self.app_state["peer_host"] = (transport.get_extra_info("peername") or ("",))[0]
+        self._abort_in(IDLE_S)
+        if len(self.connections) > CONNECTIONS_MAX:
+            self._refusals.warn(
+                "", "HTTP connection rejected: the limit of %d open connections is reached", CONNECTIONS_MAX
             )
+            self.connections.discard(self)
+            transport.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        super().connection_lost(None)  # after an error, uvicorn's timer would keep the connection in memory
+        for pending in self._timer, self._task:
+            if pending is not None:
+                pending.cancel()
+        self.app = self._task = None  # reference cycles
+
+    def eof_received(self) -> None:
+        if not self._is_idle:
+            self._refuse(HTTPStatus.BAD_REQUEST, "peer unexpectedly closed connection")
+
+    def handle_events(self) -> None:
+        """Parse what has arrived. uvicorn calls this after each read and after each response."""
+        if self._is_idle and self.conn.trailing_data[0]:
+            self._is_idle = False
+            self._abort_in(REQUEST_S)
+        super().handle_events()
+        if self.conn.their_state in (h11.DONE, h11.MUST_CLOSE):
+            self.flow.pause_reading()
+
+    def on_response_complete(self) -> None:
+        self._is_idle = True
+        self._abort_in(RESPONSE_S if self.transport.is_closing() else IDLE_S)
+        super().on_response_complete()
+
+    def send_400_response(self, msg: str) -> None:
+        """Refuse an invalid request. uvicorn calls this while it handles h11's error, which has the exact status."""
+        error = sys.exception()
+        assert isinstance(error, h11.RemoteProtocolError), error
+        error.__traceback__ = None  # a frame of h11 in it refers to the error
+        self._refuse(error.error_status_hint, str(error))
+
+    def _refuse(self, status: int, text: str) -> None:
+        if self.conn.our_state in (h11.IDLE, h11.SEND_RESPONSE) and not self.transport.is_closing():
+            response = plain(status, f"{text}\n", ("connection", "close"))
+            head = h11.Response(
+                status_code=status, headers=response.raw_headers, reason=HTTPStatus(status).phrase
+            )
+            is_head = self.conn.our_state is h11.SEND_RESPONSE and self.scope["method"] == "HEAD"
+            self.transport.write(self.conn.send(head) + (b"" if is_head else response.body))
+        self.transport.close()
+
+    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Read the whole request, then run the application. A bug in it costs a 500 and a line in the log."""
+        self._task, cycle = asyncio.current_task(), self.cycle
+
+        async def receive_again() -> Message:
+            return unread.pop() if unread else await receive()
+
+        async def send_if_open(message: Message) -> None:
+            cycle.disconnected |= self.transport.is_closing()  # `connection_lost` comes a turn later
+            try:
+                await send(message)
+            except RuntimeError:  # uvloop's error for a write to a socket that has just failed
+                if not self.transport.is_closing():
+                    raise
+
         try:
-            await self._send(response, with_body=method != "HEAD")
+            message = await receive()
+            body = message.get("body", b"")
+            while message.get("more_body") and len(body) <= BODY_BYTES_MAX:
+                message = await receive()
+                body += message.get("body", b"")
+            if len(body) > BODY_BYTES_MAX:
+                self._refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "a request must not have a body")
+            elif not self.transport.is_closing():
+                self.flow.pause_reading()  # `receive` has resumed it
+                self._abort_in(RESPONSE_S)
+                unread = [{**message, "body": body}]
+                await self.config.loaded_app(scope, receive_again, send_if_open)
         except asyncio.CancelledError:
-            self.abort()
-            raise
-        self._finish()
+            self.transport.abort()
+        except Exception:
+            log.exception("bug: HTTP request %s %s failed", scope["method"], scope["raw_path"].decode())
+        finally:
+            cycle.disconnected |= self.transport.is_closing()  # or uvicorn would send a 500
 
-    async def _send(self, response: Response, *, with_body: bool) -> None:
-        http = self._http
-        self._write(http.send(_head(response)))
-        chunks = iter(response.chunks if with_body else ())
-        while not await run(self._send_while_writable(chunks, response.claim)):
-            await self._writable.wait()
-        self._write(http.send(h11.EndOfMessage()))
-
-    def _send_while_writable(self, chunks: Iterator[bytes], claim: Claim | None) -> Steps[bool]:
-        """True if no chunk is left."""
-        for chunk in chunks:
-            self._write(self._http.send(h11.Data(data=chunk)))
-            if claim is not None:
-                claim.moved_bytes += len(chunk)
-            if not self._writable.is_set():
-                return False
-            yield
-        return True
-
-    def _finish(self) -> None:
-        """The answer has left: the connection is for the next request, or over."""
-        self._task = None
-        if self._http.our_state is h11.MUST_CLOSE or self._http.their_state is not h11.DONE:
-            self._close()
-            return
-        if self._transport is None:
-            return
-        self._http.start_next_cycle()
-        self._cut_off_in(IDLE_S)
-        self._transport.resume_reading()
-        if self._http.trailing_data[0]:
-            self._in_request = True
-            self._cut_off_in(REQUEST_S)
-        self._advance()
-
-    # -- ends
-
-    def _refuse(self, status: HTTPStatus, text: str) -> None:
-        """Send an error to a peer that broke the protocol, if a response can still be sent, and close."""
-        if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
-            response = plain(status, f"{text}\n")
-            self._write(self._http.send(_head(response, close=True)))
-            self._write(self._http.send(h11.Data(data=response.chunks[0])))
-            self._write(self._http.send(h11.EndOfMessage()))
-        self._close()
-
-    def _write(self, data: bytes | None) -> None:
-        if data and self._transport is not None and not self._transport.is_closing():
-            self._transport.write(data)
-
-    def _close(self) -> None:
-        """Flush, then close; a peer that does not read is cut off by the timer."""
-        if self._transport is not None:
-            self._cut_off_in(ANSWER_S)
-            self._transport.close()
-
-    def _cut_off_in(self, seconds: float) -> None:
+    def _abort_in(self, seconds: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(seconds, self.abort)
-
-
-def _head(response: Response, *, close: bool = False) -> h11.Response:
-    headers = [
-        ("content-type", response.content_type),
-        ("content-length", str(sum(map(len, response.chunks)))),
-        ("cache-control", "no-store"),
-        *response.headers,
-    ]
-    if close:
-        headers.append(("connection", "close"))
-    return h11.Response(status_code=int(response.status), headers=headers, reason=response.status.phrase)
-
-
-def _path(request: h11.Request) -> str:
-    return request.target.decode("latin-1").partition("?")[0]
-
-
-def _header(request: h11.Request, name: bytes) -> str:
-    """The values of a header, as one list."""
-    return ",".join(value.decode("latin-1") for key, value in request.headers if key == name)
+        self._timer = self.loop.call_later(seconds, self.transport.abort)

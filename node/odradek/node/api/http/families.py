@@ -1,7 +1,7 @@
-"""All metrics of a node. `write_all` lists them; those of partitions and groups have their own modules.
+"""Writes all metrics of a node. Those of partitions and consumer groups have modules of their own.
 
-Nothing is kept here: a scrape reads the counters of the node's parts. The names are the JMX exporter's where a
-dashboard may look for them, and our own (`odradek_`) where Kafka has no such thing.
+A scrape reads the counters of the node's components, and keeps nothing. A metric has the JMX exporter's name where a
+dashboard may look for it, and the prefix `odradek_` where Kafka has no such metric.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ def _requests(page: Page, sources: Sources) -> None:
 
 
 def _traffic(page: Page, sources: Sources) -> Iterator[None]:
-    """By topic, and without the label for the node as a whole, as Kafka has both in one family."""
+    """Write bytes and records by topic. As in Kafka, the series without a label is the total of the node."""
     received = page.counter(_TOPICS + "bytesin", "Bytes of record batches that clients produced to this node")
     sent = page.counter(_TOPICS + "bytesout", "Bytes of record batches that this node sent to consumers")
     records = page.counter(_TOPICS + "messagesin", "Records that clients produced to this node")
@@ -237,7 +237,7 @@ def _raft(page: Page, sources: Sources) -> None:
 
 
 def _clients(page: Page, sources: Sources) -> Iterator[None]:
-    """What clients pushed. A scraper rejects the whole page for a repeated series or family, so those are left out."""
+    """Write the metrics that clients pushed (KIP-714), without duplicates: one makes a scraper reject the page."""
     families: dict[str, tuple[str, bool, Family]] = {}
     for samples in sources.node.client_metrics.current(sources.node.monotonic_ms()):
         seen = set()

@@ -1,8 +1,8 @@
-"""Metrics of consumer groups, with kafka_exporter's names: committed offsets, lag, members.
+"""Writes the metrics of consumer groups, with kafka_exporter's names: committed offsets, lag, members.
 
-The lag of a partition comes from the leader of the partition: it knows the high watermark, and its replica of the
-coordinator shard knows what is committed. So no node needs another one, and each lag is reported once. The leader of
-the group's shard reports the members.
+The leader of a partition reports its lag: it knows the high watermark, and its replica of the coordinator shard has the
+committed offsets. So no node asks another one, and each lag is reported once. The leader of the group's shard reports
+the members.
 
 A node that is only a broker has no shards. For the partitions that it leads, the leader of the shard reports the
 committed offset, and nobody the lag.
@@ -22,12 +22,12 @@ from odradek.proto.kafka.schema import ZERO_UUID
 
 
 def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int], int]) -> Iterator[None]:
-    """`high_watermarks` are those of the partitions led here. Groups may change between two steps."""
+    """Write all groups, which may change between steps. `high_watermarks` has the partitions that this node leads."""
     prefix, led_here = "kafka_consumergroup_", "of a group in the partitions led by this node"
     members = page.gauge(prefix + "members", "Members of a group")
     offsets = page.gauge(prefix + "current_offset", "Committed offset of a group in a partition")
     lags = page.gauge(prefix + "lag", "Records between the committed offset and the high watermark")
-    # Unknown by type, because linters keep the suffix _sum for histograms. Dashboards want the names.
+    # The type is "unknown", because linters reserve the suffix _sum for histograms, and dashboards need these names.
     offset_sums = page.family(
         Metric(prefix + "current_offset_sum", f"Sum of the committed offsets {led_here}", "unknown")
     )
@@ -50,8 +50,8 @@ def write_groups(page: Page, node: Node, high_watermarks: Mapping[tuple[str, int
             if commit.topic_id not in ids:
                 continue
             if high_watermark is None:
-                place = node.image.partition(topic, partition) if is_coordinator and per_partition else None
-                if place is not None and place.leader >= 0 and place.leader not in voters:
+                image = node.image.partition(topic, partition) if is_coordinator and per_partition else None
+                if image is not None and image.leader >= 0 and image.leader not in voters:
                     offsets.add(commit.offset, f'{series},partition="{partition}"')
                 continue
             # A high watermark from a checkpoint may be older than the commit.

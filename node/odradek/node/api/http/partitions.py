@@ -1,10 +1,10 @@
-"""Metrics of topics and partitions: kafka_exporter's names, and the JMX exporter's counts of replicas.
+"""Writes the metrics of topics and partitions: kafka_exporter's series, and the JMX exporter's counts of replicas.
 
-Every series of the cluster comes from exactly one node, so that sums over all scraped nodes are right: that of a
-partition from its leader, that of a partition without leader, of topics and of brokers from the active controller.
+Each series comes from exactly one node, so that sums over all nodes are right. The leader reports a partition. The
+active controller reports topics, brokers, and partitions without a leader.
 
-One look at the image makes all of them. It visits every partition of the cluster once per scrape, in steps that the
-caller spreads over the turns of the loop; the image is immutable, so it cannot change in between.
+A scrape visits every partition of the cluster once, in steps. The metadata image is immutable, so it cannot change
+between them.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ _CONTROLLER: Final = "kafka_controller_kafkacontroller_"
 
 
 class PartitionFamilies:
-    """The samples of one scrape."""
+    """Writes the topic and partition metrics of one scrape."""
 
     def __init__(self, page: Page, node: Node) -> None:
         self.high_watermarks: dict[tuple[str, int], int] = {}
-        """Of the partitions led here, as far as they are known."""
+        """The known high watermarks of the partitions that this node leads."""
         self._page = page
         self._node = node
         self._per_partition = node.config.http_metrics_partitions
@@ -68,22 +68,22 @@ class PartitionFamilies:
             if is_controller:
                 sizes.add(len(topic.partitions), of_topic)
             min_isr = node.log_config(name).min_insync_replicas
-            for index, place in enumerate(topic.partitions):
+            for index, partition in enumerate(topic.partitions):
                 series = f'partition="{index}",{of_topic}'
-                counts["offline"] += place.leader == NO_LEADER
-                counts["not preferred"] += place.leader != place.replicas[0]
-                if node_id in place.replicas:
+                counts["offline"] += partition.leader == NO_LEADER
+                counts["not preferred"] += partition.leader != partition.replicas[0]
+                if node_id in partition.replicas:
                     counts["partitioncount"] += 1
                     if self._per_partition:
                         self._write_size(name, index, series)
-                if place.leader == node_id:
+                if partition.leader == node_id:
                     counts["leadercount"] += 1
-                    counts["underreplicatedpartitions"] += _is_under_replicated(place)
-                    counts["underminisrpartitioncount"] += len(place.isr) < min_isr
-                    counts["atminisrpartitioncount"] += len(place.isr) == min_isr
+                    counts["underreplicatedpartitions"] += _is_under_replicated(partition)
+                    counts["underminisrpartitioncount"] += len(partition.isr) < min_isr
+                    counts["atminisrpartitioncount"] += len(partition.isr) == min_isr
                     self._write_offsets(name, index, series)
-                if place.leader in reported_leaders and self._per_partition:
-                    self._write_placement(place, series)
+                if partition.leader in reported_leaders and self._per_partition:
+                    self._write_replicas(partition, series)
                 yield
         for name, documentation in _REPLICA_COUNTS.items():
             page.gauge(f"kafka_server_replicamanager_{name}", documentation).add(counts[name])
@@ -101,8 +101,8 @@ class PartitionFamilies:
             if self._per_partition:
                 self._oldest_offset.add(partition.log.log_start_offset, series)
         else:
-            # Why not opened for this: a scrape would load unused logs. What the checkpoint says is exact after a
-            # clean stop, and too low after any other until the partition is used.
+            # A scrape must not load unused logs. The checkpoint is exact after a clean shutdown. After any other
+            # it is too low until the partition is used.
             high_watermark = self._node.log_dirs.last_high_watermark(topic, index)
             if high_watermark < 0:
                 return
@@ -110,20 +110,20 @@ class PartitionFamilies:
         if self._per_partition:
             self._current_offset.add(high_watermark, series)
 
-    def _write_placement(self, place: PartitionImage, series: str) -> None:
-        self._leader.add(place.leader, series)
-        self._replicas.add(len(place.replicas), series)
-        self._in_sync.add(len(place.isr), series)
-        self._preferred.add(int(place.leader == place.replicas[0]), series)
-        self._under_replicated.add(int(_is_under_replicated(place)), series)
+    def _write_replicas(self, partition: PartitionImage, series: str) -> None:
+        self._leader.add(partition.leader, series)
+        self._replicas.add(len(partition.replicas), series)
+        self._in_sync.add(len(partition.isr), series)
+        self._preferred.add(int(partition.leader == partition.replicas[0]), series)
+        self._under_replicated.add(int(_is_under_replicated(partition)), series)
 
     def _write_size(self, topic: str, index: int, series: str) -> None:
         partition = self._opened.get((topic, index))
         if partition is not None and partition.log.is_loaded:
             self._log_size.add(partition.log.size_bytes, series)
             return
-        place = self._node.log_dirs.where(topic, index)
-        if place is None or not place[1]:  # otherwise there is a log, which is not loaded for this
+        location = self._node.log_dirs.where(topic, index)
+        if location is None or not location[1]:  # otherwise there is a log, which is not loaded for this
             self._log_size.add(0, series)
 
     def _write_cluster(self, image: MetadataImage) -> None:
@@ -150,8 +150,12 @@ class PartitionFamilies:
             page.gauge(_CONTROLLER + name, documentation).add(value)
 
 
-def _is_under_replicated(place: PartitionImage) -> bool:
-    """As Kafka counts it: replicas that a reassignment only adds may lag."""
-    if len(place.isr) == len(place.replicas):
+def _is_under_replicated(partition: PartitionImage) -> bool:
+    """Whether a replica is out of the ISR. As in Kafka, those that a reassignment adds do not count."""
+    if len(partition.isr) == len(partition.replicas):
         return False
-    return any(replica not in place.isr for replica in place.replicas if replica not in place.adding_replicas)
+    return any(
+        replica not in partition.isr
+        for replica in partition.replicas
+        if replica not in partition.adding_replicas
+    )

@@ -1,6 +1,6 @@
-"""The parts of a node that the HTTP listener reads, and whether the node is alive and ready.
+"""Gives the HTTP listener the components that it reads, and decides whether the node is alive and ready.
 
-They are read on the loop, also before the node has joined its cluster and while it leaves.
+They are read on the event loop, also before the node has joined its cluster and while it leaves.
 
 A node is ready when it has joined its cluster, was not fenced at the last heartbeat, and the controller has confirmed a
 heartbeat within a session: the same conditions allow it to acknowledge records. A node that waits for a quorum is
@@ -21,7 +21,7 @@ from odradek.node.runtime.metrics import GcPauses, LoopLag
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """`listeners` may still grow."""
+    """The components that metrics and health checks read. `listeners` may grow while the node starts."""
 
     node: Node
     cleaner: Cleaner

@@ -1,8 +1,8 @@
-"""Metrics as text, in pieces that are cheap to make.
+"""Encodes metrics as Prometheus text or OpenMetrics, in chunks.
 
-prometheus-client writes the heads of families, and says which format a scraper asked for. The samples are written
-here: the library needs 6 µs for one, this 0.4 µs, and ten thousand partitions have a hundred thousand of them. Both
-formats (text 0.0.4 and OpenMetrics 1.0) write a sample alike.
+prometheus-client writes the HELP and TYPE lines, and says which format a scraper asked for. This module writes
+the samples: the library needs 6 µs for one, this code 0.4 µs, and ten thousand partitions have a hundred thousand of
+them. Both formats (text 0.0.4 and OpenMetrics 1.0) write a sample alike.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ _SUFFIXES: Final = {"counter": "_total", "info": "_info"}
 
 
 def labels(**values: object) -> str:
-    """`name="value",...` as it stands between braces."""
+    """Format labels as `name="value",...`, without the braces."""
     return ",".join(f'{name}="{str(value).translate(_ESCAPES)}"' for name, value in values.items())
 
 
 class Family:
-    """The samples of one metric. `series` is what `labels` returns."""
+    """Collects the samples of one metric as text. `series` is what `labels` returns."""
 
     def __init__(self, metric: Metric) -> None:
         self.metric = metric
@@ -48,7 +48,7 @@ class Family:
             self.flush()
 
     def add_durations(self, durations: Durations, series: str = "", ns_per_unit: int = 10**9) -> None:
-        """One histogram. A count at bit length k means less than 2**k ns, which is the bound of its bucket."""
+        """Add one histogram. `durations[k]` counts values below 2**k ns, which is the bound of their bucket."""
         durations = durations[:]  # a garbage collection may add to them meanwhile
         before_bound = f"{series}," if series else ""
         for bits in range(FIRST_BITS, LAST_BITS + 1):
@@ -64,12 +64,12 @@ class Family:
             self._lines.clear()
 
     def collect(self) -> Iterable[Metric]:
-        """For the library's encoder."""
+        """Return the metric, as prometheus-client's encoder expects of a registry."""
         return (self.metric,)
 
 
 class Page:
-    """One response in the format that the Accept header asks for. It leaves out families without samples."""
+    """The body of one `/metrics` response, in the format of the Accept header. Empty families are left out."""
 
     def __init__(self, accept: str) -> None:
         self._encode, self.content_type = choose_encoder(accept)

@@ -10,6 +10,7 @@ from prometheus_client.openmetrics import parser as openmetrics_parser
 
 from odradek.common.durations import SUM, new_durations
 from odradek.common.slices import finish
+from odradek.node.api.http.scrapes import Scrapes
 from odradek.node.api.http.text import Page
 from odradek.node.groups.records import OffsetCommitRecord
 from odradek.node.groups.shard import GroupShard
@@ -35,8 +36,12 @@ def parse(chunks, reader=parser):
     return found
 
 
+async def page(server, accept=""):
+    return (await Scrapes(server._sources).scrape(accept)).chunks
+
+
 async def scrape(server):
-    return parse((await server.scrape("")).chunks)
+    return parse(await page(server))
 
 
 def values(found, prefix, names, series=""):
@@ -66,7 +71,7 @@ async def topic(broker):
 async def test_both_formats_have_the_same_series_with_names_that_linters_accept(server, node):
     commit(node, 'odd"\\\nname', {0: 4})
     plain = await scrape(server)
-    strict = parse((await server.scrape(OPENMETRICS)).chunks, openmetrics_parser)
+    strict = parse(await page(server, OPENMETRICS), openmetrics_parser)
     assert {name: set(plain[name]) for name in plain} == {name: set(strict[name]) for name in strict}
     assert plain["kafka_consumergroup_lag"] == strict["kafka_consumergroup_lag"] == {'odd"\\\nname t 0': 6}
     assert not [
@@ -180,16 +185,17 @@ async def test_lag_is_of_the_partitions_led_here_and_never_negative(server, node
     if node.node_config.http_metrics_partitions:
         assert found["kafka_consumergroup_lag"] == {"g t 0": 6, "g t 1": 0}
     else:
-        assert b'partition="' not in b"".join((await server.scrape("")).chunks)
+        assert b'partition="' not in b"".join(await page(server))
 
 
 async def test_scrapers_share_a_scrape_even_if_one_leaves(server):
-    leaving, *staying = (asyncio.create_task(server.scrape(accept)) for accept in ("", "", "", OPENMETRICS))
+    scrapes = Scrapes(server._sources)
+    leaving, *staying = (asyncio.create_task(scrapes.scrape(accept)) for accept in ("", "", "", OPENMETRICS))
     await asyncio.sleep(0)
     leaving.cancel()
     first, second, other = await asyncio.gather(*staying)
-    assert first is second and other.content_type != first.content_type
-    assert await server.scrape("") is not first
+    assert first is second and other.headers["content-type"] != first.headers["content-type"]
+    assert await scrapes.scrape("") is not first
 
 
 async def test_the_loop_runs_and_groups_change_during_a_scrape(broker, server, node, monkeypatch):

@@ -74,6 +74,17 @@ async def test_only_the_health_checks_are_served_without_a_required_certificate(
             await get(broker, ca.client_context(Authority(tmp_path / "other").issue("CN=root")))
 
 
+async def test_acls_see_the_address_of_the_socket_and_not_that_of_a_header(ca):
+    async with Broker(settings=secured(ca, "SASL_PLAINTEXT"), grpc=False) as broker:
+        server, hosts = broker._server._http, []
+        server._sources.node.access.refusal = lambda client, *_: hosts.append(client.client_host)
+        reader, writer = await asyncio.open_connection(*server.address.split(":"))
+        headers = f"authorization: {basic('alice')}\r\nx-forwarded-for: 192.0.2.1\r\n"
+        writer.write(f"HEAD /metrics HTTP/1.0\r\n{headers}\r\n".encode())
+        assert (await reader.read()).startswith(b"HTTP/1.1 200") and hosts == ["127.0.0.1"]
+        writer.close()
+
+
 async def test_a_stranger_does_not_learn_why_the_node_has_failed(ca):
     async with Broker(settings=secured(ca, "SASL_PLAINTEXT"), grpc=False) as broker:
         broker._server._fail(OSError("/secret/path"))

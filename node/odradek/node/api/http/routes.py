@@ -1,0 +1,56 @@
+"""The routes of the HTTP listener: `/metrics`, and the health checks `/healthz/live` and `/healthz/ready`.
+
+The health checks need no login. Handlers must be coroutines: Starlette would run a plain function in a thread.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from http import HTTPStatus
+
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import Response
+
+from odradek.node.api.http.connection import plain
+from odradek.node.api.http.scrapes import Scrapes
+from odradek.node.api.http.security import refusal
+from odradek.node.api.http.sources import Sources
+from odradek.node.config.listeners import HTTP_LISTENER
+
+
+def create_app(sources: Sources) -> Starlette:
+    node, scrapes = sources.node, Scrapes(sources)
+
+    async def metrics(request: Request) -> Response:
+        return await refusal(node, request) or await scrapes.scrape(
+            ",".join(request.headers.getlist("accept"))
+        )
+
+    async def health(find_problems: Callable[[], list[str]], request: Request) -> Response:
+        problems = find_problems()
+        if node.config.security_of(HTTP_LISTENER).authenticates_clients:  # details may name paths and nodes
+            problems = [problem.partition(": ")[0] for problem in problems]
+        if problems:
+            return plain(HTTPStatus.SERVICE_UNAVAILABLE, "".join(f"{problem}\n" for problem in problems))
+        return plain(HTTPStatus.OK, "ok\n")
+
+    app = Starlette(exception_handlers={404: _no_route, 405: _no_route, 500: _bug})
+    app.router.redirect_slashes = False
+    app.add_route("/metrics", metrics)
+    app.add_route("/healthz/live", partial(health, sources.why_not_alive))
+    app.add_route("/healthz/ready", partial(health, sources.why_not_ready))
+    return app
+
+
+async def _no_route(request: Request, error: Exception) -> Response:
+    if request.method not in ("GET", "HEAD"):
+        return plain(HTTPStatus.METHOD_NOT_ALLOWED, "use GET or HEAD\n", ("allow", "GET, HEAD"))
+    return plain(
+        HTTPStatus.NOT_FOUND, "not found: this node serves /metrics, /healthz/live and /healthz/ready\n"
+    )
+
+
+async def _bug(request: Request, error: Exception) -> Response:
+    return plain(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: the log of the node has the details\n")

@@ -1,0 +1,111 @@
+"""Builds and sends the pages of `/metrics`, which can have many megabytes, without blocking the event loop.
+
+A page counts against the node's memory limit until its last reader has it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final
+from weakref import WeakValueDictionary
+
+from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
+
+from odradek.common.slices import Steps, release, run, spawn
+from odradek.node.api.http.connection import response_headers
+from odradek.node.api.http.families import write_all
+from odradek.node.api.http.sources import Sources
+from odradek.node.api.http.text import Page
+from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+
+_BYTES_PER_TURN: Final = 512 * 1024
+
+
+class PageResponse(Response):
+    """Sends a finished page chunk by chunk. All readers of all pages take turns, one in a turn of the event loop."""
+
+    def __init__(self, content_type: str, chunks: list[bytes], claim: Claim, turn: asyncio.Lock) -> None:
+        super().__init__(headers=response_headers(content_type, claim.size))
+        self.chunks, self._claim, self._turn = chunks, claim, turn
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+        sent = _BYTES_PER_TURN
+        for chunk in () if scope["method"] == "HEAD" else self.chunks:
+            if sent >= _BYTES_PER_TURN:
+                sent = 0
+                async with self._turn:
+                    await asyncio.sleep(0)
+            await send({"type": "http.response.body", "body": chunk, "more_body": True})
+            self._claim.moved_bytes += len(chunk)
+            sent += len(chunk)
+        await send({"type": "http.response.body"})
+
+
+class _Scrape:
+    """Holds one page and its memory until the tasks of all requests that share it have ended."""
+
+    def __init__(self, memory: MemoryLimit, claim: Claim, filling: asyncio.Task[PageResponse]) -> None:
+        self.filling = filling
+        self.readers: set[asyncio.Task[Any]] = set()
+        self._memory = memory
+        self._claim = claim
+        self._chunks: list[bytes] = []
+
+    async def read(self) -> PageResponse:
+        reader = asyncio.current_task()
+        assert reader is not None
+        self.readers.add(reader)
+        reader.add_done_callback(self._on_reader_done)
+        # Shielded, so that a scraper that disconnects does not cancel the page of the others.
+        response = await asyncio.shield(self.filling)
+        self._chunks = response.chunks
+        self._claim.watch(self._cancel_readers)
+        return response
+
+    def _cancel_readers(self) -> None:
+        self._memory.stalls += len(self.readers)
+        for reader in self.readers:
+            reader.cancel()
+
+    def _on_reader_done(self, reader: asyncio.Task[Any]) -> None:
+        self.readers.discard(reader)
+        if not self.readers:
+            self.filling.cancel()
+            self._claim.release()
+            spawn(release(self._chunks))
+
+
+class Scrapes:
+    """Builds one page at a time. Requests that arrive while a page in their format is built share it."""
+
+    def __init__(self, sources: Sources) -> None:
+        self._sources = sources
+        self._scrapes: WeakValueDictionary[str, _Scrape] = WeakValueDictionary()
+        self._page_bytes = 0
+        self._scraping, self._sending = asyncio.Lock(), asyncio.Lock()
+
+    async def scrape(self, accept: str) -> PageResponse:
+        """Return the page in the format of the Accept header. It is valid until the calling task ends."""
+        page = Page(accept)
+        scrape = self._scrapes.get(page.content_type)
+        if scrape is None or scrape.filling.done() or not scrape.readers:
+            claim = Claim(self._sources.node.memory)
+            scrape = self._scrapes[page.content_type] = _Scrape(
+                self._sources.node.memory, claim, asyncio.create_task(self._fill(page, claim))
+            )
+        return await scrape.read()
+
+    async def _fill(self, page: Page, claim: Claim) -> PageResponse:
+        def write() -> Steps[list[bytes]]:
+            yield from write_all(page, self._sources)
+            return (yield from page.chunks())
+
+        async with self._scraping:
+            await claim.reserved(self._page_bytes, "metrics")  # a page is about as large as the one before
+            claim.hold(0)  # or the page would report itself as used memory
+            chunks = await run(write())
+        self._page_bytes = sum(map(len, chunks))
+        claim.hold(self._page_bytes)
+        return PageResponse(page.content_type, chunks, claim, self._sending)
