@@ -65,16 +65,16 @@ jepsen-tools: ## install the Debian packages that make jepsen needs (SYSTEM_PACK
 	@scripts/jepsen-tools
 
 bench: $(VENV)/.installed-test ## measure one node beside Apache Kafka
-	$(PY) tests/bench/run.py $(ARGS)
+	$(PY) -m tests.bench.run $(ARGS)
 
 bench-cluster: $(VENV)/.installed-test ## measure three nodes beside three of Apache Kafka: failover, throughput, latency, many partitions
-	$(PY) tests/bench/cluster.py $(ARGS)
+	$(PY) -m tests.bench.cluster $(ARGS)
 
 bench-eos: $(VENV)/.installed-test ## measure transactions beside Apache Kafka, on one node and on three
 	$(PY) -m tests.bench.eos $(ARGS)
 
 bench-grpc: $(VENV)/.installed-test ## measure gRPC beside Apache Kafka's protocol and clients
-	$(PY) tests/bench/grpc_api.py $(ARGS)
+	$(PY) -m tests.bench.grpc_api $(ARGS)
 
 bench-growth: $(VENV)/.installed-test ## measure how long others wait beside very large requests, and start and stop at large sizes
 	$(PY) -m tests.bench.growth $(ARGS)

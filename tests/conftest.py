@@ -8,24 +8,13 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
+from tests.support.make_targets import TARGETS
 
 # No property test fails because the machine was busy: hypothesis measures time by the clock, and tests share it.
 settings.register_profile("random", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 # Every run tries the same examples. `pytest --hypothesis-profile=random` searches for new ones.
 settings.register_profile("seeded", settings.get_profile("random"), derandomize=True, database=None)
 settings.load_profile("seeded")
-
-#: `make test` leaves out the tests with these markers. By marker and folder, the target that runs them.
-TARGETS = {
-    "long": {
-        "sim": "sim",
-        "property": "sim",
-        "compat": "test-clients",
-        "apis": "test-clients",
-        "jepsen": "jepsen",
-    },
-    "clients": {"compat": "test-clients", "languages": "test-languages"},
-}
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -6,7 +6,7 @@
   because both remove what killed runs of jepsen-lite left on the machine.
 * Tests that only compute have a low priority: they use the processors while the others wait.
 
-`TARGETS` in tests/conftest names the make target that runs a marked test.
+tests/support/make_targets names the make target that runs a marked test.
 
 All parts always run. Arguments go to each (`-k`, `-x`, ...); a part of which they leave nothing is no failure as long
 as another one has something.
@@ -21,10 +21,10 @@ import sys
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).parents[1]
+from tests.support.places import ROOT
+
 INTERRUPTED, NO_TESTS = 2, 5
 
 REAL_PROCESSES = ["tests/compat", "tests/docs", "tests/languages"]

@@ -2,35 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable
 from itertools import count
 from pathlib import Path
-from typing import Any
 
 import pytest
 import pytest_asyncio
 from tests.apis.api import Api
-from tests.apis.grpc_api import GrpcApi, GrpcCarrier
-from tests.apis.kafka_api import KafkaApi
-from tests.apis.streams import GrpcWire, eventually, frequent_heartbeats  # noqa: F401
+from tests.apis.inside import NewTopic, NodeInside, nothing_is_left
+from tests.apis.streams import GrpcWire, eventually  # noqa: F401
+from tests.support.clients.grpc_carrier import GrpcCarrier
+from tests.support.in_process.heartbeats import frequent_heartbeats  # noqa: F401
 
-from odradek.node.config import load_config
-from odradek.node.node import Node
-from odradek.node.server.server import Server
-
-#: Short waits, so that a rebalance is noticed at once and no test waits for a clock.
-SETTINGS = (
-    "group.initial.rebalance.delay.ms=0",
-    "group.min.session.timeout.ms=100",
-    "log.flush.interval.messages=1",
-    "auto.create.topics.enable=false",
-    "offsets.topic.num.partitions=4",
-    "odradek.grpc.listener=127.0.0.1:0",
-    "socket.request.max.bytes=6000000",
-)
 APIS = ("kafka", "grpc")
-NewTopic = Callable[..., Any]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -39,37 +23,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if here in item.path.parents and pytest_asyncio.is_async_test(item):
             item.add_marker(pytest.mark.asyncio(loop_scope="session"), append=False)
-
-
-class NodeInside:
-    """A node in this process."""
-
-    def __init__(self, data: Path, *settings: str) -> None:
-        config = load_config(data=str(data), listen="127.0.0.1:0", assignments=[*SETTINGS, *settings]).config
-        self.broker = Server(config)
-
-    async def start(self) -> NodeInside:
-        await self.broker.start()
-        return self
-
-    @property
-    def services(self) -> Node:
-        return self.broker._node
-
-    @property
-    def kafka_address(self) -> str:
-        return self.broker.addresses[0]
-
-    @property
-    def grpc_address(self) -> str:
-        address = self.broker.grpc_address
-        assert address is not None
-        return address
-
-    def api(self, name: str) -> Api:
-        if name == "kafka":
-            return KafkaApi(self.kafka_address)
-        return GrpcApi(GrpcCarrier(self.grpc_address))
 
 
 @pytest_asyncio.fixture(scope="session", loop_scope="session")
@@ -157,14 +110,3 @@ async def nothing_stays(node: NodeInside) -> AsyncIterator[None]:
     """At the end of the test no reader is left, and no task of one."""
     yield
     await nothing_is_left(node)
-
-
-async def nothing_is_left(node: NodeInside) -> None:
-    service: Any = node.services.consume
-
-    async def left() -> tuple[int, int]:
-        return len(service), len(service._farewells)
-
-    await eventually(left, lambda found: found == (0, 0))
-    names = [getattr(task.get_coro(), "__qualname__", "") for task in asyncio.all_tasks()]
-    assert not [name for name in names if name.startswith(("Consumer.", "Membership.", "Fetcher.", "_read"))]

@@ -8,8 +8,6 @@ from typing import Any
 import grpc
 import grpc.aio
 from google.protobuf.message import Message
-from google.rpc.error_details_pb2 import ErrorInfo
-from google.rpc.status_pb2 import Status
 from tests.apis.api import (
     EARLIEST,
     Fetched,
@@ -19,15 +17,15 @@ from tests.apis.api import (
     TopicPartition,
     Written,
 )
+from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 
-from odradek.node.api.grpc.refusal import DETAILS_KEY
 from odradek.v1 import config_service_pb2 as configs_pb
 from odradek.v1 import group_service_pb2 as groups_pb
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_pb2
+from odradek.v1 import record_service_pb2 as pb
 from odradek.v1 import topic_service_pb2 as topics_pb
 
-TIMEOUT_S = 20
 STATES = {
     groups_pb.GROUP_STATE_EMPTY: "Empty",
     groups_pb.GROUP_STATE_PREPARING_REBALANCE: "PreparingRebalance",
@@ -35,56 +33,6 @@ STATES = {
     groups_pb.GROUP_STATE_STABLE: "Stable",
     groups_pb.GROUP_STATE_DEAD: "Dead",
 }
-
-
-class Refused(Exception):
-    """A call that ended with a status other than OK."""
-
-    def __init__(self, status: str, reason: str, message: str, metadata: Mapping[str, str]) -> None:
-        super().__init__(f"{status} {reason}: {message}")
-        self.status = status
-        self.reason = reason
-        self.message = message
-        self.metadata = dict(metadata)
-
-    @classmethod
-    def of(cls, error: grpc.aio.AioRpcError) -> Refused:
-        """From the details that the server sent; reason "" where there are none."""
-        reason, metadata = "", {}
-        for key, value in error.trailing_metadata() or ():
-            if key == DETAILS_KEY:
-                assert isinstance(value, bytes)
-                status = Status.FromString(value)
-                info = ErrorInfo()
-                if status.details and status.details[0].Unpack(info):
-                    assert info.domain == "odradek.dev"
-                    reason, metadata = info.reason, dict(info.metadata)
-        return cls(error.code().name, reason, error.details() or "", metadata)
-
-
-class GrpcCarrier:
-    name = "grpc"
-
-    def __init__(self, address: str, client_id: str | None = None) -> None:
-        self.channel = grpc.aio.insecure_channel(
-            address, options=[("grpc.use_local_subchannel_pool", 1), ("grpc.max_send_message_length", -1)]
-        )
-        self.metadata = () if client_id is None else (("client-id", client_id),)
-
-    async def call(self, path: str, request: Message, answer: type[Any], timeout_s=TIMEOUT_S) -> Any:
-        """`path` is "Service/Method". Raises Refused."""
-        ask: Any = self.channel.unary_unary(
-            f"/odradek.v1.{path}",
-            request_serializer=lambda message: message.SerializeToString(),
-            response_deserializer=answer.FromString,
-        )
-        try:
-            return await ask(request, timeout=timeout_s, metadata=self.metadata)
-        except grpc.aio.AioRpcError as error:
-            raise Refused.of(error) from None
-
-    async def close(self) -> None:
-        await self.channel.close()
 
 
 class GrpcApi:
@@ -249,3 +197,20 @@ def _error(message: Any) -> str:
 
 def _topic(name: str) -> configs_pb.ConfigResource:
     return configs_pb.ConfigResource(type=configs_pb.CONFIG_RESOURCE_TYPE_TOPIC, name=name)
+
+
+STREAM = "RecordService/PublishStream"
+
+
+async def publish_stream(
+    carrier: GrpcCarrier, *requests: pb.PublishStreamRequest
+) -> pb.PublishStreamResponse:
+    call = carrier.channel.stream_unary(
+        f"/odradek.v1.{STREAM}",
+        request_serializer=lambda message: message.SerializeToString(),
+        response_deserializer=pb.PublishStreamResponse.FromString,
+    )
+    try:
+        return await call(iter(requests))
+    except grpc.aio.AioRpcError as error:
+        raise Refused.of(error) from None

@@ -11,16 +11,14 @@ from typing import Any, NamedTuple
 
 import grpc
 import grpc.aio
-import pytest
 from tests.apis.api import Api, TopicPartition, batch_of, values
-from tests.apis.grpc_api import GrpcCarrier, Refused
+from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
+from tests.support.in_process.heartbeats import SESSION_MS
 
-from odradek.node.gateway.consume import membership
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 
 PATIENCE_S = 10
-SESSION_MS = 5_000
 CREDIT = 1_000_000
 PATH = "RecordService/Consume"
 
@@ -70,15 +68,6 @@ class GrpcWire:
 
     def cancel(self) -> None:
         self.call.cancel()
-
-
-@pytest.fixture(autouse=True)
-def frequent_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members with `SESSION_MS` learn of a rebalance soon. A short session would expire on a busy machine."""
-    pause_s = membership.beat_pause_s
-    monkeypatch.setattr(
-        membership, "beat_pause_s", lambda ms, missed: pause_s(600 if ms == SESSION_MS else ms, missed)
-    )
 
 
 def subscribe(*topics: str, group: str = "", credit: int = CREDIT, **more: Any) -> pb.ConsumeRequest:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 from tests.apis.api import CODECS, EARLIEST, LATEST, NOW_MS, Api, Sender, batch_of, values
-from tests.apis.conftest import NewTopic
+from tests.apis.inside import NewTopic
 
 from odradek.proto.kafka.record_batch import Record
 

@@ -4,7 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
-from tests.languages.test_languages import Doors
+from tests.support.processes.grpc_cluster import Doors
 
 from odradek.client import Admin, Consumer, OutputRecord, Producer, TransactionAbortedError
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from tests.apis.api import Api, batch_of, values
 from tests.apis.confluent_reader import ConfluentReader
-from tests.apis.conftest import NewTopic, NodeInside
+from tests.apis.inside import NewTopic, NodeInside
 from tests.apis.streams import GrpcWire, StreamReader, eventually, subscribe
 
 OpenWire = Callable[..., GrpcWire]

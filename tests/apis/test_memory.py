@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 
 from tests.apis.api import Api, batch_of, values
-from tests.apis.conftest import NewTopic, NodeInside
+from tests.apis.inside import NewTopic, NodeInside
 from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset, eventually
 from tests.support.garbage import left_in_cycles
 

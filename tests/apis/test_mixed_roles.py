@@ -11,7 +11,9 @@ from dataclasses import replace
 from itertools import count
 
 import pytest
+from tests.support.in_process.handlers import CONTEXT
 from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.security import grpc_permissions as grpc
 from tests.support.security.kafka_permissions import (
     AUTHORIZER,
     NODE,
@@ -21,9 +23,7 @@ from tests.support.security.kafka_permissions import (
     denials_in,
     in_version,
 )
-from tests.unit.node.api.grpc import test_permissions as grpc
-from tests.unit.node.api.grpc.cluster import until
-from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
+from tests.support.waiting import until
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE

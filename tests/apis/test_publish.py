@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-import grpc
-import grpc.aio
 import pytest
 import pytest_asyncio
 from tests.apis.api import NOW_MS, Api
-from tests.apis.conftest import NewTopic, NodeInside
-from tests.apis.grpc_api import GrpcCarrier, Refused
+from tests.apis.grpc_api import publish_stream
+from tests.apis.inside import NewTopic, NodeInside
 from tests.apis.streams import subscribe
+from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.v1 import record_pb2
@@ -20,7 +19,6 @@ from odradek.v1 import record_service_pb2 as pb
 from odradek.v1.record_pb2 import Header, Record
 
 PUBLISH = "RecordService/Publish"
-STREAM = "RecordService/PublishStream"
 
 
 @pytest_asyncio.fixture(loop_scope="session")
@@ -41,20 +39,6 @@ async def refusal(carrier: GrpcCarrier, topic: str, *records: Record, **more: An
     with pytest.raises(Refused) as raised:
         await publish(carrier, topic, *records, **more)
     return raised.value
-
-
-async def publish_stream(
-    carrier: GrpcCarrier, *requests: pb.PublishStreamRequest
-) -> pb.PublishStreamResponse:
-    call = carrier.channel.stream_unary(
-        f"/odradek.v1.{STREAM}",
-        request_serializer=lambda message: message.SerializeToString(),
-        response_deserializer=pb.PublishStreamResponse.FromString,
-    )
-    try:
-        return await call(iter(requests))
-    except grpc.aio.AioRpcError as error:
-        raise Refused.of(error) from None
 
 
 async def test_every_api_reads_what_was_published(

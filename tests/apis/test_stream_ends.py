@@ -13,17 +13,17 @@ from pathlib import Path
 import pytest
 from tests.apis import streams
 from tests.apis.api import batch_of, values
-from tests.apis.conftest import SETTINGS, NodeInside, nothing_is_left
-from tests.apis.grpc_api import GrpcCarrier
+from tests.apis.inside import SETTINGS, NodeInside, nothing_is_left
 from tests.apis.kafka_api import KafkaApi
 from tests.apis.streams import GrpcWire, StreamReader, assign, send, subscribe
+from tests.support.clients.grpc_carrier import GrpcCarrier
+from tests.support.places import ROOT
 
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 
 OpenWire = Callable[..., GrpcWire]
 NewName = Callable[[], str]
-ROOT = Path(__file__).parents[2]
 IDLE_STREAMS = 2_000
 FEW_STREAMS = 500
 CHANNELS = 100

@@ -9,9 +9,9 @@ from random import Random
 
 import pytest
 from tests.apis.api import NOW_MS, Api, batch_of, values
-from tests.apis.conftest import NewTopic
-from tests.apis.grpc_api import Refused
+from tests.apis.inside import NewTopic
 from tests.apis.streams import Got, GrpcWire, StreamReader, assign, at_offset, eventually, subscribe
+from tests.support.clients.grpc_carrier import Refused
 
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb

@@ -8,9 +8,9 @@ from collections.abc import Callable
 import grpc.aio
 import pytest
 from tests.apis.api import Api
-from tests.apis.conftest import NewTopic
-from tests.apis.grpc_api import Refused
+from tests.apis.inside import NewTopic
 from tests.apis.streams import GrpcWire, StreamReader, assign, at_offset, is_empty, send, subscribe
+from tests.support.clients.grpc_carrier import Refused
 
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb

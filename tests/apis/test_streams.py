@@ -6,19 +6,18 @@ import asyncio
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from pathlib import Path
 
 import pytest
 from tests.apis.api import Api
-from tests.apis.conftest import NewTopic, NodeInside
+from tests.apis.inside import NewTopic, NodeInside
 from tests.apis.streams import GrpcWire, StreamReader, assign, eventually, is_empty, send, subscribe
+from tests.support.places import ROOT
 
 from odradek.node.gateway.consume import service
 from odradek.v1 import record_service_pb2 as pb
 
 OpenWire = Callable[..., GrpcWire]
 NewName = Callable[[], str]
-ROOT = Path(__file__).parents[2]
 
 
 # -- ends that the reader chooses

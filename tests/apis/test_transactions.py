@@ -5,9 +5,9 @@ import asyncio
 import pytest
 import pytest_asyncio
 from tests.apis.api import batch_of, values
-from tests.apis.grpc_api import GrpcCarrier, Refused
+from tests.apis.grpc_api import publish_stream
 from tests.apis.streams import StreamReader, at_offset, eventually, send, subscribe
-from tests.apis.test_publish import publish_stream
+from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 from tests.support.clients.kafka_messages import build
 from tests.support.clients.raw_producer import V1, RawProducer, read_committed
 

@@ -3,11 +3,10 @@
 import ast
 import importlib.util
 import re
-from pathlib import Path
+
+from tests.support.places import ROOT
 
 from odradek.jepsen.nemesis.kinds import KINDS
-
-ROOT = Path(__file__).resolve().parents[2]
 
 
 def test_the_tables_of_settings_and_apis_are_made_from_the_code() -> None:

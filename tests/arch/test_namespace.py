@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
 
-ROOT = Path(__file__).parents[2]
 FOLDERS = ("proto", "storage", "raft", "node", "client", "jepsen-lite")
 #: A folder brings the part of its name, but for this one: a hyphen is no name in Python.
 PART = {"jepsen-lite": "jepsen"}

@@ -5,16 +5,14 @@ from __future__ import annotations
 
 import re
 from fnmatch import fnmatch
-from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
 
 from odradek.node.config.definitions import broker_definition, broker_names
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.row import Support
 from odradek.storage.log_config import topic_definitions
-
-ROOT = Path(__file__).parents[2]
 
 #: Settings that `NodeConfig` itself turns into roles, listeners, directories and identity.
 _READ_BY_NODE_CONFIG = {

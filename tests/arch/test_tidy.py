@@ -11,12 +11,11 @@ import re
 from collections.abc import Iterable, Iterator
 from functools import cache
 from importlib.util import resolve_name
-from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from tests.support.places import ROOT
 
-ROOT = Path(__file__).parents[2]
 FOLDERS = ("proto", "storage", "raft", "node", "client", "jepsen-lite")
 MAX_FILE_LINES = 800
 MAX_FUNCTION_LINES = 70

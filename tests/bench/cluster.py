@@ -15,24 +15,18 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-if str(ROOT) not in sys.path:
-    sys.path.insert(0, str(ROOT))
+from tests.bench import cluster_report, machine, report
+from tests.bench.cluster_scenarios import SCENARIOS, Plan, Scenario, Values
+from tests.bench.cluster_writer import WriterStuck
+from tests.bench.run import say
+from tests.bench.tools import ToolFailed, Tools
+from tests.support.clients import wire
+from tests.support.places import CACHE
+from tests.support.processes.clusters import Cluster, OdradekFromFile
+from tests.support.processes.servers import ApacheKafka, Flavour, ServerFailed
 
-
-from tests.bench import cluster_report, machine, report  # noqa: E402
-from tests.bench.cluster_scenarios import SCENARIOS, Plan, Scenario, Values  # noqa: E402
-from tests.bench.cluster_writer import WriterStuck  # noqa: E402
-from tests.bench.run import say  # noqa: E402
-from tests.bench.tools import ToolFailed, Tools  # noqa: E402
-from tests.support.clients import wire  # noqa: E402
-from tests.support.places import CACHE  # noqa: E402
-from tests.support.processes.clusters import Cluster, OdradekFromFile  # noqa: E402
-from tests.support.processes.servers import ApacheKafka, Flavour, ServerFailed  # noqa: E402
-
-from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath  # noqa: E402
+from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath
 
 FOLDER = CACHE / "bench-cluster"
 RESULTS = FOLDER / "results.json"
@@ -51,7 +45,7 @@ _FAILURES = (
 def arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     names = ", ".join(scenario.name for scenario in SCENARIOS)
     parser = argparse.ArgumentParser(
-        prog="tests/bench/cluster.py", description="Three nodes beside three of Apache Kafka."
+        prog="python -m tests.bench.cluster", description="Three nodes beside three of Apache Kafka."
     )
     parser.add_argument("--rounds", type=int, default=3, help="rounds of a scenario; the median is shown")
     parser.add_argument("--only", default="", metavar="NAME,...", help=f"some of: {names}")

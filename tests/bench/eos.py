@@ -44,7 +44,7 @@ METRICS = {
 
 def arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog="tests/bench/eos.py", description="Transactions beside Apache Kafka."
+        prog="python -m tests.bench.eos", description="Transactions beside Apache Kafka."
     )
     parser.add_argument("--rounds", type=int, default=2, help="rounds; the median is shown")
     parser.add_argument("--nodes", type=int, choices=NODES, help="only the cluster of this size")

@@ -17,19 +17,15 @@ import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-if str(ROOT) not in sys.path:
-    sys.path.insert(0, str(ROOT))
+from tests.bench import machine, report
+from tests.bench.report import Metric
+from tests.bench.scenarios import PRODUCER
+from tests.bench.tools import Tools
+from tests.support.clients import wire
+from tests.support.places import CACHE
+from tests.support.processes.servers import HOST, ApacheKafka, Odradek, Server, free_port
 
-from tests.bench import machine, report  # noqa: E402  (the path above has to be there first)
-from tests.bench.report import Metric  # noqa: E402
-from tests.bench.scenarios import PRODUCER  # noqa: E402
-from tests.bench.tools import Tools  # noqa: E402
-from tests.support.clients import wire  # noqa: E402
-from tests.support.places import CACHE  # noqa: E402
-from tests.support.processes.servers import HOST, ApacheKafka, Odradek, Server, free_port  # noqa: E402
-
-from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath  # noqa: E402
+from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath
 
 FOLDER = CACHE / "bench"
 RECORDS = 2_000_000
@@ -146,7 +142,7 @@ def rows(samples: dict[str, dict[str, list[float]]]) -> list[list[str]]:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="tests/bench/grpc_api.py")
+    parser = argparse.ArgumentParser(prog="python -m tests.bench.grpc_api")
     parser.add_argument("--rounds", type=int, default=3, help="medians are shown")
     parser.add_argument("--no-kafka", action="store_true", help="measure Odradek alone")
     parser.add_argument("--write", action="store_true", help=f"put the table into {report.PAGE.name}")

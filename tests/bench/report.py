@@ -8,9 +8,10 @@ from __future__ import annotations
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "benchmarks.md"
+from tests.support.places import ROOT
+
+PAGE = ROOT / "docs" / "benchmarks.md"
 Samples = Mapping[str, Mapping[str, Sequence[float]]]
 """Server name -> metric name -> one value per round."""
 

@@ -14,19 +14,14 @@ import resource
 import shutil
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-if str(ROOT) not in sys.path:
-    sys.path.insert(0, str(ROOT))
+from tests.bench import machine, report
+from tests.bench.scenarios import SCENARIOS, Scenario
+from tests.bench.tools import ToolFailed, Tools
+from tests.support.places import CACHE
+from tests.support.processes.servers import ApacheKafka, Flavour, Odradek, Server, ServerFailed
 
-from tests.bench import machine, report  # noqa: E402  (the path above has to be there first)
-from tests.bench.scenarios import SCENARIOS, Scenario  # noqa: E402
-from tests.bench.tools import ToolFailed, Tools  # noqa: E402
-from tests.support.places import CACHE  # noqa: E402
-from tests.support.processes.servers import ApacheKafka, Flavour, Odradek, Server, ServerFailed  # noqa: E402
-
-from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath  # noqa: E402
+from odradek.jepsen.db.kafka_jars import JarsMissing, kafka_classpath
 
 FOLDER = CACHE / "bench"
 Samples = dict[str, dict[str, list[float]]]
@@ -39,7 +34,9 @@ def say(text: str) -> None:
 
 def arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     names = ", ".join(scenario.name for scenario in SCENARIOS)
-    parser = argparse.ArgumentParser(prog="tests/bench/run.py", description="Odradek beside Apache Kafka.")
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.bench.run", description="Odradek beside Apache Kafka."
+    )
     parser.add_argument("--rounds", type=int, default=3, help="rounds of every scenario; the median is shown")
     parser.add_argument("--only", default="", metavar="NAME,...", help=f"some of: {names}")
     parser.add_argument("--no-kafka", action="store_true", help="measure Odradek alone")

@@ -1,8 +1,4 @@
-"""Fixtures of the tests that drive a real process: the node, topics, a node of one's own to kill.
-
-Decides: how the process is started for tests. `ODRADEK_COMPAT_TARGET=kafka` runs the same tests against
-Apache Kafka, which is how an expectation is checked.
-"""
+"""The nodes and clusters that the tests of real processes share, and how xdist divides these tests."""
 
 from __future__ import annotations
 

@@ -23,11 +23,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.support.markdown import Block, blocks
+from tests.support.places import ROOT
+
 WHOLE = ("README.md", "docs/secure/security.md")
 #: What the tests themselves run in.
 SKIPPED = "make test"
@@ -36,19 +36,6 @@ STARTS_NODES = re.compile(r"(make start|make cluster|odradek start)\b")
 READY = "Try it"
 COMMAND_TIMEOUT_S = 60
 FILE_NAME = re.compile(r"# ([\w./-]+\.\w+)\n")
-
-
-class Block(NamedTuple):
-    language: str
-    text: str
-
-
-def blocks(page: str, *, whole: bool) -> Iterator[Block]:
-    """The code blocks, up to the second heading behind the title if not `whole`."""
-    if not whole:
-        page = "\n## ".join(re.split(r"\n## ", page)[:2])
-    for language, text in re.findall(r"^```(\w+)\n(.*?)^```$", page, re.DOTALL | re.MULTILINE):
-        yield Block(language, text)
 
 
 def matches(expected: str, output: str) -> bool:

@@ -11,8 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from tests.conftest import TARGETS
-from tests.docs.follow import ROOT, SKIPPED, blocks, first_blocks, matches
+from tests.docs.follow import SKIPPED, first_blocks, matches
+from tests.support.make_targets import TARGETS
+from tests.support.markdown import blocks
+from tests.support.places import ROOT
 
 from odradek.node import cli
 

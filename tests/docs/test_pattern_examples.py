@@ -5,13 +5,13 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
 from tests.support.processes.presets import PROPERTIES, on_kafka
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
 
-FOLDER = Path(__file__).parents[2] / "client" / "examples" / "patterns"
+FOLDER = ROOT / "client" / "examples" / "patterns"
 PROGRAMS = sorted(path.stem for path in FOLDER.glob("*.py"))
 
 #: Lines that each prints, in this order, with others between them.

@@ -6,13 +6,13 @@ import ast
 import asyncio
 import inspect
 import re
-from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
 
 from odradek.testing import Broker
 
-DOCS = Path(__file__).parents[2] / "docs" / "use"
+DOCS = ROOT / "docs" / "use"
 
 #: A line that each example prints.
 EXPECTED = {

@@ -6,8 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-
-ROOT = Path(__file__).parents[2]
+from tests.support.places import ROOT
 
 
 def _run(folder: str, tmp_path: Path, **replaced: str) -> str:

@@ -6,11 +6,12 @@ import re
 import textwrap
 from pathlib import Path
 
+from tests.support.places import ROOT
 from tests.support.processes.pytest_runs import run_pytest
 
 import odradek.testing
 
-PAGE = Path(__file__).parents[2] / "docs" / "use" / "testing.md"
+PAGE = ROOT / "docs" / "use" / "testing.md"
 SERVICE = """
 import os
 from confluent_kafka import Producer

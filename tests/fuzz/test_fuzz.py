@@ -5,10 +5,10 @@ import re
 import subprocess
 import sys
 from importlib.util import find_spec
-from pathlib import Path
 
 import pytest
 from tests.fuzz.engine import TARGETS
+from tests.support.places import ROOT
 
 #: By target: of how many seeds one is taken, and the mutated inputs.
 SHORT = {
@@ -26,9 +26,7 @@ def fuzz(folder, *arguments, before="pass"):
     program = f"from tests.fuzz import engine\n{before}\nengine.main()"
     command = [sys.executable, "-c", program, *map(str, arguments), "--out", folder]
     environment = os.environ | {"PYTHONHASHSEED": "0"}
-    return subprocess.run(
-        command, cwd=Path(__file__).parents[2], env=environment, capture_output=True, text=True
-    )
+    return subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True)
 
 
 @pytest.mark.parametrize("target", TARGETS)

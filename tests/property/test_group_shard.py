@@ -18,9 +18,8 @@ from hypothesis.stateful import (
     rule,
     run_state_machine_as_test,
 )
-from tests.scenarios.group.interpreter import subscription
 from tests.support.in_process.coordinator_config import coordinator_config
-from tests.support.in_process.group_world import World
+from tests.support.in_process.group_world import World, subscription
 
 from odradek.node.groups.commands import (
     CommitOffsets,

@@ -7,9 +7,9 @@ from functools import partial
 
 import pytest
 from tests.sim.cluster import RAFT_PORT, Node
+from tests.sim.edited_settings import ONE_REPLICA, EditedSettings
 from tests.sim.operating import VOTERS
 from tests.sim.setup_and_end import create_topics
-from tests.sim.test_edited_settings import ONE_REPLICA, EditedSettings
 
 AUTO_JOIN = {"controller.quorum.auto.join.enable": "true"}
 

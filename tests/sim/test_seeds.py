@@ -8,12 +8,11 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from tests.sim.conditions import names
+from tests.support.places import ROOT
 
-ROOT = Path(__file__).parents[2]
 USUAL = (
     "fault ",
     "partition leaders",

@@ -81,3 +81,24 @@ class FakeCluster:
 
     def in_sync(self, topics, size):
         return True
+
+
+class FakeWorkers:
+    def __init__(self, names):
+        self._names = names
+        self.notes = []
+
+    def names(self, producers=False):
+        return [name for name in self._names if not producers or "send" in name]
+
+    def kill(self, name):
+        self.notes.append(f"kill {name}")
+
+    def pause(self, name):
+        self.notes.append(f"pause {name}")
+
+    def resume(self, name):
+        self.notes.append(f"resume {name}")
+
+    def respawn(self, name):
+        self.notes.append(f"respawn {name}")

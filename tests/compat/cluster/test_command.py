@@ -15,7 +15,7 @@ import pytest
 from tests.support.processes.clusters import Cluster, until
 from tests.support.processes.presets import OF_THREE, cluster_flavour, on_kafka
 from tests.support.processes.servers import HOST, quiet_ports
-from tests.unit.client.cli.test_confirming import at_terminal
+from tests.support.processes.terminal import at_terminal
 
 from odradek.client.cli import exits
 

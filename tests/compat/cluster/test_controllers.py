@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from tests.compat.cluster.test_voters import TOOLS, directory_id, members
+from tests.compat.cluster.quorum_tool import TOOLS, directory_id, members
 from tests.support.clients import confluent
 from tests.support.clients.toolchains import kafka_tool
 from tests.support.processes.clusters import Cluster, OdradekFromFile, until

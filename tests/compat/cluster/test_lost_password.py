@@ -5,16 +5,19 @@ import os
 import shlex
 import subprocess
 import sys
+from contextlib import aclosing
 from pathlib import Path
 
 import pytest
-from tests.docs.follow import ROOT, blocks
+from tests.support import waiting
+from tests.support.in_process.controllers import ScramControllers
+from tests.support.markdown import blocks
+from tests.support.places import ROOT
 from tests.support.processes.clusters import OdradekFromFile, until
 from tests.support.processes.servers import HOST, Server, quiet_ports
 from tests.support.security.logins import SCRAM
-from tests.unit.node.security.authentication import test_scram_users as in_process
+from tests.support.security.sasl_client import upsertion
 
-controllers, cluster = in_process.controllers, in_process.cluster
 BOTH = "broker,controller"
 LAYOUTS = {
     "one node": [BOTH],
@@ -100,14 +103,20 @@ def test_one_controller_brings_the_super_user_back(tmp_path, layout):
             node.kill()
 
 
+@pytest.fixture
+async def cluster(tmp_path):
+    async with aclosing(ScramControllers(tmp_path)) as controllers:
+        yield controllers
+
+
 @pytest.mark.long
 async def test_without_a_quorum_a_first_user_counts_that_another_controller_names(cluster):
     await asyncio.gather(*cluster.start(1, 2, 3))
-    await cluster.alter(upsertions=[in_process.upsertion("seen")])
-    await in_process.until(lambda: "seen" in cluster.nodes[3]._node.image.scram)
+    await cluster.alter(upsertions=[upsertion("seen")])
+    await waiting.until(lambda: "seen" in cluster.nodes[3]._node.image.scram)
     await cluster.stop(3)
-    await in_process.until(lambda: any(node._node.controller.is_active for node in cluster.nodes.values()))
-    await cluster.alter(upsertions=[in_process.upsertion("one")])
+    await waiting.until(lambda: any(node._node.controller.is_active for node in cluster.nodes.values()))
+    await cluster.alter(upsertions=[upsertion("one")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
     more = {"odradek.scram.users": "SCRAM-SHA-256=[name=one,password=new]"}
     async with asyncio.timeout(30):

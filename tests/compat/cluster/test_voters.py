@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from tests.compat.cluster.quorum_tool import TOOLS, directory_id, members, quorum
 from tests.support.clients import confluent
 from tests.support.clients.toolchains import kafka_tool
 from tests.support.processes.clusters import Cluster, until
@@ -15,7 +15,6 @@ from tests.support.processes.presets import cluster_flavour, on_kafka, replicate
 
 # The jars may have to be fetched first.
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(1200)]
-TOOLS = "org.apache.kafka.tools"
 
 
 @pytest.fixture
@@ -29,28 +28,8 @@ def own_cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def quorum(cluster: Cluster, *arguments: str) -> str:
-    servers = cluster.bootstrap_of(cluster.running)
-    return kafka_tool(f"{TOOLS}.MetadataQuorumCommand", "--bootstrap-server", servers, *arguments)
-
-
-def members(cluster: Cluster) -> tuple[list[int], list[int]]:
-    """(voters, observers), as the tool tells them."""
-    status = quorum(cluster, "describe", "--status")
-    lines = [line for line in status.splitlines() if line.startswith("Current")]
-    voters, observers = ([int(one) for one in re.findall(r'"id": (\d+)', line)] for line in lines)
-    return voters, observers
-
-
 def await_all_voting(cluster: Cluster) -> None:
     until(lambda: members(cluster) == ([1, 2, 3], []), 60, lambda: f"three voters: {members(cluster)}")
-
-
-def directory_id(cluster: Cluster, node: int) -> str:
-    text = (cluster.folder / f"node{node}" / "data" / "meta.properties").read_text()
-    found = re.search(r"^directory.id=(.*)$", text, re.MULTILINE)
-    assert found
-    return found[1].strip()
 
 
 def take_out(cluster: Cluster, node: int) -> None:

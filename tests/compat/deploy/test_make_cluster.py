@@ -10,12 +10,12 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
 from tests.support.processes.clusters import Cluster, make_topic, until
 from tests.support.processes.presets import cluster_flavour, on_kafka
 
 from odradek.node.config import NodeConfig, load_config
 
-ROOT = Path(__file__).resolve().parents[2]
 FILES = sorted((ROOT / "deploy" / "cluster").glob("*.properties"))
 pytestmark = [pytest.mark.timeout(120), pytest.mark.skipif(on_kafka(), reason="it starts Odradek")]
 

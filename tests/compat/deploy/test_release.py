@@ -3,13 +3,13 @@
 import json
 import subprocess
 from importlib.metadata import requires
-from pathlib import Path
 
 import pytest
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+from tests.support.places import ROOT
 
 
 @pytest.mark.long
@@ -22,7 +22,7 @@ def test_the_sbom_is_valid_and_has_each_run_time_dependency_with_version_and_lic
         f"DIST={tmp_path}",
         f"RUNTIME={tmp_path}/env",
     ]
-    subprocess.run(command, cwd=Path(__file__).parents[2], check=True)
+    subprocess.run(command, cwd=ROOT, check=True)
     assert sorted(path.suffix for path in tmp_path.glob("odradek*")) == [".gz", ".json", ".whl"]
     text = (tmp_path / "odradek.cdx.json").read_text()
     sbom = json.loads(text)

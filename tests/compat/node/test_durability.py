@@ -8,23 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, TopicCollection, TopicPartition
+from confluent_kafka import TopicCollection, TopicPartition
+from tests.compat.node.reading import read_all
 from tests.support.clients import confluent, wire
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.processes.presets import create_topic, on_kafka
 from tests.support.processes.servers import Server
-
-
-def read_all(server: Server, topic: str, partition: int) -> dict[int, bytes]:
-    """Offset -> value of everything in a partition."""
-    with server.connect() as connection:
-        (end,) = wire.list_offsets(connection, {topic: [partition]})
-    consumer = confluent.consumer(server, f"auditor-{topic}-{partition}")
-    consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
-    messages = confluent.poll(consumer, end.offset)
-    consumer.close()
-    assert len(messages) == end.offset
-    return {int(message.offset() or 0): bytes(message.value() or b"") for message in messages}
 
 
 def await_leaders(server: Server, topic: str, partitions: int = PARTITIONS) -> None:

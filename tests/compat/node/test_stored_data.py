@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import ScramCredentialInfo, ScramMechanism, UserScramCredentialUpsertion
-from tests.compat.node.test_durability import read_all
+from tests.compat.node.reading import read_all
 from tests.support.clients import confluent
 from tests.support.clients.compacted import configure, put, read_table
 from tests.support.processes.clusters import until

@@ -12,7 +12,7 @@ with # are comments; `config name=value ...` may come first.
 from __future__ import annotations
 
 from tests.support.in_process.coordinator_config import coordinator_config
-from tests.support.in_process.group_world import World
+from tests.support.in_process.group_world import World, subscription
 
 from odradek.node.coordinator.result import Token
 from odradek.node.groups.commands import (
@@ -36,13 +36,6 @@ from odradek.node.groups.shard import GroupShard
 from odradek.proto.kafka.errors import ErrorCode
 
 GROUP = "g"
-
-
-def subscription(topics: str) -> bytes:
-    """A consumer's subscription to topics separated by '+'."""
-    names = [name.encode() for name in topics.split("+") if name]
-    body = b"".join(len(name).to_bytes(2, "big") + name for name in names)
-    return b"\0\1" + len(names).to_bytes(4, "big") + body + b"\0\0\0\0"
 
 
 class Client:

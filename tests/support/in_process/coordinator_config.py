@@ -1,3 +1,5 @@
+"""The settings of the coordinators, for tests that change a few of them."""
+
 from odradek.node.config import NodeConfig
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.metadata.image import EMPTY_IMAGE

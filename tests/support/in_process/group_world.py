@@ -227,3 +227,10 @@ class World:
                 assert live == stored.metadata
             elif group.is_in(GroupState.EMPTY) and stored is not None and stored.metadata is not None:
                 assert self.refused or not stored.metadata.members, f"{group_id}: the dead would come back"
+
+
+def subscription(topics: str) -> bytes:
+    """A consumer's subscription to topics separated by '+'."""
+    names = [name.encode() for name in topics.split("+") if name]
+    body = b"".join(len(name).to_bytes(2, "big") + name for name in names)
+    return b"\0\1" + len(names).to_bytes(4, "big") + body + b"\0\0\0\0"

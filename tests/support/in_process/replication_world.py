@@ -11,7 +11,6 @@ from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 from typing import Any
 
-import pytest
 from tests.support.in_process.data_path import Bell, Held, parts, produce_request
 
 from odradek.common.slices import finish
@@ -474,10 +473,3 @@ def batch(count=1, value=b"v", producer_id=-1, sequence=-1):
     records = [Record(index, NOW_MS, b"k", value, ()) for index in range(count)]
     epoch = 0 if producer_id >= 0 else -1
     return build_batch(records, producer_id=producer_id, producer_epoch=epoch, base_sequence=sequence)
-
-
-@pytest.fixture
-async def cluster():
-    world = ClusterWorld()
-    yield world
-    world.stop()

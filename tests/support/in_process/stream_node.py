@@ -7,7 +7,7 @@ from collections import defaultdict
 from dataclasses import replace
 from inspect import signature
 
-from tests.unit.raft.raft_cluster import VirtualLoop
+from tests.support.in_process.virtual_loop import VirtualLoop
 
 from odradek.node.api.grpc import record_service
 from odradek.node.api.grpc.methods import Call

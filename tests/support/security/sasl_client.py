@@ -13,6 +13,7 @@ from odradek.proto.kafka.codec import decode_steps
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.headers import RequestHeader, decode_response_header, request_frame_steps
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
+from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest as Alter
 
 SHA256 = scram.MECHANISMS["SCRAM-SHA-256"]
 
@@ -68,3 +69,14 @@ class Client:
 
     async def token(self, token):
         return await self.scram(token.token_id, b64encode(token.hmac).decode(), more=",tokenauth=true")
+
+
+def upsertion(name, password="new", mechanism=1, iterations=4096):
+    salted = SHA256.stretch(password, b"salt", 4096)
+    return Alter.ScramCredentialUpsertion(
+        name=name, mechanism=mechanism, iterations=iterations, salt=b"salt", salted_password=salted
+    )
+
+
+def deletion(name, mechanism=1):
+    return Alter.ScramCredentialDeletion(name=name, mechanism=mechanism)

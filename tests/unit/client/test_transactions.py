@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from tests.apis.streams import SESSION_MS, frequent_heartbeats  # noqa: F401
+from tests.support.in_process.heartbeats import SESSION_MS, frequent_heartbeats  # noqa: F401
 
 from odradek.client import (
     CommitUnknownError,

@@ -1,6 +1,6 @@
 """How the parts of a node are joined: settings reach open logs."""
 
-from tests.unit.node.server.test_server import ask, make_topic, started
+from tests.unit.node.whole_node import ask, make_topic, started
 
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.messages.configs import AlterConfigsRequest, AlterConfigsResponse

@@ -4,6 +4,8 @@ import asyncio
 from functools import wraps
 from random import Random
 
+from tests.support.in_process.virtual_loop import VirtualLoop
+
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.host import HostSettings, RaftHost
 from odradek.raft.memory_transport import MemoryNetwork
@@ -19,22 +21,6 @@ SMALL = HostSettings(
     snapshot_log_bytes=900,
     trailing_log_bytes=0,
 )
-
-
-class VirtualLoop(asyncio.SelectorEventLoop):
-    """Time jumps to the next timer instead of passing."""
-
-    now = 0.0
-
-    def time(self):
-        return self.now
-
-    slice_clock = time
-
-    def _run_once(self):
-        if not self._ready and self._scheduled:
-            self.now = max(self.now, self._scheduled[0].when())
-        super()._run_once()
 
 
 def run(main):

@@ -7,11 +7,11 @@ import subprocess
 import sys
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
 
-SCRIPT = str(Path(__file__).parents[3] / "scripts/audit.py")
+SCRIPT = str(ROOT / "scripts/audit.py")
 ADVISORY = {
     "id": "PYSEC-0000-1",
     "affected": [

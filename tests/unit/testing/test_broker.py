@@ -1,16 +1,13 @@
 """A broker on the test's event loop: what it is made of, that it restarts, and that nothing of it is left."""
 
 import asyncio
-import gc
 import logging
-import os
 import signal
-import threading
-import time
 import weakref
 
 import pytest
 from tests.support.processes.servers import HOST, quiet_ports
+from tests.unit.testing.leftovers import NOTHING, WAIT_S, held_at_rest, left_since
 
 from odradek.client import (
     InvalidRequestError,
@@ -24,9 +21,6 @@ from odradek.proto.kafka.messages.classic_group import HeartbeatRequest
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.testing import Broker
 from odradek.testing.broker import DEFAULTS, settings_as_text
-
-WAIT_S = 20
-LOOK_S = 0.05
 
 
 async def ask(broker, key, request, version):
@@ -143,35 +137,6 @@ async def test_data_in_a_directory_outlives_the_broker(tmp_path):
 
 
 # -- its end
-
-
-NOTHING = (0, set(), set())
-
-
-def held():
-    """Descriptors, threads and tasks of this process."""
-    gc.collect()
-    return len(os.listdir("/proc/self/fd")), set(threading.enumerate()), asyncio.all_tasks()
-
-
-async def held_at_rest():
-    """When two looks are equal: gRPC closes its sockets in threads of its own, after `close` has returned."""
-    last, now = None, held()
-    while now != last:
-        await asyncio.sleep(LOOK_S)
-        last, now = now, held()
-    return now
-
-
-async def left_since(before):
-    """What is held beyond that: as soon as nothing is, or after `WAIT_S`."""
-    deadline = time.monotonic() + WAIT_S
-    while True:
-        count, threads, tasks = held()
-        left = max(0, count - before[0]), threads - before[1], tasks - before[2]
-        if left == NOTHING or time.monotonic() > deadline:
-            return left
-        await asyncio.sleep(LOOK_S)
 
 
 async def use(broker):

@@ -4,7 +4,7 @@ import asyncio
 import threading
 
 import pytest
-from tests.unit.testing.test_broker import NOTHING, held_at_rest, left_since
+from tests.unit.testing.leftovers import NOTHING, held_at_rest, left_since
 
 from odradek.client import TopicExistsError
 from odradek.testing import BrokerThread

@@ -1,7 +1,7 @@
 """The topics of a request are found, and taken out of it."""
 
 import pytest
-from tests.unit.proto.kafka.test_error_responses import KEYS, filled
+from tests.support.clients.served_apis import KEYS, filled
 
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.messages.fetch import FetchRequest

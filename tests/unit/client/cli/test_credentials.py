@@ -8,7 +8,7 @@ import os
 import pytest
 from tests.support.security.pki import Authority
 from tests.support.security.secured import secured, token
-from tests.unit.client.cli.conftest import running_node
+from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import confirming, exits
 from odradek.client.cli.credentials import settings_of

@@ -7,7 +7,7 @@ import shlex
 
 import pytest
 from tests.support.security.kafka_permissions import AUTHORIZER
-from tests.unit.client.cli.conftest import running_node
+from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client import Admin
 from odradek.client.cli import exits, objections

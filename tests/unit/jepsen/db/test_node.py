@@ -9,45 +9,17 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
+from tests.unit.jepsen.db.scripted_node import HEARS, WAITS, Disk, Script, start_and_wait
 
 from odradek.jepsen.db import node as node_module
 from odradek.jepsen.db.network import Host
 from odradek.jepsen.db.node import ServerNode, stands
 
-HEARS = "import signal, sys; signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))\n"
 DEAF = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN)\n"
-WAITS = "print('ready', flush=True)\nwhile True: signal.pause()\n"
-
-
-class Disk:
-    """An image that is a folder."""
-
-    def __init__(self, folder):
-        self.file = folder / "disk.img"
-        self.mount_point = folder / "disk"
-        self.mounted = True
-
-
-class Script:
-    """A broker of a few lines."""
-
-    name = "script"
-    ports: Mapping[str, int] = {}
-
-    def __init__(self, code):
-        self.code = code
-
-    def properties(self, node, addresses, roles, data):
-        return {"node.id": str(node), "log.dirs": str(data)}
-
-    def command(self, config, data):
-        program = config.parent / "program.py"
-        program.write_text(self.code)
-        return [sys.executable, "-S", str(program)]
 
 
 @pytest.fixture
@@ -72,16 +44,6 @@ def make(setpriv, tmp_path, monkeypatch):
         node.kill()
 
 
-def _ready(node):
-    """Start it, and wait until it hears signals."""
-    before = node.log_tail().count("ready")
-    node.spawn()
-    deadline = time.monotonic() + 20
-    while node.log_tail().count("ready") == before:
-        assert node.pid is not None and time.monotonic() < deadline, node.log_tail()
-        time.sleep(0.001)
-
-
 def test_what_does_not_run_can_be_killed_stopped_paused_and_resumed(make):
     node = make(HEARS + WAITS)
     for act in (node.kill, node.stop, node.pause, node.resume):
@@ -91,7 +53,7 @@ def test_what_does_not_run_can_be_killed_stopped_paused_and_resumed(make):
 
 def test_a_process_has_the_id_of_the_server_and_a_group_of_its_own(make):
     node = make(HEARS + WAITS)
-    _ready(node)
+    start_and_wait(node)
     assert node.pid is not None and os.getpgid(node.pid) == node.pid
     assert Path(f"/proc/{node.pid}/cmdline").read_bytes().startswith(sys.executable.encode())
     before = node.pid
@@ -102,7 +64,7 @@ def test_a_process_has_the_id_of_the_server_and_a_group_of_its_own(make):
 def test_a_kill_reaches_what_the_server_started(make):
     child = "import subprocess; c = subprocess.Popen(['sleep', '60']); print('child', c.pid, flush=True)\n"
     node = make(HEARS + child + WAITS)
-    _ready(node)
+    start_and_wait(node)
     pid = int(node.log_tail().partition("child ")[2].split()[0])
     node.kill()
     deadline = time.monotonic() + 20
@@ -119,14 +81,14 @@ def _state(pid):
 
 def test_a_pause_is_over_at_the_resume_or_at_the_kill(make):
     node = make(HEARS + WAITS)
-    _ready(node)
+    start_and_wait(node)
     node.pause()
     assert node.paused
     node.pause()
     node.resume()
     node.stop()
     assert node.exit_status == 7, "it went on and heard SIGTERM"
-    _ready(node)
+    start_and_wait(node)
     node.pause()
     node.kill()
     assert (node.pid, node.paused) == (None, False)
@@ -134,7 +96,7 @@ def test_a_pause_is_over_at_the_resume_or_at_the_kill(make):
 
 def test_a_stop_kills_what_does_not_listen(make):
     node = make(DEAF + WAITS)
-    _ready(node)
+    start_and_wait(node)
     node.stop(timeout_s=0.01)
     assert node.exit_status == -signal.SIGKILL
 
@@ -162,11 +124,11 @@ def test_an_end_that_nobody_asked_for_is_remembered_once(make, look):
 
 def test_an_end_that_was_asked_for_is_none_of_its_own(make):
     node = make(HEARS + WAITS)
-    _ready(node)
+    start_and_wait(node)
     node.stop()
-    _ready(node)
+    start_and_wait(node)
     node.kill()
-    _ready(node)
+    start_and_wait(node)
     assert (node.ended_by_itself, node.deaf) == ((), [])
     assert node.pid is not None
     os.kill(node.pid, signal.SIGKILL)
@@ -177,9 +139,9 @@ def test_an_end_that_was_asked_for_is_none_of_its_own(make):
 
 def test_what_does_not_end_when_it_is_asked_to_is_remembered_unless_it_stands(make):
     node = make(DEAF + WAITS)
-    _ready(node)
+    start_and_wait(node)
     node.stop(timeout_s=0.01)
-    _ready(node)
+    start_and_wait(node)
     node.pause()
     node.stop(timeout_s=0.01)
     assert (node.deaf, node.ended_by_itself) == ([1], ())
@@ -199,28 +161,28 @@ def test_settings_and_environment_are_for_the_next_start(make):
     node.set_environment("A", "one")
     node.set_environment("HOME", None)
     node.set_property("min.insync.replicas", "2")
-    _ready(node)
+    start_and_wait(node)
     assert "one None" in node.log_tail()
     config = (node.folder / "server.properties").read_text()
     assert config == f"node.id=2\nlog.dirs={node.data}\nmin.insync.replicas=2\n"
     node.kill()
     node.set_environment("A", None)
     node.set_property("min.insync.replicas", None)
-    _ready(node)
+    start_and_wait(node)
     assert "None None" in node.log_tail()
     assert "min.insync" not in (node.folder / "server.properties").read_text()
 
 
 RUN = """
-import sys, threading
+import threading
 from pathlib import Path
-sys.path.insert(0, {here!r})
-from test_node import HEARS, WAITS, Disk, Script, _ready, node_module
+from tests.unit.jepsen.db.scripted_node import HEARS, WAITS, Disk, Script, start_and_wait
+from odradek.jepsen.db import node as node_module
 from odradek.jepsen.db.network import Host
 node_module.entering = lambda namespace, argv: list(argv)
 folder = Path({folder!r})
 node = node_module.ServerNode(1, Host("n", "a"), folder, Disk(folder), Script(HEARS + WAITS), {{1: "a"}})
-thread = threading.Thread(target=_ready, args=(node,))
+thread = threading.Thread(target=start_and_wait, args=(node,))
 thread.start(), thread.join()
 print(node.pid, flush=True)
 input()
@@ -229,9 +191,9 @@ input()
 
 @pytest.mark.usefixtures("setpriv")
 def test_it_survives_the_thread_that_asked_for_it_and_not_the_run(tmp_path):
-    code = RUN.format(here=str(Path(__file__).parent), folder=str(tmp_path))
+    code = RUN.format(folder=str(tmp_path))
     run = subprocess.Popen(
-        [sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", code], cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
     assert run.stdout is not None and run.stdin is not None
     pid = int(run.stdout.readline())

@@ -2,28 +2,9 @@
 
 from random import Random
 
+from tests.support.jepsen_fakes import FakeWorkers
+
 from odradek.jepsen.nemesis.clients import ClientCrash, ZombieProducer
-
-
-class FakeWorkers:
-    def __init__(self, names):
-        self._names = names
-        self.notes = []
-
-    def names(self, producers=False):
-        return [name for name in self._names if not producers or "send" in name]
-
-    def kill(self, name):
-        self.notes.append(f"kill {name}")
-
-    def pause(self, name):
-        self.notes.append(f"pause {name}")
-
-    def resume(self, name):
-        self.notes.append(f"resume {name}")
-
-    def respawn(self, name):
-        self.notes.append(f"respawn {name}")
 
 
 def test_a_crash():

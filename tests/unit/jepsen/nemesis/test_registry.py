@@ -1,8 +1,7 @@
 """Every kind can be built from a step, and what a machine or a run lacks is named."""
 
 import pytest
-from tests.support.jepsen_fakes import FakeCluster
-from tests.unit.jepsen.nemesis.test_clients import FakeWorkers
+from tests.support.jepsen_fakes import FakeCluster, FakeWorkers
 
 from odradek.jepsen.nemesis.diversions import Diversions
 from odradek.jepsen.nemesis.kinds import KINDS, UnknownKindError

@@ -1,8 +1,7 @@
 """Whatever is judged by its name is explained by its name."""
 
-from pathlib import Path
-
 import pytest
+from tests.support.places import ROOT
 
 from odradek.jepsen.checkers.verdict import (
     ALLOWED_WITH_SUBSCRIBE,
@@ -21,5 +20,5 @@ def test_every_kind_that_a_policy_names_has_a_meaning(kind):
 
 
 def test_the_readme_has_every_kind_with_its_meaning():
-    text = (Path(__file__).resolve().parents[4] / "jepsen-lite" / "README.md").read_text()
+    text = (ROOT / "jepsen-lite" / "README.md").read_text()
     assert [kind for kind, meaning in MEANINGS.items() if f"| `{kind}` | {meaning} |" not in text] == []

@@ -5,7 +5,7 @@ import socket
 from dataclasses import replace
 
 import pytest
-from tests.unit.jepsen.workloads.conftest import Bench
+from tests.unit.jepsen.workloads.bench import Bench
 
 from odradek.client import Consumer, TopicPartition
 from odradek.client.errors import AccessDeniedError

@@ -3,7 +3,7 @@
 import threading
 from pathlib import Path
 
-from tests.unit.jepsen.workloads.conftest import BOTH_APIS, polled, sent
+from tests.unit.jepsen.workloads.bench import BOTH_APIS, polled, sent
 
 from odradek.client.consumer import Consumer
 from odradek.client.errors import OdradekError

@@ -1,6 +1,6 @@
 """Publish under producer names: answers that are lost double nothing."""
 
-from tests.unit.jepsen.workloads.conftest import at_least, sent
+from tests.unit.jepsen.workloads.bench import at_least, sent
 
 from odradek.jepsen import history
 from odradek.jepsen.payload import decode

@@ -1,7 +1,7 @@
 """Topics through the Kafka admin API: which answer is which outcome."""
 
 import pytest
-from tests.unit.jepsen.workloads.conftest import at_least
+from tests.unit.jepsen.workloads.bench import at_least
 
 from odradek.jepsen import history
 from odradek.jepsen.history import Writer

@@ -1,6 +1,6 @@
 """What groups have committed, as strangers see it."""
 
-from tests.unit.jepsen.workloads.conftest import at_least
+from tests.unit.jepsen.workloads.bench import at_least
 
 from odradek.jepsen import history
 

@@ -1,6 +1,6 @@
 """Puts and scans through librdkafka, on a topic that is not compacted."""
 
-from tests.unit.jepsen.workloads.conftest import at_least
+from tests.unit.jepsen.workloads.bench import at_least
 
 from odradek.jepsen.checkers.analysis import Analysis
 from odradek.jepsen.checkers.verdict import GAVE_UP

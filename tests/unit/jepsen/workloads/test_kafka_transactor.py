@@ -1,6 +1,6 @@
 """Transactions through librdkafka: the history agrees with what is read in the end."""
 
-from tests.unit.jepsen.workloads.conftest import at_least, polled
+from tests.unit.jepsen.workloads.bench import at_least, polled
 
 from odradek.jepsen import history
 from odradek.jepsen.checkers.analysis import Analysis

@@ -1,6 +1,6 @@
 """From where to where partitions can be read."""
 
-from tests.unit.jepsen.workloads.conftest import at_least, sent
+from tests.unit.jepsen.workloads.bench import at_least, sent
 
 from odradek.jepsen import history
 

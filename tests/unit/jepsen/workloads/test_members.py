@@ -1,7 +1,7 @@
 """Group members through both APIs: the assignments and commits in their histories."""
 
 import pytest
-from tests.unit.jepsen.workloads.conftest import BOTH_APIS, at_least, records_at_least, sent
+from tests.unit.jepsen.workloads.bench import BOTH_APIS, at_least, records_at_least, sent
 
 from odradek.jepsen import history
 from odradek.jepsen.checkers import groups

@@ -2,7 +2,7 @@
 
 import pytest
 from confluent_kafka import Producer
-from tests.unit.jepsen.workloads.conftest import BOTH_APIS, at_least, polled, records_at_least, sent
+from tests.unit.jepsen.workloads.bench import BOTH_APIS, at_least, polled, records_at_least, sent
 
 from odradek.client.records import ConsumerRecord
 from odradek.jepsen import history

@@ -1,6 +1,6 @@
 """Sending through both APIs: a sender's history agrees with the log."""
 
-from tests.unit.jepsen.workloads.conftest import BOTH_APIS, at_least, sent
+from tests.unit.jepsen.workloads.bench import BOTH_APIS, at_least, sent
 
 from odradek.jepsen import history
 from odradek.jepsen.payload import decode

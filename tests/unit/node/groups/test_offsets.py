@@ -1,9 +1,8 @@
 from types import SimpleNamespace
 
 import pytest
-from tests.scenarios.group.interpreter import subscription
 from tests.support.in_process.coordinator_config import coordinator_config
-from tests.support.in_process.group_world import WALL_MS, World
+from tests.support.in_process.group_world import WALL_MS, World, subscription
 
 from odradek.common.slices import finish
 from odradek.node.groups.commands import (

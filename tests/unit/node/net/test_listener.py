@@ -11,6 +11,7 @@ import pytest
 import uvloop
 from tests.support.descriptors import no_descriptors
 from tests.support.garbage import left_in_cycles
+from tests.support.waiting import until
 
 from odradek.node.net.connection import Connection, PeerError
 from odradek.node.net.listener import ConnectionLimits, Listener
@@ -88,12 +89,6 @@ async def closed(reader):
         return await asyncio.wait_for(reader.read(), 10) == b""
     except ConnectionResetError:
         return True
-
-
-async def until(condition):
-    async with asyncio.timeout(20):
-        while not condition():  # noqa: ASYNC110  (there is no event to await)
-            await asyncio.sleep(0.001)
 
 
 async def came(listener, count):

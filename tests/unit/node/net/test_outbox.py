@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 from tests.support.in_process.data_path import CONTEXT, World, at, batch, fetch_request
-from tests.unit.node.net.test_listener import until
+from tests.support.waiting import until
 
 from odradek.common.durations import new_durations
 from odradek.node.api.kafka.session import Session

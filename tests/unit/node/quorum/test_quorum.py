@@ -8,6 +8,7 @@ from random import Random
 from unittest.mock import Mock
 
 import pytest
+from tests.unit.node.quorum.machine import Machine
 from tests.unit.raft.raft_cluster import damage, in_virtual_time
 
 from odradek.node.config import ConfigError, NodeConfig
@@ -61,23 +62,6 @@ class Network:
 
     async def stop(self):
         """Nothing to end."""
-
-
-class Machine:
-    def __init__(self):
-        self.applied = []
-
-    def apply(self, index, data):
-        self.applied.append(data)
-
-    def snapshot(self):
-        return b""
-
-    def restore(self, data):
-        self.applied.clear()
-
-    def on_leadership(self, is_leader, term):
-        """Nobody asks."""
 
 
 def config(node_id, voters):

@@ -7,7 +7,7 @@ from inspect import Signature, signature
 from random import Random
 
 import pytest
-from tests.unit.node.quorum.test_quorum import Machine
+from tests.unit.node.quorum.machine import Machine
 from tests.unit.raft.raft_cluster import run
 
 from odradek.node.config import ConfigError, NodeConfig

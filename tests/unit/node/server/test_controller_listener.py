@@ -2,16 +2,18 @@
 
 import asyncio
 import socket
+from contextlib import aclosing
 
 import pytest
-from tests.support.processes.servers import HOST, quiet_ports
+from tests.support.in_process.controllers import Controllers
+from tests.support.processes.servers import HOST
 from tests.support.security.pki import Authority
+from tests.support.waiting import until
 
-from odradek.node.config import ConfigError, load_config
-from odradek.node.net.peer import PeerConnection, PeerUnavailableError
+from odradek.node.config import ConfigError
+from odradek.node.net.peer import PeerUnavailableError
 from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.server import dynamic_quorum
-from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
@@ -28,67 +30,10 @@ from odradek.raft.transport.grpc_transport import GrpcTransport
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 
 
-class Controllers:
-    def __init__(self, folder):
-        self.folder = folder
-        self.ports = dict(enumerate(quiet_ports(3), 1))
-        self.nodes, self.starts = {}, {}
-
-    def voters(self, *node_ids):
-        return {"controller.quorum.voters": ",".join(f"{one}@{HOST}:{self.ports[one]}" for one in node_ids)}
-
-    def servers(self, *node_ids):
-        return {
-            "controller.quorum.bootstrap.servers": ",".join(f"{HOST}:{self.ports[one]}" for one in node_ids)
-        }
-
-    def launch(self, number, settings, protocol="PLAINTEXT"):
-        own = {
-            "process.roles": "controller",
-            "node.id": number,
-            "controller.listener.names": "CONTROLLER",
-            "listeners": f"CONTROLLER://{HOST}:{self.ports[number]}",
-            "listener.security.protocol.map": f"CONTROLLER:{protocol}",
-            "metadata.log.dir": self.folder / f"metadata{number}",
-            "odradek.coordinator.shards": 1,
-        }
-        assignments = [f"{name}={value}" for name, value in (own | settings).items()]
-        node = Server(load_config(data=str(self.folder / str(number)), assignments=assignments).config)
-        self.nodes[number], self.starts[number] = node, asyncio.create_task(node.start())
-        return self.starts[number]
-
-    async def ask(self, number, request, version):
-        connection = PeerConnection(memoryview(bytearray(1 << 18)))
-        await asyncio.get_running_loop().create_connection(lambda: connection, HOST, self.ports[number])
-        try:
-            return await connection.request(request, version, 20_000)
-        finally:
-            connection.close()
-
-    async def described(self, number):
-        answer = await self.ask(number, DescribeClusterRequest(endpoint_type=2), 2)
-        return answer.controller_id, {one.broker_id: one.port for one in answer.brokers}
-
-    async def stop(self, number):
-        start, node = self.starts.pop(number), self.nodes.pop(number)
-        start.cancel()
-        await asyncio.wait([start])
-        if not start.cancelled() and start.exception() is None:
-            await node.stop()
-
-
 @pytest.fixture
 async def controllers(tmp_path):
-    controllers = Controllers(tmp_path)
-    yield controllers
-    for number in list(controllers.nodes):
-        await controllers.stop(number)
-
-
-async def until(is_so):
-    async with asyncio.timeout(30):
-        while not is_so():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    async with aclosing(Controllers(tmp_path)) as controllers:
+        yield controllers
 
 
 async def test_the_listener_serves_what_controllers_serve(controllers):

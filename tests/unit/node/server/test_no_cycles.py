@@ -5,8 +5,8 @@ import gc
 from collections import Counter
 from types import SimpleNamespace
 
-from tests.bench.growth_scenarios import Request, fetch, list_offsets, produce
 from tests.support.clients import wire
+from tests.support.clients.large_requests import Request, fetch, list_offsets, produce
 
 from odradek.node.config import load_config
 from odradek.node.server.server import Server

@@ -1,9 +1,9 @@
 """The response to a failed request has its error wherever a client looks, for every API that a node serves."""
 
 import pytest
+from tests.support.clients.served_apis import KEYS, filled
 
 from odradek.common.slices import finish
-from odradek.node.api.kafka.table import TABLE
 from odradek.proto.kafka.api import APIS, request_class, response_class
 from odradek.proto.kafka.codec import decode, encode_to_bytes
 from odradek.proto.kafka.error_responses import error_response, with_errors
@@ -20,23 +20,6 @@ from odradek.proto.kafka.messages.topics import CreateTopicsRequest, DeleteTopic
 from odradek.proto.kafka.schema import Struct, parse_versions
 
 ERROR = ErrorCode.NOT_LEADER_OR_FOLLOWER
-KEYS = {APIS[api.key].name: api.key for api in TABLE}
-
-
-def filled(cls, message):
-    """An instance with one element in every array."""
-    values = {}
-    for field in cls.FIELDS:
-        element = getattr(message, str(field.element), None)
-        if field.kind == "array":
-            values[field.name] = [filled(element, message) if element is not None else scalar(field.element)]
-        elif field.kind == "string":
-            values[field.name] = "name"
-    return cls(**values)
-
-
-def scalar(kind):
-    return "name" if kind == "string" else bytes(16) if kind == "uuid" else 1
 
 
 def error_codes(value, version):

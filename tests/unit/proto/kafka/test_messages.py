@@ -5,8 +5,8 @@ import os
 from pathlib import Path
 
 import pytest
+from tests.support.places import ROOT
 
-ROOT = Path(__file__).resolve().parents[4]
 MESSAGES = ROOT / "proto" / "odradek" / "proto" / "kafka" / "messages"
 VARIABLE = "ODRADEK_KAFKA_CLIENTS_JAR"
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 from random import Random
 
 import pytest
-from tests.unit.raft.core.test_raft import entries, leader, node, now, role, take
+from tests.unit.raft.core.core_kit import entries, leader, node, now, role, take
 
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.election import ElectionState, may_vote

@@ -3,7 +3,7 @@
 from random import Random
 
 import pytest
-from tests.unit.raft.core.test_raft import after, leader, node, now, role, take
+from tests.unit.raft.core.core_kit import after, leader, node, now, role, take
 
 from odradek.raft.core.config import RaftConfig
 from odradek.raft.core.following import FollowerState, answer_append

@@ -5,7 +5,7 @@ import errno
 import os
 
 import pytest
-from tests.unit.storage.disk.test_flusher import Log, Target
+from tests.unit.storage.disk.flush_targets import Log, Target
 
 from odradek.common.durations import SUM
 from odradek.storage.disk import ring_flusher

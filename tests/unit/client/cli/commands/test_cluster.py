@@ -2,7 +2,7 @@ import json
 
 import pytest
 import yaml
-from tests.unit.client.cli.conftest import running_node
+from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 

@@ -4,7 +4,7 @@ import re
 
 import pytest
 from tests.support.security.pki import Authority
-from tests.unit.client.cli.conftest import running_node
+from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands.doctor import dial, exit_code

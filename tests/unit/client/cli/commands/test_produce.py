@@ -1,4 +1,4 @@
-from tests.unit.client.cli.conftest import running_node
+from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 

@@ -8,8 +8,9 @@ from operator import attrgetter
 from unittest.mock import patch
 
 import pytest
-from tests.apis.grpc_api import GrpcCarrier, Refused
+from tests.support.clients.grpc_carrier import GrpcCarrier, Refused
 from tests.support.processes.servers import quiet_ports
+from tests.support.waiting import until
 
 from odradek.node.api.grpc import methods
 from odradek.node.config import NodeConfig
@@ -59,12 +60,6 @@ def at(topic, partition=0, **more):
 def batch(records=1, key=b"k"):
     """The timestamps are 1000, 1001, ..."""
     return bytes(build_batch([Record(index, 1000 + index, key, b"v", ()) for index in range(records)]))
-
-
-async def until(condition):
-    async with asyncio.timeout(20):
-        while not condition():  # noqa: ASYNC110  (the nodes have no event for it)
-            await asyncio.sleep(0.005)
 
 
 def giving_up_early():

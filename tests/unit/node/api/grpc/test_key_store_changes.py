@@ -1,7 +1,8 @@
 """A node checks its new stores, whichever node the client has asked."""
 
 from tests.support.security.pki import Authority
-from tests.unit.node.api.grpc.cluster import SETTINGS, Cluster, until
+from tests.support.waiting import until
+from tests.unit.node.api.grpc.cluster import SETTINGS, Cluster
 
 KEY_STORE, TRUST_STORE = (f"listener.name.ssl.ssl.{kind}store.location" for kind in ("key", "trust"))
 

@@ -9,10 +9,10 @@ import grpc.aio
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
-from tests.apis.grpc_api import Refused
+from tests.support.clients.grpc_carrier import Refused
 from tests.support.security.pki import Authority
 from tests.support.security.secured import basic, secured, token
-from tests.unit.node.api.grpc.cluster import until
+from tests.support.waiting import until
 
 from odradek.client import Admin, Security
 from odradek.client.descriptions import Acl

@@ -9,8 +9,8 @@ import grpc.aio
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
-from tests.apis.grpc_api import Refused
-from tests.unit.node.api.grpc.cluster import until
+from tests.support.clients.grpc_carrier import Refused
+from tests.support.waiting import until
 
 from odradek.node.api.grpc.methods import Method, Servicer, Shape
 from odradek.node.api.grpc.refusal import refused

@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 from tests.support.in_process.image_world import ImageWorld
-from tests.unit.node.api.grpc.cluster import at, batch, fields, giving_up_early, until
+from tests.support.waiting import until
+from tests.unit.node.api.grpc.cluster import at, batch, fields, giving_up_early
 
 from odradek.node.api.grpc.methods import Call
 from odradek.node.api.grpc.refusal import RefusalError

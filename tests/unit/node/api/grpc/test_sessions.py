@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import grpc.aio
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
-from tests.apis.grpc_api import Refused
+from tests.support.clients.grpc_carrier import Refused
 from tests.support.security.logins import PASSWORDS, Provider, basic, every_mechanism
 from tests.support.security.sasl_client import Client, plain
-from tests.unit.node.api.grpc.cluster import until
+from tests.support.waiting import until
 
 from odradek.client import Admin, AuthenticationError, Consumer, Security
 from odradek.node.api.grpc import server

@@ -4,8 +4,9 @@ import asyncio
 
 import grpc.aio
 import pytest
-from tests.apis.grpc_api import Refused
-from tests.unit.node.api.grpc.cluster import at, batch, until
+from tests.support.clients.grpc_carrier import Refused
+from tests.support.waiting import until
+from tests.unit.node.api.grpc.cluster import at, batch
 
 from odradek.client import Admin
 from odradek.client.descriptions import QuotaEntity

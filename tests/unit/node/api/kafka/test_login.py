@@ -7,6 +7,7 @@ import time
 from base64 import b64encode
 from dataclasses import replace
 
+import grpc
 import pytest
 from tests.support.security.logins import (
     MECHANISMS,
@@ -18,13 +19,14 @@ from tests.support.security.logins import (
     basic,
     every_mechanism,
 )
-from tests.support.security.sasl_client import Client, frame, plain
+from tests.support.security.sasl_client import SHA256, Client, deletion, frame, plain, upsertion
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka import login
 from odradek.node.config import NodeConfig
 from odradek.node.controller.state import MetadataState
 from odradek.node.net.peer import PeerNotReachedError, Peers
+from odradek.node.security.authentication import authenticator as logins
 from odradek.node.security.authentication import oauth, scram
 from odradek.node.security.authentication.sasl import LoginError
 from odradek.node.security.dialer import Dialer
@@ -39,9 +41,11 @@ from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHands
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest as Alter
 from odradek.proto.kafka.messages.scram import DescribeUserScramCredentialsRequest as DescribeUsers
 from odradek.testing import Broker
+from odradek.v1.security_service_pb2 import ListUsersRequest
+from odradek.v1.security_service_pb2_grpc import SecurityServiceStub
 
 SASL = {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT"}
-SHA256, SHA512 = scram.MECHANISMS.values()
+SHA512 = scram.MECHANISMS["SCRAM-SHA-512"]
 METADATA = MetadataRequest(topics=[])
 REAUTH = {"connections.max.reauth.ms": 60_000}
 
@@ -88,17 +92,6 @@ async def header(node, text):
     """The principal, or None."""
     with contextlib.suppress(LoginError):
         return (await node.authenticator.by_header("PLAINTEXT", text, "127.0.0.1")).principal
-
-
-def upsertion(name, password="new", mechanism=1, iterations=4096):
-    salted = SHA256.stretch(password, b"salt", 4096)
-    return Alter.ScramCredentialUpsertion(
-        name=name, mechanism=mechanism, iterations=iterations, salt=b"salt", salted_password=salted
-    )
-
-
-def deletion(name, mechanism=1):
-    return Alter.ScramCredentialDeletion(name=name, mechanism=mechanism)
 
 
 # -- the gate
@@ -468,3 +461,69 @@ async def test_a_pooled_connection_is_replaced_before_its_session_expires(start)
         await peers.request(1, METADATA, 1, 9000)
         await asyncio.sleep(1.01)
         assert (await peers.request(1, METADATA, 1, 9000)).brokers
+
+
+async def test_a_node_that_lags_does_not_call_a_new_password_or_token_wrong(node):
+    bob, machine = await node.connect("bob"), node.controller.machine
+    old = machine.image
+    token = await bob.ask(Create())
+    await bob.ask(Alter(upsertions=[upsertion("dave")]), 0)
+    new = machine.image
+
+    async def catch_up():
+        machine.image = new
+
+    async def lagging(attempt):
+        machine.image = old
+        return await attempt
+
+    node.authenticator._current = catch_up
+    assert (await lagging((await node.connect()).token(token))).error_code == E.NONE
+    assert (await lagging((await node.connect()).scram("dave", "new"))).error_code == E.NETWORK_EXCEPTION
+    assert await lagging(header(node, basic("dave", "new"))) == "User:dave"
+    assert await lagging(header(node, basic(token.token_id, b64encode(token.hmac).decode()))) == "User:bob"
+    assert not node.authenticator.failures
+    assert (
+        await lagging((await node.connect()).scram("eve", "new"))
+    ).error_code == E.SASL_AUTHENTICATION_FAILED
+
+
+async def test_without_a_controller_a_known_password_counts_and_others_are_to_be_repeated(
+    start, tmp_path, monkeypatch
+):
+    node = await start({"odradek.audit.log": str(tmp_path / "audit"), "odradek.audit.events": "login_failed"})
+    monkeypatch.setattr(logins, "_CATCH_UP_S", 0.01)
+    node.authenticator._current = asyncio.Event().wait
+    assert (await (await node.connect()).scram("alice", PASSWORDS[SHA256.name])).error_code == E.NONE
+    for user in "alice", "nobody":
+        assert (await (await node.connect()).scram(user, "other")).error_code == E.NETWORK_EXCEPTION
+    with pytest.raises(logins.TryLaterError):
+        await node.authenticator.by_header("PLAINTEXT", basic("guessed", "other"), "host")
+    # Else passwords could be guessed without a trace for as long as there is no quorum.
+    assert node.authenticator.failures.total() == 3
+    await node.test_broker.stop()
+    lines = map(json.loads, (tmp_path / "audit").read_text().splitlines())
+    assert [line["principal"] for line in lines] == ["User:alice", "User:nobody", "User:guessed"]
+
+
+async def test_passwords_beyond_the_limit_are_to_be_repeated(start, monkeypatch):
+    node = await start({"odradek.http.listener": "127.0.0.1:0"}, grpc=True)
+    token = await (await node.connect("bob")).ask(Create())
+    right = basic("alice", PASSWORDS[SHA256.name])
+
+    async def outcomes():
+        async with grpc.aio.insecure_channel(node.test_broker.grpc_servers) as channel:
+            call = SecurityServiceStub(channel).ListUsers(
+                ListUsersRequest(), metadata=[("authorization", right)]
+            )
+            status = await call.code()
+        web = await node.connect(address=node.test_broker._server._http.address.split(":"))
+        web.writer.write(f"GET /metrics HTTP/1.1\r\nhost: x\r\nauthorization: {right}\r\n\r\n".encode())
+        kafka = await (await node.connect()).token(token)
+        return status, (await web.reader.readline()).split()[1], kafka.error_code
+
+    with monkeypatch.context() as patch:
+        patch.setattr(logins, "_STRETCHINGS_MAX", 0)
+        assert await outcomes() == (grpc.StatusCode.UNAVAILABLE, b"503", E.NETWORK_EXCEPTION)
+    assert await outcomes() == (grpc.StatusCode.OK, b"200", E.NONE)
+    assert not node.authenticator.failures

@@ -2,7 +2,7 @@
 
 import pytest
 from tests.support.in_process.replication_world import ClusterWorld, batch
-from tests.unit.node.replication.follower.test_follower import asked_by, following
+from tests.unit.node.replication.follower.fetches import asked_by, following
 
 from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.fetch_tracks import (

@@ -7,27 +7,14 @@ from dataclasses import replace
 import pytest
 from tests.support.garbage import left_in_cycles
 from tests.support.in_process.replication_world import NOW_MS, ClusterWorld, Delta, batch
+from tests.unit.node.replication.follower.fetches import asked_by, following
 
 from odradek.node.replication.assignments import BROKER
 from odradek.node.replication.follower.catch_up import PIECE_BATCHES_MAX
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log_config import LogConfig
-
-
-async def following(cluster, leader=1, followers=2):
-    parked = cluster.nodes[leader].fetches.parked_followers._parked
-    await cluster.until(lambda: sum(map(len, parked.values())) == followers, ms_per_turn=1)
-
-
-def asked_by(cluster, follower):
-    return [
-        message
-        for sender, _, message in cluster.requests
-        if sender == follower and isinstance(message, FetchRequest)
-    ]
 
 
 async def test_an_offset_is_asked_for_only_when_everything_before_it_is_on_disk(cluster):

@@ -2,15 +2,13 @@
 
 import asyncio
 import shutil
+from contextlib import aclosing
 from unittest.mock import Mock
 
 import pytest
-from tests.support.processes.servers import HOST
-from tests.support.security.logins import SCRAM
-from tests.support.security.sasl_client import SHA256, Client
-from tests.unit.node.api.kafka.test_login import Alter, deletion, upsertion
-from tests.unit.node.server import test_controller_listener
-from tests.unit.node.server.test_controller_listener import until
+from tests.support.in_process.controllers import ScramControllers
+from tests.support.security.sasl_client import SHA256, deletion, upsertion
+from tests.support.waiting import until
 
 from odradek.node.config import ConfigError
 from odradek.node.metadata.image import EMPTY_IMAGE
@@ -26,47 +24,14 @@ from odradek.proto.kafka.messages.between_nodes import (
     PollControllerRequest,
 )
 from odradek.proto.kafka.messages.delegation_tokens import DescribeDelegationTokenRequest
+from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest as Alter
 from odradek.raft.group import RaftGroup
-
-controllers = test_controller_listener.controllers
-FIRST = ",".join(f"SCRAM-SHA-256=[name={name},password=first]" for name in ("node", "admin", "gone", "same"))
 
 
 @pytest.fixture
-async def cluster(controllers):
-    clients = []
-
-    def start(*numbers, voters=(1, 2, 3), user="node", password="first", more=None):
-        settings = controllers.voters(*voters) | {
-            "sasl.enabled.mechanisms": "SCRAM-SHA-256",
-            "sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
-            "listener.name.controller.scram-sha-256.sasl.jaas.config": (
-                f'{SCRAM} username={user} password="{password}";'
-            ),
-            "odradek.scram.users": FIRST,
-            "connection.failed.authentication.delay.ms": 0,
-            "controller.quorum.fetch.timeout.ms": 500,
-        }
-        return [controllers.launch(number, settings | (more or {}), "SASL_PLAINTEXT") for number in numbers]
-
-    async def login(number, user, password):
-        """The error code, and the connection."""
-        clients.append(Client(*await asyncio.open_connection(HOST, controllers.ports[number])))
-        return (await clients[-1].scram(user, password)).error_code, clients[-1]
-
-    async def alter(**changes):
-        """As the user `same`, at the active controller."""
-        nodes = controllers.nodes
-        await until(lambda: all(node._node.image.scram for node in nodes.values()))
-        await until(lambda: any(node._node.controller.is_active for node in nodes.values()))
-        active = next(number for number, node in nodes.items() if node._node.controller.is_active)
-        _, client = await login(active, "same", "first")
-        assert not any(one.error_code for one in (await client.ask(Alter(**changes), 0)).results)
-
-    controllers.start, controllers.login, controllers.alter = start, login, alter
-    yield controllers
-    for client in clients:
-        client.writer.close()
+async def cluster(tmp_path):
+    async with aclosing(ScramControllers(tmp_path)) as controllers:
+        yield controllers
 
 
 async def test_a_controller_without_a_quorum_refuses_the_passwords_that_it_has_seen_replaced(cluster):

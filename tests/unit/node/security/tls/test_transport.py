@@ -10,6 +10,7 @@ from dataclasses import replace
 import pytest
 import uvloop
 from tests.support.security.pki import Authority
+from tests.support.waiting import until
 
 from odradek.node.config import NodeConfig
 from odradek.node.security.tls import transport as tls
@@ -61,12 +62,6 @@ class Receiver(asyncio.BufferedProtocol):
     def connection_lost(self, exc):
         self.events.append("lost")
         self.error = exc
-
-
-async def until(look):
-    async with asyncio.timeout(20):
-        while not look():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
 
 
 class Node:

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 from tests.support.clients.kafka_errors import errors_in
+from tests.support.in_process.handlers import CONTEXT
 from tests.support.security.kafka_permissions import (
     AUTHORIZER,
     BETWEEN_NODES,
@@ -22,7 +23,6 @@ from tests.support.security.kafka_permissions import (
     revoke,
     topics,
 )
-from tests.unit.node.api.kafka.handlers.conftest import CONTEXT
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE

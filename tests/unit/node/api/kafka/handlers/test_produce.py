@@ -3,7 +3,7 @@ import itertools
 
 import pytest
 from tests.support.in_process.data_path import NOW_MS, Place, World, batch, produce_request
-from tests.unit.node.api.kafka.test_fast_paths import Side
+from tests.unit.node.api.kafka.sides import Side
 
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.record_batch import iter_headers

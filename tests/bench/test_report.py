@@ -1,9 +1,9 @@
 """docs/benchmarks.md has a place for every table, and the README repeats their figures."""
 
 import re
-from pathlib import Path
 
 from tests.bench import report
+from tests.support.places import ROOT
 
 
 def test_each_program_finds_the_place_of_its_table() -> None:
@@ -13,7 +13,7 @@ def test_each_program_finds_the_place_of_its_table() -> None:
 
 
 def test_the_readme_has_figures_of_the_page() -> None:
-    readme = (Path(__file__).resolve().parents[2] / "README.md").read_text()
+    readme = (ROOT / "README.md").read_text()
     figures = re.findall(r"\| ([\d.,]+ \| [\d.,]+) \|\n", readme)
     assert len(figures) > 3
     assert [pair for pair in figures if f"| {pair} |" not in report.PAGE.read_text()] == []

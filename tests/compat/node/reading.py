@@ -1,0 +1,19 @@
+"""Reads a whole partition of a single node with confluent-kafka."""
+
+from __future__ import annotations
+
+from confluent_kafka import OFFSET_BEGINNING, TopicPartition
+from tests.support.clients import confluent, wire
+from tests.support.processes.servers import Server
+
+
+def read_all(server: Server, topic: str, partition: int) -> dict[int, bytes]:
+    """Offset -> value of everything in a partition."""
+    with server.connect() as connection:
+        (end,) = wire.list_offsets(connection, {topic: [partition]})
+    consumer = confluent.consumer(server, f"auditor-{topic}-{partition}")
+    consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING)])
+    messages = confluent.poll(consumer, end.offset)
+    consumer.close()
+    assert len(messages) == end.offset
+    return {int(message.offset() or 0): bytes(message.value() or b"") for message in messages}

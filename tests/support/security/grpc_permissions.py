@@ -1,0 +1,130 @@
+"""The permissions that each gRPC method needs, and calls of the methods as a given user."""
+
+import asyncio
+from dataclasses import replace
+
+from google.protobuf.json_format import ParseDict
+from grpc import StatusCode
+from tests.support.in_process.handlers import CONTEXT
+from tests.support.security.kafka_permissions import batch
+
+from odradek.common.slices import finish
+from odradek.node.api.grpc import services
+from odradek.node.api.grpc.methods import Call, Shape
+from odradek.node.api.grpc.refusal import RefusalError
+from odradek.v1 import log_service_pb2
+
+METHODS = {method.name: method for servicer in services.servicers() for method in servicer.methods}
+REQUESTS = {
+    rpc.name: getattr(module.pb, rpc.input_type.name)
+    for name, module in vars(services).items()
+    if name.endswith("_service")
+    for service in module.pb.DESCRIPTOR.services_by_name.values()
+    for rpc in service.methods
+}
+T, G, X = {"topic": "t"}, {"group_id": "g"}, {"transactional_id": "x"}
+START = T | {"position": {"edge": "EDGE_EARLIEST"}}
+TOPIC = {"resource": {"type": "CONFIG_RESOURCE_TYPE_TOPIC", "name": "t"}}
+ACL = {"principal": "User:bob", "operation": 3, "resource_type": 2, "resource_name": "t"}
+PUBLISH = T | {"records": [{}]}
+WRITE_X, READ_G, READ_T = "WRITE TRANSACTIONAL_ID x", "READ GROUP g", "READ TOPIC t"
+# The method, the permissions that it needs, and a request.
+ROWS = [
+    ("Publish", "WRITE TOPIC t", PUBLISH),
+    ("Publish", "WRITE TOPIC new, CREATE TOPIC new", PUBLISH | {"topic": "new"}),
+    ("Publish", f"WRITE TOPIC t, {WRITE_X}", PUBLISH | {"transaction": X}),
+    ("PublishStream", "WRITE TOPIC t", PUBLISH),
+    ("Consume", READ_T, {"credit": 1, "subscribe": {"topics": ["t"]}}),
+    ("Consume", READ_T, {"credit": 1, "subscribe": {"topic_pattern": "t"}}),
+    ("Consume", f"{READ_T}, {READ_G}", {"credit": 1, "subscribe": {"topics": ["t"]} | G}),
+    ("Consume", f"{READ_T}, {READ_G}", {"credit": 1, "assign": {"partitions": [START]} | G}),
+    (
+        "Produce",
+        "WRITE TOPIC t",
+        log_service_pb2.ProduceRequest(partitions=[T | {"record_batch": bytes(batch())}]),
+    ),
+    ("Fetch", READ_T, {"partitions": [T]}),
+    ("Metadata", "DESCRIBE TOPIC t", {"topics": ["t"]}),
+    ("ListOffsets", "DESCRIBE TOPIC t", {"partitions": [START]}),
+    ("InitProducerId", "WRITE TOPIC t", {}),
+    ("InitTransactions", WRITE_X, X),
+    ("SendOffsets", f"{WRITE_X}, {READ_G}, {READ_T}", G | {"transaction": X, "offsets": [T]}),
+    ("CommitTransaction", WRITE_X, {"transaction": X}),
+    ("AbortTransaction", WRITE_X, {"transaction": X}),
+    ("ListTransactions", "", {}),
+    ("GetTransaction", "DESCRIBE TRANSACTIONAL_ID x", X),
+    ("TerminateTransaction", WRITE_X, X),
+    ("ListTopics", "", {}),
+    ("GetTopic", "DESCRIBE TOPIC t", {"name": "t"}),
+    ("CreateTopic", "CREATE TOPIC new", {"name": "new"}),
+    ("DeleteTopic", "DELETE TOPIC t", {"name": "t"}),
+    ("ListPartitions", "DESCRIBE TOPIC t", T),
+    ("CreatePartitions", "ALTER TOPIC t", T | {"partition_count": 2}),
+    ("DeleteRecords", "DELETE TOPIC t", {"before": [T]}),
+    ("ListConfigs", "DESCRIBE_CONFIGS TOPIC t", TOPIC),
+    ("UpdateConfigs", "ALTER_CONFIGS TOPIC t", TOPIC | {"changes": [{"name": "retention.ms", "value": "9"}]}),
+    ("ListGroups", "", {}),
+    ("GetGroup", "DESCRIBE GROUP g", G),
+    ("DeleteGroup", "DELETE GROUP g", G),
+    ("ListGroupOffsets", "DESCRIBE GROUP g", G),
+    ("SetGroupOffsets", f"{READ_G}, {READ_T}", G | {"positions": [START]}),
+    ("DeleteGroupOffsets", f"DELETE GROUP g, {READ_T}", G | {"partitions": [T]}),
+    ("RemoveGroupMember", READ_G, G | {"member_id": "m"}),
+    ("GetCluster", "", {}),
+    ("GetQuorum", "DESCRIBE CLUSTER", {}),
+    ("ListReassignments", "DESCRIBE CLUSTER", {}),
+    ("AlterReassignments", "ALTER CLUSTER", {"changes": [T]}),
+    ("ElectLeaders", "ALTER CLUSTER", {"partitions": [T]}),
+    ("ListLogDirs", "DESCRIBE CLUSTER", {"node_id": 1}),
+    ("UnregisterNode", "ALTER CLUSTER", {"node_id": 9}),
+    ("ListUsers", "DESCRIBE CLUSTER", {}),
+    ("SetUser", "ALTER CLUSTER", {"name": "bob", "password": "secret"}),
+    ("DeleteUser", "ALTER CLUSTER", {"name": "bob"}),
+    ("ListAcls", "DESCRIBE CLUSTER", {}),
+    ("CreateAcls", "ALTER CLUSTER", {"acls": [ACL]}),
+    ("DeleteAcls", "ALTER CLUSTER", {"acls": [ACL]}),
+    ("ListQuotas", "DESCRIBE_CONFIGS CLUSTER", {}),
+    (
+        "UpdateQuotas",
+        "ALTER_CONFIGS CLUSTER",
+        {"entity": {"user": "bob"}, "values": {"producer_byte_rate": 9}},
+    ),
+]
+DENIED = "AUTHORIZATION_FAILED"
+
+
+class Stream:
+    """One request. The client ends the stream at the first response, or with `stays` never."""
+
+    def __init__(self, request, *, is_consume, stays=False):
+        self.requests, self.responses, self.stays = asyncio.Queue(), asyncio.Queue(), stays
+        self.read = self.requests.get
+        for one in [request] if is_consume else [request, None]:
+            self.requests.put_nowait(one)
+
+    async def write(self, response):
+        self.responses.put_nowait(response)
+        if not self.stays:
+            self.requests.put_nowait(None)
+
+
+async def begin(node, name, topic):
+    begun = await call(node, {}, "InitTransactions", {"transactional_id": name})
+    published = REQUESTS["Publish"](topic=topic, records=[{}], transaction=begun.transaction)
+    assert (await call(node, {}, "Publish", published)).offsets
+
+
+async def call(node, user, name, fields):
+    """The response, or the refusal."""
+    method = METHODS[name]
+    request = ParseDict(fields, REQUESTS[name]()) if isinstance(fields, dict) else fields
+    if name == "Produce":
+        request = finish(method.parse(request.SerializeToString()))
+    elif method.shape is not Shape.UNARY and not isinstance(request, Stream):
+        request = Stream(request, is_consume=name == "Consume")
+    try:
+        response = await method.call(Call(node, replace(CONTEXT, **user, listener="GRPC")), request)
+    except RefusalError as refusal:
+        assert (DENIED in refusal.reason) == (refusal.status is StatusCode.PERMISSION_DENIED), refusal
+        return refusal
+    return log_service_pb2.FetchResponse.FromString(response) if name == "Fetch" else response

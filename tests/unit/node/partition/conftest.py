@@ -1,1 +1,0 @@
-from tests.support.in_process.replication_world import cluster  # noqa: F401
