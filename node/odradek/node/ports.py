@@ -1,8 +1,6 @@
-"""What a node takes from the world: disk, group commit, wall clock, chance, and consensus between nodes.
+"""The interfaces through which a node reaches the outside: disk, group commit, wall clock, randomness, Raft's network.
 
-Decides only what production uses; a simulation gives others. Time itself and the sockets are those of the event
-loop. Everything here is made before the node exists, so nothing below `broker` can reach around it.
-"""
+`system_ports` gives the real ones, and the simulation passes its own. Timers and sockets are the event loop's."""
 
 from __future__ import annotations
 
@@ -29,19 +27,19 @@ ValueError for what is not served."""
 
 
 class RaftTransport(Protocol):
-    """A Raft `Transport` between processes, with a life."""
+    """Carries Raft messages and requests between nodes: Raft's `Transport`, with start, stop and changing peers."""
 
     history: History
-    """Set before `start`; nodes whose logs have different histories do not speak."""
+    """Set before `start`; the handshake refuses a peer whose logs have another history."""
     former_peers: Mapping[int, Address]
     """Set before `start`: where peers listened before `controller.quorum.voters` changed."""
 
     relay: Relay | None
-    """Set before `start`."""
+    """Set before `start`: passes Raft's connections through a controller listener with TLS or SASL."""
 
     @property
     def port(self) -> int:
-        """Where it listens, once started."""
+        """The port on which the transport listens, once it has started."""
 
     async def start(self, host: str, port: int) -> None:
         """Listen, and begin to connect to the peers. Raises OSError where it cannot listen."""
@@ -50,18 +48,20 @@ class RaftTransport(Protocol):
         """Replace the peers."""
 
     def address_of(self, peer: int) -> Address | None:
-        """Where a peer answered last, or should listen; None for a node that is no peer."""
+        """Returns the address at which a peer answered last, or should listen; None for a node that is no peer."""
 
     def send(self, to: int, batch: Batch) -> None:
-        """See `odradek.raft.ports.Transport.send`."""
+        """Sends Raft messages to a peer, with the guarantees of `odradek.raft.ports.Transport.send`."""
 
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
-        """What `OnAsk` returns on another node. Raises as `GrpcTransport.ask`."""
+        """Sends a Kafka request to a peer and returns its response. Raises as `GrpcTransport.ask` does."""
 
     async def stop(self) -> None: ...
 
 
 class RaftTransportFactory(Protocol):
+    """Creates the `RaftTransport` of a node."""
+
     def __call__(
         self,
         node_id: int,
@@ -77,8 +77,10 @@ class RaftTransportFactory(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class NodePorts:
-    """`open_disk` takes the number of files to keep open. `flusher` syncs partition logs and Raft's files.
-    `elapsed_ms`: how much time has passed, also while the process or the machine was stopped."""
+    """The disk, clocks, randomness and Raft transport that a node is constructed with.
+
+    `open_disk` takes the number of files to keep open. `flusher` syncs partition logs and Raft's files. `elapsed_ms`
+    also counts the time in which the process or the machine was suspended."""
 
     open_disk: Callable[[int], Disk]
     flusher: FlusherFactory
@@ -93,7 +95,7 @@ class NodePorts:
 
 
 def system_ports(loop: asyncio.AbstractEventLoop) -> NodePorts:
-    """The real ones."""
+    """Returns the ports of production: the real disk and clock, and Raft over gRPC."""
     return NodePorts(OsDisk, ring_or_thread(loop), wall_ms, Random(os.urandom(16)), _grpc_transport)
 
 
@@ -106,7 +108,7 @@ def _grpc_transport(
     on_peer_found: Callable[[int], None],
     on_ask: OnAsk,
 ) -> RaftTransport:
-    # Why here: a node on its own never loads gRPC.
+    # Imported here, so that a standalone node never loads gRPC.
     from odradek.raft.transport.grpc_transport import GrpcTransport
 
     return GrpcTransport(node_id, cluster_id, peers, on_batch, on_peer_lost, on_peer_found, on_ask=on_ask)

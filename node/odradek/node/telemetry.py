@@ -1,8 +1,7 @@
-"""Client telemetry: which metrics each client should push, and what it pushed last.
+"""Client telemetry (KIP-714): which metrics each client should push, and what it pushed last.
 
 Subscriptions are configs of the resource type CLIENT_METRICS. The id of a client's subscription is a checksum of its
-content, so any node accepts a push, also after a restart. Source: KIP-714.
-"""
+content, so any node accepts a push, also after a restart."""
 
 from __future__ import annotations
 
@@ -24,17 +23,19 @@ KEPT_MS_MIN: Final = 60_000
 CLIENTS_MAX: Final = 16_384
 PUSH_BYTES_MAX: Final = 4 << 20
 BYTES_MAX: Final = 64 << 20
-"""Of memory, for the samples of one client and of all. The client that pushed longest ago is dropped first."""
+"""Memory limits for the samples of one client and of all. The client that pushed longest ago is dropped first."""
 
 
 class MetricsSubscription(NamedTuple):
+    """The metrics that one client should push, as name prefixes, and the interval of its pushes."""
+
     subscription_id: int
     prefixes: list[str]
     interval_ms: int
 
 
 class Sample(NamedTuple):
-    """With names that Prometheus accepts."""
+    """One data point that a client has pushed, with a name and labels that Prometheus accepts."""
 
     name: str
     is_counter: bool
@@ -43,6 +44,8 @@ class Sample(NamedTuple):
 
 
 class _Push(NamedTuple):
+    """The samples of a client's latest PushTelemetry request."""
+
     at_ms: int
     subscription: MetricsSubscription
     samples: list[Sample]
@@ -50,6 +53,8 @@ class _Push(NamedTuple):
 
 
 class ClientMetrics:
+    """Matches clients to metrics subscriptions, and keeps their latest samples for `/metrics`."""
+
     def __init__(self) -> None:
         self._software: OrderedDict[str, tuple[str, str]] = OrderedDict()
         self._pushes: OrderedDict[str, _Push] = OrderedDict()
@@ -58,7 +63,7 @@ class ClientMetrics:
         self._subscriptions: list[Configs] = []
 
     def note_software(self, context: RequestContext, name: str, version: str) -> None:
-        """Subscriptions can select by the software that a connection names in ApiVersions."""
+        """Remembers the software that a connection names in ApiVersions, because subscriptions can select by it."""
         self._software[context.connection_id] = name[:100], version[:100]
         self._software.move_to_end(context.connection_id)
         if len(self._software) > CLIENTS_MAX:
@@ -93,7 +98,7 @@ class ClientMetrics:
         )
 
     def is_early(self, instance: str, subscription: MetricsSubscription, now_ms: int) -> bool:
-        """A client may push after half its interval: it draws the first pause between 0.5 and 1.5 intervals."""
+        """Whether a push comes before half the interval: a client draws its first pause from 0.5 to 1.5 intervals."""
         last = self._pushes.get(instance)
         return (
             last is not None
@@ -133,7 +138,7 @@ class ClientMetrics:
 
 
 def _matches(selectors: str, client: dict[str, str]) -> bool:
-    """A pattern with look-around or back references matches no client."""
+    """Whether a client meets all selectors of `match`. A pattern with look-around or back references never does."""
     pairs = (selector.partition("=") for selector in split_list(selectors))
     try:
         return all(compile_pattern(text.strip()).fullmatch(client[name.strip()]) for name, _, text in pairs)
@@ -142,7 +147,7 @@ def _matches(selectors: str, client: dict[str, str]) -> bool:
 
 
 def _samples(payload: bytes, prefixes: tuple[str, ...]) -> Iterator[Sample | None]:
-    """The gauges and sums in OpenTelemetry's MetricsData. Kafka's clients send no other kinds. None is a step."""
+    """Yields the gauges and sums (all that Kafka's clients send) of OTLP MetricsData, and None where work may pause."""
     # Imported here, because a node without gRPC and subscriptions needs no protobuf.
     from google.protobuf.message import DecodeError
     from opentelemetry.proto.metrics.v1.metrics_pb2 import MetricsData

@@ -1,7 +1,6 @@
-"""What a node is told: Kafka's settings, where they come from, and whose directory it may use.
+"""Broker settings: their definitions, loading them from file, environment and command line, and their validation.
 
-The front of the package is here; the tables behind it are imported when a definition is first asked for.
-"""
+Start with `load`, then `node_config`. `tables/` has a row for each setting."""
 
 from odradek.node.config.ignored import StartupNote
 from odradek.node.config.listeners import ListenerConfig, Voter

@@ -1,9 +1,8 @@
-r"""What the backslashes in a `KAFKA_*` variable mean. Pure.
+r"""Decides whether the backslashes in a `KAFKA_*` environment variable are escapes or literal characters.
 
 Kafka's images write a variable into a properties file, so compose files have `\\w` for `\w`. Others write the value as
-it is meant. The whole value gets one of the two readings: that which makes sense, and Kafka's if both do.
-docs/reference/settings.md has the rule for operators.
-"""
+it is meant. The whole value gets one of the two readings: the one that makes sense, and Kafka's if both do.
+docs/reference/settings.md has the rule for operators."""
 
 from __future__ import annotations
 
@@ -20,14 +19,14 @@ from odradek.proto.kafka.config_types import ConfigError
 _JAAS: Final = "sasl.jaas.config"
 _RULES: Final = "ssl.principal.mapping.rules"
 _ESCAPE: Final = r"\\(u[0-9a-fA-F]{4}|\r?\n[ \t\f]*|.|\Z)"
-#: What writers of properties put behind a backslash. A tab or a line end is no part of a password, name or path.
+#: The escapes that properties files usually have. Not \t or \n, which are no part of a password, name or path.
 _USUAL: Final = r"u....|[\\ :=#!]"
-#: What is of no use as written: `\\w` and `\\.org` match no subject, `\$1` gives all one name, `User\:` is nobody.
+#: Useless unless it is unescaped: `\\w` and `\\.org` match no subject, `\$1` gives all one name, `User\:` is nobody.
 _ONLY_ESCAPED: Final = {
     _RULES: r"(?<!\\)((\\\\)+\.?[A-Za-z](?![^/]*/[LU]?\s*(,|\Z))|\\\$\d)|RULE\\:",
     "super.users": r"User\\:|\\;\s*User:",
 }
-#: What looks like an escape and is none: a backslash in a rule's replacement, a subject's escaped sign beside a class
+#: Backslashes that must be literal: one in a rule's replacement, a subject's escaped sign beside a character class
 #: such as [^,], and a backslash in a subject as Java writes it.
 _ONLY_WRITTEN: Final = {
     _RULES: r"(?<!\\)\\\\(\$\d|[A-Za-z]|[.,]\|\[\^)|\[\^[^]]*\]\|\\\\[.,]",
@@ -37,10 +36,10 @@ _BETWEEN_ELEMENTS: Final = r"[,;] *\\n"
 
 
 def read_value(name: str, text: str, variable: str) -> tuple[str, StartupNote | None]:
-    """The value of a setting, and a note if the other reading may be meant. Raises `ConfigError`."""
+    """Returns the value of a variable, and a warning if the other reading may be meant. Raises `ConfigError`."""
     escapes = re.findall(_ESCAPE, text)
     is_continued = any("\n" in one for one in escapes)
-    if not escapes or (name.startswith("odradek.") and not is_continued):  # Kafka has no reading of those
+    if not escapes or (name.startswith("odradek.") and not is_continued):  # not Kafka's settings
         return text, None
     try:
         escaped = unescape(re.sub(_ESCAPE, lambda one: "" if "\n" in one[1] else one[0], text))
@@ -71,7 +70,7 @@ def _is_entry(text: str) -> bool:
 
 
 def _is_balanced(rules: str) -> bool:
-    """Whether the groups and character classes of its patterns end."""
+    """Whether every group and character class in `ssl.principal.mapping.rules` is closed."""
     rest = re.sub(r"\\.|\[\^?\]?(\\.|[^]\\[])*\]", "", rules)
     return "[" not in rest and rest.count("(") == rest.count(")")
 
@@ -83,7 +82,7 @@ def _is_only_escaped(setting: str, text: str) -> bool:
 
 
 def _is_only_written(setting: str, text: str, escaped: str) -> bool:
-    if setting == _JAAS:  # it has escapes of its own: "a\\b" would lose its backslash in the second step
+    if setting == _JAAS:  # JAAS has escapes of its own: unescaped twice, "a\\b" would lose its backslash
         return any(one not in ("\\", '"', "'") for one in re.findall(_ESCAPE, escaped))
     return setting in _ONLY_WRITTEN and re.search(_ONLY_WRITTEN[setting], text) is not None
 

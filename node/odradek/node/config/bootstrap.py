@@ -1,8 +1,7 @@
-"""Which addresses of `controller.quorum.bootstrap.servers` are this node's own controller listener.
+"""Finds out which addresses in `controller.quorum.bootstrap.servers` belong to other nodes.
 
-A fresh node founds a cluster alone only if all of them are. An address is its own by the port, and by a host that is
-advertised, that of the listener, or a name of this machine.
-"""
+A fresh node founds a cluster alone only if none does. An address is the node's own if it has the port of the controller
+listener, and a host that is advertised, that of the listener, or a name of this machine."""
 
 from __future__ import annotations
 
@@ -16,7 +15,7 @@ EVERYWHERE: Final = ("", "0.0.0.0", "::")
 
 
 def other_controllers(config: NodeConfig) -> list[tuple[str, int]]:
-    """May wait for the name server."""
+    """Returns the bootstrap servers other than this node. May block on DNS."""
     return [address for address in config.quorum_bootstrap_servers if not _is_own(config, *address)]
 
 
@@ -50,7 +49,7 @@ def _resolve(host: str) -> set[str]:
 
 
 def _is_here(address: str) -> bool:
-    """Only the addresses of this machine can be bound."""
+    """Whether an IP address belongs to this machine: only such an address can be bound."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as bound:
             bound.bind((address, 0))

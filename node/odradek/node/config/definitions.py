@@ -13,10 +13,10 @@ from odradek.node.config.row import Row, Support, UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType
 
 LISTENER_PREFIX: Final = "listener.name."
-#: A variable turns each _ into a dot, as in listener.name.sasl.ssl.scram.sha.256.
+#: In an environment variable each _ becomes a dot, so a prefix can be long: listener.name.sasl.ssl.scram.sha.256.
 _PREFIX_PARTS_MAX: Final = 12
 
-#: Settings of one meaning, the strongest first. The first of them that has a value counts.
+#: Synonyms, in order of precedence: the first that has a value is used.
 _SYNONYM_GROUPS: Final = (
     ("log.retention.ms", "log.retention.minutes", "log.retention.hours"),
     ("log.roll.ms", "log.roll.hours"),
@@ -26,7 +26,7 @@ _SYNONYM_GROUPS: Final = (
     ("node.id", "broker.id"),
 )
 
-#: Beginnings of names that belong to plugins and clients: passed on, never checked.
+#: Prefixes of settings that belong to plugins and clients. The node does not check them.
 _FOREIGN_PREFIXES: Final = (
     "config.providers.",
     "rlmm.config.",
@@ -36,7 +36,7 @@ _FOREIGN_PREFIXES: Final = (
     "confluent.",
 )
 
-#: Each listener has its own: while the node runs they change only as `listener.name.NAME.` and this.
+#: Settings that can be changed dynamically only with the prefix `listener.name.NAME.`.
 PER_LISTENER: Final = frozenset(
     (
         "ssl.key.password",
@@ -54,7 +54,7 @@ PER_LISTENER: Final = frozenset(
 
 
 class BrokerDefinition(NamedTuple):
-    """One broker setting: its value definition and how Odradek treats it."""
+    """The definition of one broker setting: its type and default, its update mode, and whether Odradek supports it."""
 
     value: ConfigDefinition
     update_mode: UpdateMode
@@ -63,23 +63,22 @@ class BrokerDefinition(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The setting's name."""
         return self.value.name
 
 
 def broker_definition(name: str) -> BrokerDefinition | None:
-    """The definition of a broker setting, None for a name that nobody knows."""
+    """Returns the definition of a broker setting, or None for an unknown name."""
     return _definition(name, name) if name in _rows() else None
 
 
 def definition_of(name: str) -> BrokerDefinition | None:
-    """The same, also for a listener's own setting, such as `listener.name.NAME.max.connections`."""
+    """Like `broker_definition`, but also accepts a listener prefix, as in `listener.name.NAME.max.connections`."""
     plain = plain_name(name)
     return _definition(name, plain) if plain in _rows() else None
 
 
 def plain_name(name: str) -> str:
-    """The known setting at the end of `listener.name.NAME.[MECHANISM.]SETTING`. Any other name stays as it is."""
+    """Strips the prefix `listener.name.NAME.[MECHANISM.]` from a known setting. Other names stay as they are."""
     if not name.startswith(LISTENER_PREFIX):
         return name
     parts = name.split(".", _PREFIX_PARTS_MAX)
@@ -95,15 +94,13 @@ def is_password(name: str) -> bool:
 
 @cache
 def broker_names() -> tuple[str, ...]:
-    """The name of every broker setting, in alphabetical order."""
     return tuple(sorted(_rows()))
 
 
 def synonyms_of(name: str) -> tuple[str, ...]:
-    """The names of one meaning with `name`, the strongest first; `name` alone if it has no synonym.
+    """Returns `name` and its synonyms, in order of precedence.
 
-    A name for one listener (`listener.name.internal.max.connections`) falls back on the name for all of them.
-    """
+    A setting of one listener (`listener.name.internal.max.connections`) falls back on that for all listeners."""
     for group in _SYNONYM_GROUPS:
         if name in group:
             return group
@@ -111,7 +108,7 @@ def synonyms_of(name: str) -> tuple[str, ...]:
 
 
 def is_foreign(name: str) -> bool:
-    """True for a name that belongs to a plugin or a client, which nobody here can check."""
+    """Whether a setting belongs to a plugin or a client, so that the node cannot check it."""
     return name.startswith(_FOREIGN_PREFIXES)
 
 

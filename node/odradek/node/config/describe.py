@@ -1,10 +1,6 @@
-"""What DescribeConfigs tells about topics and brokers: value, source and synonyms of every name.
+"""Builds the entries of DescribeConfigs for topics and brokers: the value, source and synonyms of each setting.
 
-Decides: which value counts for a name, where it came from, and which weaker values stand behind it.
-Passwords are never given away. The node's own wire types are not known here.
-
-Source: the answers of Kafka 4.3.1.
-"""
+Passwords are never returned. Source: the responses of Kafka 4.3.1."""
 
 from __future__ import annotations
 
@@ -25,10 +21,9 @@ from odradek.storage.log_config import in_topic_unit, topic_definitions
 
 
 class ConfigEntry(NamedTuple):
-    """One setting as a client sees it. `value` is None for a password, and where there is no value.
+    """One setting as DescribeConfigs returns it.
 
-    `synonyms` are the values that count and that would count, the strongest first.
-    """
+    `value` is None for a password, and where there is no value. `synonyms` are in order of precedence."""
 
     name: str
     value: str | None
@@ -59,7 +54,7 @@ def broker_entries(config: NodeConfig) -> list[ConfigEntry]:
 
 
 def cluster_entries(config: NodeConfig) -> list[ConfigEntry]:
-    """The settings changed for the whole cluster: what a broker resource without a name answers."""
+    """Returns the dynamic cluster-wide defaults, which describe a broker resource with an empty name."""
     wanted = ConfigSource.DYNAMIC_DEFAULT_BROKER_CONFIG
     entries = (
         _broker_entry(name, config, [value for value in config.set_values(name) if value.source is wanted])
@@ -93,12 +88,12 @@ def _topic_entry(
 
 
 def _broker_entry(name: str, config: NodeConfig, values: list[SetValue]) -> ConfigEntry:
-    """`values` are those of the name and its synonyms, the strongest first."""
+    """Builds the entry of a broker setting from the `values` of it and its synonyms, in order of precedence."""
     known = broker_definition(name)
     definition = definition_of(name)
     own = next((value for value in values if value.name == name), None)
     source = ConfigSource.DEFAULT_CONFIG if own is None else own.source
-    if definition is None:  # a plugin's or a tool's: it may be secret
+    if definition is None:  # the setting of a plugin or a tool, which may be secret
         hidden = tuple((value.name, None, value.source) for value in values)
         return ConfigEntry(name, None, source, True, True, hidden, None, "")
     value = config.value(name) if own is None else definition.value.parse(own.text)

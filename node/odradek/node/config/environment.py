@@ -1,13 +1,9 @@
-"""Settings from environment variables, as the container images of Apache Kafka, Confluent and Bitnami read them.
+"""Reads settings from environment variables, as the container images of Apache Kafka, Confluent and Bitnami do.
 
-Decides: which variable stands for which setting. `KAFKA_` is dropped, the rest is lower-cased, `_` is a dot,
-`__` an underscore, `___` a dash. Bitnami's `KAFKA_CFG_` is read the same way. `CLUSTER_ID`, and Bitnami's two names for
-it, is the id for directories that are still empty. Variables that configure the JVM, log4j or the image itself, and
-those that Kubernetes sets for a service called kafka, stand for no setting. A few others stand for one
-indirectly: they name a file in /etc/kafka/secrets, or are arguments of the JVM or of `kafka-storage format`.
-
-`backslashes` says how a value is read.
-"""
+`KAFKA_` or Bitnami's `KAFKA_CFG_` is dropped, the rest is lower-cased, `_` is a dot, `__` an underscore, `___` a dash.
+`CLUSTER_ID`, and Bitnami's two names for it, is the id for directories that are still empty. Variables for the JVM,
+log4j or the image itself, and those that Kubernetes sets for a service called kafka, are no settings. A few others give
+one indirectly: they name a file in /etc/kafka/secrets, or are arguments of the JVM or of `kafka-storage format`."""
 
 from __future__ import annotations
 
@@ -31,7 +27,7 @@ _JAAS_FILE: Final = "odradek.sasl.jaas.file"
 _STORE_PASSWORDS: Final = ("ssl.key.password", "ssl.keystore.password", "ssl.truststore.password")
 
 SECRETS_DIR: Final = "/etc/kafka/secrets"
-#: Variables that name a file there: a key store, or a file that holds a password.
+#: Variables that name a file in SECRETS_DIR: a key store, or a file that holds a password.
 _SECRET_FILES: Final = {
     "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
     "KAFKA_SSL_KEYSTORE_CREDENTIALS": "ssl.keystore.password",
@@ -39,7 +35,7 @@ _SECRET_FILES: Final = {
     "KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
     "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
-#: What Bitnami's image makes settings of, by a part of the security protocols that need them, with what to set instead.
+#: Bitnami's unsupported security variables for SASL and for SSL listeners, each with the settings to use instead.
 _OF_BITNAMI: Final = {
     "SASL": (
         r"KAFKA_(CLIENT|INTER_BROKER|CONTROLLER)_(USER|PASSWORD)S?(_FILE)?",
@@ -68,7 +64,7 @@ def variable_to_name(variable: str) -> str:
 
 
 def variables_by_setting(environ: Mapping[str, str]) -> dict[str, str]:
-    """The variable that counts for each setting: the plain `KAFKA_` one, where `KAFKA_CFG_` stands beside it."""
+    """Maps each setting to its environment variable. `KAFKA_X` wins over `KAFKA_CFG_X`."""
     cluster_id = next((variable for variable in _CLUSTER_IDS if environ.get(variable)), None)
     found = {} if cluster_id is None else {CLUSTER_ID: cluster_id}
     plain: dict[str, str] = {}
@@ -85,10 +81,10 @@ def variables_by_setting(environ: Mapping[str, str]) -> dict[str, str]:
 def add_environment(
     given: dict[str, GivenSetting], environ: Mapping[str, str], alternative_passwords: dict[str, str]
 ) -> list[StartupNote]:
-    """Puts the settings of the environment over those of a file. Raises `ConfigError`.
+    """Overrides the settings in `given` with those of the environment. Raises `ConfigError`.
 
-    `alternative_passwords` gets what else the password of a store may mean, because the store can tell.
-    """
+    A store password with backslashes has two readings. The second goes to `alternative_passwords`, and both are
+    tried."""
     notes = [StartupNote(True, text) for text in jvm.warnings(environ)]
 
     def value_of(name: str, text: str, variable: str) -> str:
@@ -132,7 +128,7 @@ def add_jaas_file(
 def _add_secret_files(
     given: dict[str, GivenSetting], environ: Mapping[str, str], value_of: Callable[[str, str, str], str]
 ) -> None:
-    # The images look at these variables only for such a listener name. For others they count where nothing else does.
+    # The images use these variables only if a listener's name ends in SSL. Otherwise they are only a fallback here.
     is_needed = "SSL://" in environ.get("KAFKA_ADVERTISED_LISTENERS", "")
     asks_clients = "requ" in environ.get("KAFKA_SSL_CLIENT_AUTH", "")
     for variable, name in _SECRET_FILES.items():

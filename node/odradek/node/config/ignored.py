@@ -1,7 +1,6 @@
-"""What to tell the operator about the names in a configuration: unknown ones, and known ones without effect.
+"""Words the warnings about settings that the node ignores: unknown names, and known ones without effect here.
 
-Decides: the sentences. A configuration is never refused for its names.
-"""
+Such a setting never stops the start."""
 
 from __future__ import annotations
 
@@ -21,14 +20,14 @@ from odradek.node.config.definitions import (
 from odradek.node.config.row import Support
 from odradek.storage.log_config import topic_definitions
 
-#: The settings that count behind `listener.name.NAME.`.
+#: The settings that take effect with the prefix `listener.name.NAME.`.
 _OF_LISTENERS: Final = (
     r"(odradek\.)?(ssl|sasl)\..*|principal\.builder\.class|connections\.max\.reauth\.ms"
     r"|max\.connections|max\.connection\.creation\.rate|num\.network\.threads"
 )
 _MECHANISMS: Final = ("", "plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi.")
 
-#: Settings that Kafka 4.0 removed, with what says the same since.
+#: Settings that Kafka 4.0 removed, each with its replacement, if any.
 _REMOVED: Final = {
     "advertised.host.name": "advertised.listeners",
     "advertised.port": "advertised.listeners",
@@ -48,17 +47,17 @@ _REMOVED: Final = {
 
 
 class StartupNote(NamedTuple):
-    """One line for the log. `is_warning`: the operator probably wants to change something."""
+    """A line about the configuration that the node logs at its start, as a warning or as information."""
 
     is_warning: bool
     text: str
 
 
 def notes_on_ignored(settings: Mapping[str, str], listeners: Collection[str] = ()) -> tuple[StartupNote, ...]:
-    """One warning for each unknown name; one line each for the known names that have no effect.
+    """Returns a warning for each unknown name, and notes that list the known settings without effect.
 
-    A name set to its default is not mentioned. `settings`: text by name; every value of a known name is
-    valid. `listeners`: the names that `listener.name.NAME.` may have; none for any."""
+    A setting at its default is not mentioned. The values of known settings must be valid. `listeners` are the names
+    that `listener.name.NAME.` may have; if it is empty, any is accepted."""
     notes: list[StartupNote] = []
     unused: dict[Support, list[str]] = {Support.NOT_IMPLEMENTED: [], Support.NOT_APPLICABLE: []}
     for name, text in settings.items():
@@ -80,7 +79,7 @@ def notes_on_ignored(settings: Mapping[str, str], listeners: Collection[str] = (
 
 
 def note_on_unknown(name: str, listeners: Collection[str] = ()) -> str | None:
-    """Says that brokers have no setting with this name; None if they have one, here or in Kafka."""
+    """Returns the warning for a name that is no broker setting, or None if Odradek or Kafka knows it."""
     if broker_definition(name) is not None or is_foreign(name):
         return None
     if name.startswith(LISTENER_PREFIX):

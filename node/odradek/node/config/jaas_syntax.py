@@ -1,7 +1,6 @@
-"""The text of JAAS files and of `sasl.jaas.config`. Pure.
+"""Parses JAAS files and the value of `sasl.jaas.config`.
 
-An error names the place and what was expected there, never the text, which has passwords.
-"""
+An error names the position and what was expected there, never the text, which has passwords."""
 
 from __future__ import annotations
 
@@ -22,22 +21,25 @@ _ESCAPES: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 
 @dataclass(frozen=True, slots=True)
 class JaasEntry:
+    """One entry of a JAAS configuration: the class name of a login module, as written, and its options."""
+
     module: str
-    """The class, as it is written."""
     options: dict[str, str] = field(repr=False)
 
 
 def sections(text: str, source: str) -> dict[str, list[JaasEntry]]:
-    """Those of a file, by name. `source` begins each message. Raises ConfigError."""
+    """Parses a JAAS file into its sections, by name. Raises ConfigError, whose message begins with `source`."""
     return _Reader(text, source).sections()
 
 
 def sole_entry(text: str, source: str) -> JaasEntry:
-    """That of a setting. Raises ConfigError."""
+    """Parses the value of `sasl.jaas.config`, which has exactly one entry. Raises ConfigError."""
     return _Reader(text, source).sole_entry()
 
 
 class _Reader:
+    """A recursive-descent parser of JAAS text."""
+
     def __init__(self, text: str, source: str) -> None:
         self._text = text = re.sub(r"\r\n?", "\n", text)
         self._source = source

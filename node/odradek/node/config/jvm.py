@@ -1,8 +1,7 @@
-"""The system properties (`-DNAME=VALUE`) that Kafka's JVM would get from the environment.
+"""Reads the system properties (`-DNAME=VALUE`) that Kafka's JVM would get from KAFKA_OPTS and similar variables.
 
-Those that decide who gets in are acted on, refused, or named in a warning. A value may be a password, so it is a
-`Secret`. Sources: kafka-server-start.sh, kafka-run-class.sh, and the launcher of JDK 17, tried.
-"""
+Each property that concerns security is applied, refused, or named in a warning. A value may be a password, so it is a
+`Secret`. Sources: kafka-server-start.sh, kafka-run-class.sh, and the launcher of JDK 17, tried."""
 
 from __future__ import annotations
 
@@ -20,13 +19,13 @@ TRUST_STORE: Final = {
     "ssl.truststore.password": "javax.net.ssl.trustStorePassword",
     "ssl.truststore.type": "javax.net.ssl.trustStoreType",
 }
-"""By the setting whose place each takes where no trust store is set."""
+"""The system property that stands in for each setting when no trust store is set."""
 ALLOWED_URLS: Final = "org.apache.kafka.sasl.oauthbearer.allowed.urls"
 ALLOWED_MODULES: Final = "org.apache.kafka.allowed.login.modules"
 DISALLOWED_MODULES: Final = "org.apache.kafka.disallowed.login.modules"
 _REVOCATION: Final = "com.sun.net.ssl.checkRevocation"
 
-#: The later one wins. The JVM splits those with JAVA in their name, and a shell the others.
+#: Variables with JVM arguments; a later one wins. The JVM splits those with JAVA in their name, a shell the others.
 _VARIABLES: Final = (
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -45,7 +44,7 @@ _OF_SECURITY: Final = (
     r"|ocsp|https|org\.apache\.kafka)\..*|(http\.proxy|socksProxy)Host"
 )
 _SERVED: Final = (JAAS_FILE, *TRUST_STORE.values(), ALLOWED_URLS, ALLOWED_MODULES, DISALLOWED_MODULES)
-#: A source of randomness, and a limit on config providers outside the settings of the start, where none run here.
+#: Ignored without a warning: a source of randomness, and a limit on config providers where the node runs none.
 _HARMLESS: Final = ("java.security.egd", "org.apache.kafka.automatic.config.providers")
 _INSTEAD: Final = (
     (r"keyStore$", "ssl.keystore.location"),
@@ -77,7 +76,7 @@ def expand(text: str, properties: Mapping[str, str]) -> str:
 
 
 def warnings(environ: Mapping[str, str]) -> Iterator[str]:
-    """One for each argument that may be about security and has no effect."""
+    """Yields a warning for each JVM argument that may concern security and has no effect here."""
     properties = read_arguments(environ)
     for name, given in properties.items():
         if re.fullmatch(_OF_SECURITY, name) and name not in (*_SERVED, *_HARMLESS):
@@ -89,7 +88,7 @@ def warnings(environ: Mapping[str, str]) -> Iterator[str]:
 
 
 def refuse_revocation(properties: Mapping[str, GivenSetting]) -> None:
-    """For a node with TLS. Raises `ConfigError` if Kafka would keep revoked certificates out."""
+    """Raises `ConfigError` if the JVM would check TLS certificates for revocation, which Odradek cannot do."""
     if (given := properties.get(_REVOCATION)) and given.text.lower() == "true":
         raise ConfigError(
             f"-D{_REVOCATION} in {given.source} keeps revoked certificates out, and Odradek does not support it:"
@@ -104,7 +103,7 @@ def _arguments(environ: Mapping[str, str]) -> Iterator[tuple[str, str]]:
             words = re.finditer(rf"(?a)(?:{_QUOTED}|\S)+", text)
             yield from ((variable, re.sub(_QUOTED, r"\1\2", word[0])) for word in words)
         else:
-            # Quotes in a value are a part of it. Those around arguments are left by env-files.
+            # Quotes inside a value belong to it. Those around whole arguments come from env-files, and are dropped.
             words = re.finditer(r"(?a)\S+", re.sub(r"""(?<!\S)(["'])(-.*?)\1(?!\S)""", r"\2", text))
             yield from ((variable, word[0]) for word in words)
 

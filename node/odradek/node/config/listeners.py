@@ -1,11 +1,6 @@
-"""Listeners, the security protocol of each, and the addresses of controllers: the small languages inside
-settings.
+"""Parses the settings that hold addresses: listeners, their security protocols, and `controller.quorum.voters`.
 
-Decides: how `listeners`, `listener.security.protocol.map`, `controller.quorum.voters` and host:port lists
-are read. Does not decide which combinations make sense (`validation`), and opens no socket.
-
-Source: Kafka 4.3 settings; the forms were tried against KafkaConfig.
-"""
+`node_config` checks their combinations. Source: Kafka 4.3; the forms were tried against KafkaConfig."""
 
 from __future__ import annotations
 
@@ -18,12 +13,12 @@ from typing import Final, NamedTuple
 from odradek.proto.kafka.config_types import ConfigError, InvalidValueError, split_list
 
 SECURITY_PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
-"""By their numbers in BrokerRegistration."""
+"""The index of a protocol is its number in BrokerRegistration."""
 GRPC_LISTENER: Final = "GRPC"
 HTTP_LISTENER: Final = "HTTP"
 NON_KAFKA_LISTENERS: Final = (GRPC_LISTENER, HTTP_LISTENER)
 
-# Compiled when first used, by `re` itself: a node without controllers never needs two of them.
+# These patterns are not precompiled, because a standalone node does not need all of them.
 _IPV6: Final = r"\[[0-9a-fA-F:.]*(?:%[\w.-]+)?\]"
 _LISTENER: Final = rf"([^:/\s]+)://({_IPV6}|[\w.-]*):([0-9]{{1,5}})"
 _ADDRESS: Final = rf"({_IPV6}|[\w.-]+):([0-9]{{1,5}})"
@@ -33,10 +28,9 @@ _LISTENER_FORM: Final = "expected a list of NAME://host:port, with each name and
 
 
 class ListenerConfig(NamedTuple):
-    """One address to listen on or to advertise. An empty host is every address; port 0 is any free port.
+    """One element of `listeners` or `advertised.listeners`, with its protocol from `SECURITY_PROTOCOLS`.
 
-    `protocol` is one of `SECURITY_PROTOCOLS`.
-    """
+    An empty host is every address, and port 0 is any free port."""
 
     name: str
     host: str
@@ -45,12 +39,11 @@ class ListenerConfig(NamedTuple):
 
     @property
     def address(self) -> str:
-        """host:port, an IPv6 address in brackets."""
         return format_address(self.host, self.port)
 
 
 class Voter(NamedTuple):
-    """A controller of a fixed quorum."""
+    """One element of `controller.quorum.voters`: a controller's node id and address."""
 
     node_id: int
     host: str
@@ -58,12 +51,12 @@ class Voter(NamedTuple):
 
 
 def format_address(host: str, port: int) -> str:
-    """host:port, an IPv6 address in brackets."""
+    """Returns host:port, with an IPv6 address in brackets."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def cannot_listen(address: str, setting: str, error: OSError) -> ConfigError:
-    """The sentence for an operator whose address is taken, or not one of this machine."""
+    """Builds the error for a listener whose address is taken, or does not belong to this machine."""
     code = error.errno or 0  # below 0 for a name without an address
     reason = os.strerror(code) if code > 0 else error.strerror or error
     advice = "Stop the process that uses it, or choose" if code == errno.EADDRINUSE else "Choose"
@@ -71,7 +64,7 @@ def cannot_listen(address: str, setting: str, error: OSError) -> ConfigError:
 
 
 def parse_address(name: str, text: str) -> tuple[str, int]:
-    """(host, port) of host:port or [ipv6]:port. Raises `InvalidValueError` under `name`."""
+    """Parses host:port or [ipv6]:port. Raises `InvalidValueError` for the setting `name`."""
     match = re.fullmatch(_ADDRESS, text.strip())
     if match is None or int(match[2]) > 65535:
         raise InvalidValueError(name, text, "expected host:port, with a port up to 65535")
@@ -79,7 +72,7 @@ def parse_address(name: str, text: str) -> tuple[str, int]:
 
 
 def parse_security_map(text: str) -> dict[str, str]:
-    """Listener name (upper case) to security protocol, from pairs; the last one of a name counts."""
+    """Parses `listener.security.protocol.map`. Names become upper case, and the last pair of a name wins."""
     name = "listener.security.protocol.map"
     mapping: dict[str, str] = {}
     for pair in split_list(text):
@@ -95,10 +88,9 @@ def parse_security_map(text: str) -> dict[str, str]:
 def parse_listeners(
     name: str, elements: Sequence[str], security_map: Mapping[str, str]
 ) -> tuple[ListenerConfig, ...]:
-    """The listeners of a setting called `name`. Names are in upper case.
+    """Parses `listeners` or `advertised.listeners`. Names become upper case. Raises `InvalidValueError`.
 
-    A name may be there once; a port too, except 0 (any free port), and one IPv4 and one IPv6 address may
-    share one. Raises `InvalidValueError`."""
+    Names must be unique. So must ports, except 0 (any free port) and one shared by an IPv4 and an IPv6 address."""
     shown = ",".join(elements)
     listeners: list[ListenerConfig] = []
     for element in elements:
@@ -122,7 +114,7 @@ def parse_listeners(
 
 
 def parse_voters(elements: Sequence[str]) -> tuple[Voter, ...]:
-    """The voters of `controller.quorum.voters`. Raises `InvalidValueError`."""
+    """Parses `controller.quorum.voters`. Raises `InvalidValueError`."""
     name = "controller.quorum.voters"
     voters: dict[int, Voter] = {}
     for element in elements:
@@ -137,7 +129,7 @@ def parse_voters(elements: Sequence[str]) -> tuple[Voter, ...]:
 
 
 def parse_ip_limits(text: str) -> dict[str, int]:
-    """Connections by address, from `max.connections.per.ip.overrides`. Raises `InvalidValueError`."""
+    """Parses `max.connections.per.ip.overrides` into a limit for each address. Raises `InvalidValueError`."""
     limits: dict[str, int] = {}
     for pair in split_list(text):
         host, _, number = pair.rpartition(":")

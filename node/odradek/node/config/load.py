@@ -1,7 +1,7 @@
-"""From a file, the environment and the command line to one `NodeConfig`.
+"""Loads a node's configuration from server.properties, the environment and the command line.
 
-Decides: which source wins (command line over environment over file), what `--data` and `--listen` stand for, and that
-every message says where its settings were given. No message shows a password."""
+The command line overrides the environment, which overrides the file. Every error and warning says where its settings
+were given, and none shows a password."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, split_list
 _GRPC_SETTING: Final = "odradek.grpc.listener"
 GRPC_PORT: Final = 50051
 _DOTTED_NAME: Final = r"[\w-]+(\.[\w-]+)+|listeners"
-#: Copied along with a value from a page or a dialogue; without meaning in any setting.
+#: Invisible characters that get pasted along with a value. No setting has a use for them.
 _INVISIBLE: Final = "[\xad\u200b\u200e\u200f\u202a-\u202e\u2060\u2066-\u2069\ufeff]"
 
 
 class LoadedConfig(NamedTuple):
-    """A configuration, and what the operator should know about its names. `given`: where each setting comes from."""
+    """The result of `load_config`: the configuration, the notes to log, and where each setting was given."""
 
     config: NodeConfig
     notes: tuple[StartupNote, ...]
     given: Mapping[str, GivenSetting]
 
     def explain(self, message: str) -> str:
-        """The message, followed by the place of each setting that it names."""
+        """Appends to a message where each setting that it names was given."""
         return with_locations(message, self.given)
 
 
@@ -51,12 +51,11 @@ def load_config(
     listen: str | None = None,
     grpc: str | None = None,
 ) -> LoadedConfig:
-    """The configuration of a node. Raises `ConfigError` with a sentence for the operator.
+    """Builds the `NodeConfig` of a node that starts. Raises `ConfigError` with a sentence for the operator.
 
-    `file`: path of a server.properties. `assignments`: name=value, the last of a name counts. `data`: the
-    data directory, instead of log.dirs. `listen`: host:port for clients, instead of the client listeners. `grpc`:
-    host:port for gRPC, instead of odradek.grpc.listener; a node without process.roles has one beside its clients'.
-    """
+    `file` is the path of a server.properties, and `assignments` are name=value, where the last of a name wins. `data`
+    replaces log.dirs, `listen` (host:port) the client listeners, and `grpc` odradek.grpc.listener. A node without
+    process.roles serves gRPC by default, on the host of its first client listener."""
     notes: list[StartupNote] = []
     given = {} if file is None else _read(file, notes)
     environ = environ or {}
@@ -98,7 +97,7 @@ def load_config(
     on_names = notes_on_ignored(settings, [*config.security_map, *NON_KAFKA_LISTENERS])
     notes += (StartupNote(is_warning, with_locations(text, given)) for is_warning, text in on_names)
     for name in ("broker.rack", "odradek.cluster.id"):
-        # Not refused: as in Kafka, nodes that all have the same text share a rack or a cluster.
+        # Only a warning: as in Kafka, even an odd value works if all nodes have the same.
         if (text := settings.get(name, "").strip()) and hints(text):
             notes.append(
                 StartupNote(True, with_locations(f"{name}={text} is used exactly as written", given))
@@ -129,7 +128,7 @@ def _fill_in(given: dict[str, GivenSetting], environ: Mapping[str, str]) -> Iter
 
 
 def _inherited_security(config: NodeConfig) -> Iterator[StartupNote]:
-    """Which of several listeners gRPC and HTTP take after."""
+    """Yields notes that say from which of several client listeners gRPC and HTTP take their security settings."""
     for name, address in zip(NON_KAFKA_LISTENERS, (config.grpc_listener, config.http_listener), strict=True):
         followed = config.security_of(config.security_of(name).names[-1])
         if (
@@ -154,7 +153,7 @@ def _unusual_spaces(settings: Mapping[str, str]) -> Iterator[str]:
 
 
 def _unreachable(config: NodeConfig) -> Iterator[str]:
-    """A controller listener at another port than the one where the other voters look for it."""
+    """Yields a warning if the controller listener has another port than this node has in the list of voters."""
     ports = [listener.port for listener in config.controller_listeners]
     for voter in () if config.is_alone else config.quorum_voters:
         if voter.node_id == config.node_id and voter.port not in ports and 0 not in ports:
@@ -177,7 +176,7 @@ def parse_assignments(assignments: Sequence[str]) -> dict[str, str]:
 
 
 def _listeners(listen: str, given: Mapping[str, GivenSetting]) -> str:
-    """One client listener at `listen`, beside the controller listeners that the settings already have."""
+    """Returns `listeners` for `--listen`: one client listener there, and the configured controller listeners."""
     host, port = parse_address("--listen", listen)
     names, listeners = (
         split_list(given[name].text) if name in given else ()
@@ -191,10 +190,10 @@ def _listeners(listen: str, given: Mapping[str, GivenSetting]) -> str:
 
 
 def _default_grpc_address(clients: Sequence[ListenerConfig]) -> str:
-    """Where gRPC is spoken unless somebody says: at the address of the first client listener."""
+    """Returns the default of odradek.grpc.listener: the host of the first client listener, with port 50051."""
     if not clients:
         return ""
-    # Any free port there is any free port here: nodes of tests do not meet.
+    # If the client listener takes any free port, so does gRPC, so that nodes in tests do not collide.
     return format_address(clients[0].host or "0.0.0.0", GRPC_PORT if clients[0].port else 0)
 
 
@@ -235,7 +234,7 @@ def _check_locale(config: NodeConfig) -> None:
 
 
 def _read(file: str, notes: list[StartupNote]) -> dict[str, GivenSetting]:
-    """The settings of a file; `notes` is told of names that are there twice."""
+    """Reads the settings of a properties file, and adds warnings about its lines to `notes`."""
     try:
         text = text_files.read(file)
     except OSError as error:
@@ -245,7 +244,7 @@ def _read(file: str, notes: list[StartupNote]) -> dict[str, GivenSetting]:
     try:
         for name, value, line in read_properties(text):
             if is_password(last) and not re.fullmatch(_DOTTED_NAME, name):
-                # A line of a key or of a JAAS entry. As an unknown name it would be logged and described.
+                # Probably the rest of a key or a JAAS entry. As an unknown setting it would be logged and described.
                 advice = f"if it belongs to {last}, end the line before it with a backslash"
                 notes.append(
                     StartupNote(True, f"line {line} of {file} is not a setting and is ignored: {advice}")

@@ -1,8 +1,6 @@
-"""Where the settings of a node were given, for every message about one of them.
+"""Adds to errors and warnings where the settings that they name were given: a file's line, a variable or an option.
 
-Decides: the words that follow a message. A message names settings and says what is allowed; where the operator finds
-them is added here, so that no check has to know it.
-"""
+So a check only has to name the setting."""
 
 from __future__ import annotations
 
@@ -10,7 +8,7 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-#: What looks right and is not, with what to do.
+#: Typing mistakes in a value that are easy to overlook, each with its hint.
 _ODD: Final = (
     (r"\s#", "a comment needs a line of its own"),
     (r"^['\"‘’“”].*['\"‘’“”]$", "quotes are part of the value: leave them out"),
@@ -19,7 +17,7 @@ _ODD: Final = (
 
 
 class GivenSetting(NamedTuple):
-    """The text of one setting and where it was given: a file with the line, a variable, or an option."""
+    """The unparsed value of one setting, and where it was given: a file with the line, a variable, or an option."""
 
     text: str
     source: str
@@ -30,17 +28,16 @@ class GivenSetting(NamedTuple):
 
     @property
     def location(self) -> str:
-        """The place in words."""
         return self.source if self.line is None else f"line {self.line} of {self.source}"
 
 
 def hints(text: str) -> list[str]:
-    """What looks right in the text of a setting and is not."""
+    """Returns a hint for each typing mistake in a value, such as quotes or a trailing comment."""
     return [hint for pattern, hint in _ODD if re.search(pattern, text.strip())]
 
 
 def with_locations(message: str, settings: Mapping[str, GivenSetting]) -> str:
-    """The message, followed by what is odd in the text of the settings that it names, and by their places."""
+    """Appends to a message the hints and the locations of the settings that it names."""
     found = ((re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-]|\.\w)", message), name) for name in settings)
     named = [settings[name] for _, name in sorted((match.start(), name) for match, name in found if match)]
     lines: dict[str, list[int]] = {}

@@ -1,10 +1,8 @@
-"""Single settings that are valid as text, and would silently do something else than the operator wants.
+"""Detects settings that parse, but would silently do something other than the operator wants.
 
-What would keep clients out in Kafka and is not served here is refused: the node would be open to
-all. An address or a path that cannot be meant as it is written is refused: clients would be told to connect to
-${HOSTNAME}, or all nodes would be in a rack of that name. Everything that can be a host or a path is left alone.
-An entry of `super.users` that matches nobody is warned of.
-"""
+An unsupported setting that keeps clients out in Kafka is refused, because the node would be open to all. So is an
+address, rack or path that cannot be meant literally: clients would be told to connect to ${HOSTNAME}. Whatever can be a
+host or a path is accepted. An entry of `super.users` that matches nobody causes a warning."""
 
 from __future__ import annotations
 
@@ -30,7 +28,7 @@ _ADDRESSES: Final = (
 _PLACEHOLDER: Final = (
     r"\$\{[^}]*\}?|\$\([^)]*\)?|\$[A-Za-z_]\w*|\{\{.*?\}\}|<[^<>/]+>|%[A-Za-z_]\w*%|@[A-Za-z_]\w*@"
 )
-#: Words in the place of a host that could be one: YOUR_IP, your.host.name, HOST_IP, 192.168.x.x.
+#: Placeholders that are valid host names: YOUR_IP, your.host.name, HOST_IP, 192.168.x.x.
 _WORD: Final = (
     r"(?<=[/@,\s])("
     r"(?i:your[._-]?(\w+[._-])*(ip|host|hostname|server|machine|domain|address|name)(\.[a-z]+)?)"
@@ -42,11 +40,11 @@ _WORD: Final = (
 #: C:\\kafka, C:/kafka, and C:kafka, which is what a properties file makes of C:\kafka.
 _DRIVE: Final = r"[A-Za-z]:"
 _QUOTE: Final = r"^['\"‘’“”„«»]|['\"‘’“”„«»]$"
-#: Not a name such as "rack #1".
+#: A trailing comment, but not a name such as "rack #1".
 _COMMENT: Final = r"(^|\s)#(?!\d)"
-#: [/a, /a;/b, /a:/b, "/a /b", file:///a
+#: Paths written as a URL, or as a list with another separator: [/a, /a;/b, /a:/b, "/a /b", file:///a
 _LIST_OR_URL: Final = r"^\[|;$|[:;\s]\s*/"
-#: What an entry of `super.users` should not have, with the reason. Commas alone are in the subjects of certificates.
+#: Suspect entries of `super.users`, each with its warning. A comma alone is fine: certificate subjects have them.
 _SUPER_USERS: Final = (
     (
         r"(?i)(?<!\\)[,\s]\s*[\"']?User:",
@@ -71,7 +69,7 @@ def super_user_warnings(text: str) -> Iterator[str]:
 
 
 def refuse_mistake(name: str, text: str) -> None:
-    """Raises `ConfigError` for a setting that would silently do something else than it says."""
+    """Raises `ConfigError` for an unsupported security setting, and for a placeholder in an address or a rack."""
     text = text.strip()
     definition = definition_of(name)
     if (
@@ -92,8 +90,8 @@ def refuse_mistake(name: str, text: str) -> None:
 
 
 def check_new_directory(name: str, path: str) -> None:
-    """Raises `ConfigError` for a path that cannot be meant. Only for a directory that does not exist: an earlier start
-    may have stored data under any name."""
+    """Raises `ConfigError` for a path that cannot be meant literally. Call it only for a directory that does not exist:
+    an earlier start may have stored data under any name."""
     if re.match(_DRIVE, path):
         raise InvalidValueError(
             name, path, f"expected a path of this system, and {path[:2]} is a drive of Windows"

@@ -1,14 +1,7 @@
-"""The configuration of one node: every broker setting, typed, with where its value came from.
+"""The typed and validated configuration of one node, like Kafka's KafkaConfig.
 
-Decides: the value behind each name (dynamic over static over default), the node's roles, listeners and
-directories, and the defaults that topics get. Reads no file and no environment: `load` does. Which
-combinations are refused is in `validation`.
-
-Invariants: immutable; every value that was set has been parsed, so reading one cannot fail.
-
-Without `process.roles` the node is complete in itself: both roles, node id 1, on 127.0.0.1:9092, data in
-`data`, no controller listener. With it, Kafka's defaults and Kafka's rules hold. Source: Kafka 4.4.0,
-KafkaConfig."""
+Without `process.roles` a node is standalone: both roles, node id 1, on 127.0.0.1:9092, data in `data`, no controller
+listener. With it, the defaults and rules of Kafka 4.4.0 hold. `load` reads the file and the environment."""
 
 from __future__ import annotations
 
@@ -77,7 +70,7 @@ _ROLE_SETTINGS: Final = ("controller.quorum.voters", "controller.quorum.bootstra
 
 
 class ConfigSource(IntEnum):
-    """Where a value came from, with the numbers that DescribeConfigs uses."""
+    """The source of a setting's value, with the numbers that DescribeConfigs uses."""
 
     DYNAMIC_TOPIC_CONFIG = 1
     DYNAMIC_BROKER_CONFIG = 2
@@ -90,7 +83,7 @@ class ConfigSource(IntEnum):
 
 
 class SetValue(NamedTuple):
-    """One value somebody gave to a name, as text, and where."""
+    """The text that a setting has in one source, such as the static or the dynamic broker configuration."""
 
     name: str
     text: str
@@ -101,7 +94,7 @@ class SetValue(NamedTuple):
 
 
 class _Setting(Generic[T]):
-    """A broker setting that always has a value, as an attribute."""
+    """A descriptor that exposes a broker setting, which must always have a value, as a typed attribute."""
 
     def __init__(self, name: str, kind: type[T]) -> None:
         self._name = name
@@ -114,10 +107,10 @@ class _Setting(Generic[T]):
 
 
 class NodeConfig:
-    """Every broker setting. Units are in the names: `_ms` milliseconds, `_bytes` bytes, `_minutes` minutes.
+    """Holds the values of all broker settings, and the roles, listeners and directories that follow from them.
 
-    A setting read often should be kept by its reader: every access looks the name up.
-    """
+    Dynamic values override static ones, which override the defaults. It is immutable, and every value is parsed at
+    construction, so a read cannot fail. Each access looks the name up, so hot paths should keep the value."""
 
     num_partitions = _Setting("num.partitions", int)
     default_replication_factor = _Setting("default.replication.factor", int)
@@ -193,13 +186,10 @@ class NodeConfig:
         jvm: Mapping[str, str] = _NOTHING,
         alternative_passwords: Mapping[str, str] = _NOTHING,
     ) -> None:
-        """`static`: text by name, from file, environment and the command line; unknown ones are ignored.
-        `cluster_wide`, `per_broker`: what was changed while running, the last the strongest.
-        `jvm`: the system properties that Kafka's JVM would have.
-        `alternative_passwords`: what else a store's password with backslashes may mean, by the password.
+        """Parses and validates the settings, and ignores unknown ones. Raises `ConfigError`.
 
-        Raises `ConfigError` for a value or a combination that is not allowed.
-        """
+        The dynamic `per_broker` overrides `cluster_wide`, which overrides `static`. `jvm` has Java system properties.
+        `alternative_passwords` maps a store password with backslashes to its other reading (see `backslashes`)."""
         self.jvm, self.alternative_passwords = jvm, alternative_passwords
         self._layers = (
             (ConfigSource.DYNAMIC_BROKER_CONFIG, per_broker),
@@ -243,14 +233,14 @@ class NodeConfig:
         self.replica_selector_class: str | None = self._text("replica.selector.class")
         self.log_dirs: tuple[str, ...] = self._directories("log.dirs") or self._directories("log.dir")
         given = self._directories("log.dir") if self.is_set("log.dir") else ()
-        #: Of `log.dir`, where `log.dirs` counts instead.
+        #: The directories of `log.dir` that `log.dirs` overrides.
         self.unused_log_dirs = tuple(directory for directory in given if directory not in self.log_dirs)
         self.metadata_log_dir: str = (
             _without_last_slash(self._text("metadata.log.dir") or "") or self.log_dirs[0]
         )
         self.quorum_voters: tuple[Voter, ...] = parse_voters(self.elements("controller.quorum.voters"))
         self.is_alone = all(voter.node_id == node_id for voter in self.quorum_voters)
-        """No other node belongs to the cluster."""
+        """Whether `controller.quorum.voters` names no other node."""
         bootstrap = "controller.quorum.bootstrap.servers"
         self.quorum_bootstrap_servers = tuple(
             parse_address(bootstrap, text) for text in self.elements(bootstrap)
@@ -266,17 +256,16 @@ class NodeConfig:
             "advertised.listeners", self.elements("advertised.listeners"), self.security_map
         )
         http = self._text("odradek.http.listener")
-        #: (host, port) for metrics and health; None for nowhere.
+        #: (host, port) for metrics and health checks; None if HTTP is off.
         self.http_listener = None if http is None else parse_address("odradek.http.listener", http)
         grpc = self._text("odradek.grpc.listener")
-        #: (host, port) for gRPC; None for nowhere.
+        #: (host, port) for gRPC; None if gRPC is off.
         self.grpc_listener = None if grpc is None else parse_address("odradek.grpc.listener", grpc)
         grpc = self._text("odradek.grpc.advertised.listener")
         self.grpc_advertised = (
             None if grpc is None else parse_address("odradek.grpc.advertised.listener", grpc)
         )
-        #: By listener name; empty without `advertised.listeners`. A host may be empty: only the port is
-        #: advertised.
+        #: `advertised.listeners` by name, empty if it is not set. With an empty host, only the port is advertised.
         self.advertised_listeners: Mapping[str, ListenerConfig] = {
             listener.name: listener for listener in advertised
         }
@@ -303,12 +292,10 @@ class NodeConfig:
 
     @property
     def is_broker(self) -> bool:
-        """True if this node stores partitions and serves clients."""
         return "broker" in self.roles
 
     @property
     def is_controller(self) -> bool:
-        """True if this node votes in Raft."""
         return "controller" in self.roles
 
     @property
@@ -340,7 +327,7 @@ class NodeConfig:
         return parse_topic_configs(overrides, self.topic_defaults)
 
     def value(self, name: str) -> ConfigValue:
-        """The value of a known name, its default if nobody set it. Synonyms are not looked at."""
+        """Returns the value of a known setting, or its default if it is not set. Synonyms are not consulted."""
         if name in self._values:
             return self._values[name]
         definition = broker_definition(name)
@@ -354,12 +341,12 @@ class NodeConfig:
         return self._standalone_defaults.get(name, definition.value.default)
 
     def elements(self, name: str) -> tuple[str, ...]:
-        """The value of a list; empty if there is none."""
+        """Returns the value of a setting of the type LIST; empty if it has none."""
         value = self.value(name)
         return value if isinstance(value, tuple) else ()
 
     def is_set(self, name: str) -> bool:
-        """True if somebody gave a value to this very name."""
+        """Whether this exact name, not a synonym, has a static or a dynamic value."""
         return any(name in settings for _, settings in self._layers)
 
     def set_names(self) -> set[str]:
@@ -367,7 +354,7 @@ class NodeConfig:
         return {name for _, settings in self._layers for name in settings}
 
     def set_values(self, name: str) -> list[SetValue]:
-        """The values given to a name and its synonyms, the one that counts first; without the default."""
+        """Returns the values set for a name and its synonyms, in order of precedence and without the default."""
         names = synonyms_of(name)
         return [
             SetValue(synonym, settings[synonym].strip(), source)
@@ -377,13 +364,13 @@ class NodeConfig:
         ]
 
     def written(self) -> dict[str, str]:
-        """The settings of the start, but for those whose value comes from a config provider."""
+        """Returns the static settings, except those whose value comes from a config provider."""
         return {
             name: text for name, text in self._layers[2][1].items() if not isinstance(text, ProvidedSecret)
         }
 
     def with_dynamic(self, cluster_wide: Mapping[str, str], per_broker: Mapping[str, str]) -> NodeConfig:
-        """The same node with other values changed while running. Raises `ConfigError`."""
+        """Returns a copy of this configuration with other dynamic settings. Raises `ConfigError`."""
         return NodeConfig(
             self._layers[2][1],
             cluster_wide=cluster_wide,
@@ -416,7 +403,7 @@ class ListenerSecurity:
         self.jvm = config.jvm
         self.name = name
         self.names = [name]
-        """Its own, and that of the listener whose settings it takes."""
+        """The listener's name, followed by that of the listener whose settings it inherits, if any."""
         if name not in config.security_map:
             others = (config.security_of(one.name) for one in config.client_listeners or config.listeners)
             self.names.append(max(others, key=ListenerSecurity._rank).name)
@@ -426,12 +413,12 @@ class ListenerSecurity:
 
     @property
     def authenticates_clients(self) -> bool:
-        """True if every client has to say who it is, by a login or by a certificate."""
+        """Whether every client must authenticate, by SASL or by a certificate."""
         return self.uses_sasl or (self.uses_tls and self.value("ssl.client.auth") == "required")
 
     @property
     def is_inter_broker(self) -> bool:
-        """True for the inter-broker listener. A node that was told of none has no other nodes."""
+        """Whether this is the inter-broker listener. A standalone node has one only if its settings name it."""
         config = self._config
         is_named = config.is_set("inter.broker.listener.name") or config.is_set(
             "security.inter.broker.protocol"
@@ -443,7 +430,7 @@ class ListenerSecurity:
         return knows, knows and is_for_clients, self.uses_tls, self.uses_sasl, is_for_clients
 
     def name_of(self, setting: str, mechanism: str = "") -> str:
-        """The name under which the operator has set it for this listener, for messages."""
+        """Returns the full name, with any listener prefix, from which a setting gets its value for this listener."""
         if setting in TRUST_STORE and self._has_trust_store_of_jvm():
             return f"-D{TRUST_STORE[setting]}"
         return self._name_of(setting, mechanism)
@@ -465,12 +452,12 @@ class ListenerSecurity:
         return self._config.value(name)
 
     def possible_passwords(self, setting: str) -> list[str]:
-        """The password of a store, then the other reading of its backslashes if it comes from a variable."""
+        """Returns a store password, and the other reading of its backslashes if it comes from the environment."""
         text = self.text(setting)
         return [text, *filter(None, [self._config.alternative_passwords.get(text)])]
 
     def text(self, setting: str, mechanism: str = "") -> str:
-        """Empty if it has no value. A password stays a `Secret`."""
+        """Returns a setting's value as text, empty if it has none. A password stays a `Secret`."""
         value = self.value(setting, mechanism)
         return value if isinstance(value, str) else format_value(value) or ""
 
@@ -480,11 +467,9 @@ def _without_last_slash(directory: str) -> str:
 
 
 def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:
-    """Whether a setting may be changed while running, and to this value. An unknown name may: it belongs
-    to a plugin or a tool. Raises `ConfigError`.
+    """Raises `ConfigError` unless a setting may be changed to `text` while the node runs, for one broker or for all.
 
-    `per_broker`: the change is for one broker; otherwise for all of them.
-    """
+    An unknown name is accepted, because it may belong to a plugin or a tool."""
     if name.startswith(PROVIDERS) or re.search(REFERENCE, text):
         raise ConfigError(
             f"{name} cannot be set so while the node runs: config providers work only at its start"
@@ -646,7 +631,7 @@ def _check_security(config: NodeConfig) -> None:
 
 
 def _check_mechanism(config: NodeConfig, listener: str, setting: str) -> None:
-    """The other nodes log in at this listener as this node does at theirs."""
+    """Checks that a listener between nodes enables the SASL mechanism with which nodes log in to it."""
     security = config.security_of(listener)
     enabled_by = security.name_of("sasl.enabled.mechanisms")
     enabled, mechanism = config.elements(enabled_by), str(config.value(setting))

@@ -1,14 +1,10 @@
-r"""The text form of Java properties: reading `server.properties`, and writing small files of our own.
+r"""Reads and writes Java's properties format, as in `server.properties` and `meta.properties`.
 
-Decides: how lines become names and values. Does not know any name.
-
-Blank lines and lines that begin with # or ! are comments. A line that ends in an odd number of backslashes
-goes on in the next one, whose leading blanks are dropped. A name ends at the first =, : or blank that is not
-escaped; one = or : with blanks around it is the separator. Escapes: \t \n \r \f \uXXXX; a backslash before
-anything else stands for that character. A name given twice has its last value. Source: the documented format
-of java.util.Properties.
-
-Blanks that no editor shows are not part of a name."""
+Blank lines and lines that begin with # or ! are comments. A line that ends in an odd number of backslashes goes on in
+the next one, whose leading blanks are dropped. A name ends at the first =, : or blank that is not escaped; one = or :
+with blanks around it is the separator. Escapes: \t \n \r \f \uXXXX; a backslash before anything else stands for that
+character. A name given twice has its last value. Invisible spaces around a name are dropped. Source: the documented
+format of java.util.Properties."""
 
 from __future__ import annotations
 
@@ -30,7 +26,7 @@ _NAME: Final = r"(?s)((?:[^\\=: \t\f]|\\.)*)[ \t\f]*[=:]?[ \t\f]*"
 
 
 class Property(NamedTuple):
-    """One name with its value, and the line where it begins; the first line is 1."""
+    """One entry of a properties file: its name, its value, and the line where it begins, counted from 1."""
 
     name: str
     value: str
@@ -43,7 +39,7 @@ def is_damaged(text: str) -> bool:
 
 
 def read_properties(text: str) -> Iterator[Property]:
-    """Every name in the order of the lines, repeated ones too. Raises `ConfigError` for a malformed \\u escape."""
+    """Yields the entries in order, repeated names too. Raises `ConfigError` for a malformed Unicode escape."""
     for number, line in _logical_lines(text):
         match = re.match(_NAME, line)
         assert match is not None, line

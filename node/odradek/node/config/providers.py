@@ -1,9 +1,8 @@
-"""Config providers (KIP-421): `${NAME:PATH:KEY}` in a value stands for text from a file or the environment.
+"""Resolves config providers (KIP-421): `${NAME:PATH:KEY}` in a value stands for text from a file or the environment.
 
-Only the settings of the start are filled in. A client that may change settings could otherwise read any file of the
-node (CVE-2024-31141). Kafka keeps a reference that its provider has no value for; here it stops the start, because the
-reference itself would be the password.
-"""
+Only static settings are resolved. A client that may change settings could otherwise read any file of the node
+(CVE-2024-31141). Kafka keeps a reference that its provider has no value for; here it stops the start, because the
+reference itself would be the password."""
 
 from __future__ import annotations
 
@@ -24,13 +23,13 @@ _FILE, _DIRECTORY, _VARIABLE = "FileConfigProvider", "DirectoryConfigProvider", 
 
 
 class ProvidedSecret(Secret):
-    """The text of a setting whose secret is kept outside the settings."""
+    """The value of a setting that came from a config provider or a secret file, and is not written in the settings."""
 
     __slots__ = ()
 
 
 def fill_in(name: str, settings: Mapping[str, str], environ: Mapping[str, str]) -> str:
-    """The text of a setting with the values of its references. Raises `ConfigError`."""
+    """Returns a setting's value with its references to config providers resolved. Raises `ConfigError`."""
     providers = split_list(settings.get(PROVIDERS, ""))
 
     def value(reference: re.Match[str]) -> str:
@@ -47,7 +46,7 @@ def fill_in(name: str, settings: Mapping[str, str], environ: Mapping[str, str]) 
 
 
 def read_secret(path: str) -> str:
-    """A file that holds one secret, without the line end that editors add. Raises `ConfigError`."""
+    """Reads a file that holds one secret, and drops the line end that editors add. Raises `ConfigError`."""
     try:
         return text_files.secret(_read(path))
     except text_files.EncodingError as error:

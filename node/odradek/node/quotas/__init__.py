@@ -1,4 +1,3 @@
-"""Client quotas.
+"""Client quotas: byte rates, request time, controller mutations and connection rates.
 
-`rules` finds the quota that applies to a client, and `buckets` counts its use and computes throttle times.
-"""
+Start with `rules`, which finds the quotas of a client. `buckets` counts their use and computes throttle times."""

@@ -1,8 +1,7 @@
-"""What clients use of their quotas on this node. `quotas/rules` says which quotas a client has.
+"""Counts what clients use of their quotas on this node, and computes their throttle times.
 
 Kafka measures a rate over windows, so a client above its quota alternates between bursts and long pauses. Here each
-quota is a token bucket, which spreads the same rate evenly. The bucket saves up the gain of all windows.
-"""
+quota is a token bucket, which spreads the same rate evenly. The bucket saves up the gain of all windows."""
 
 from __future__ import annotations
 
@@ -26,18 +25,18 @@ from odradek.node.runtime.token_bucket import TokenBucket
 from odradek.proto.kafka.api import ApiKey
 
 CLIENTS_MAX = 50_000
-"""Of so many clients and addresses the node keeps the buckets. It forgets the one that was silent longest."""
+"""The most clients and addresses whose buckets the node keeps. It forgets the one that was silent longest."""
 THROTTLE_MS_MAX: Final = 600_000
-"""The node does not notice that the peer of a throttled connection is gone."""
+"""Throttles are capped, because the node does not notice that the peer of a throttled connection is gone."""
 FIRST_REQUEST_WAIT_MS_MAX: Final = 10_000
-"""Well below the request timeout of clients."""
+"""The longest wait of a connection's first request: well below the request timeout of clients."""
 _FREE_FIRST_REQUESTS: Final = 8
 
 _Limits = Iterable[tuple[QuotaType, float, QuotaEntity]]
 
 
 class QuotaBucket(TokenBucket):
-    """Of all clients that share a quota."""
+    """The token bucket of one quota, shared by all clients that count against it."""
 
     __slots__ = ("__weakref__", "_entries", "_next_entry_ms")
 
@@ -49,11 +48,10 @@ class QuotaBucket(TokenBucket):
         return min(self.wait_ms(now_ms), THROTTLE_MS_MAX)
 
     def first_request_wait_ms(self, now_ms: int, cost_ms: int) -> int:
-        """How long the first request of a connection waits. Above ENTRY_WAIT_MS_MAX it is not served.
+        """Returns how long a connection's first request waits. Above FIRST_REQUEST_WAIT_MS_MAX it is not served.
 
-        A throttle follows its request, so a client could leave each one behind with its connection. While there is a
-        debt, first requests therefore enter at the rate of the quota, except for a few.
-        """
+        A throttle follows its request, so a client could escape it by reconnecting. While the bucket is in debt, first
+        requests are therefore admitted at the rate of the quota, except for a few."""
         self._entries = self._entries + 1 if self.wait_ms(now_ms) else 0
         if self._entries <= _FREE_FIRST_REQUESTS:
             self._next_entry_ms = now_ms + cost_ms
@@ -65,6 +63,8 @@ class QuotaBucket(TokenBucket):
 
 
 class Quotas:
+    """Keeps the buckets of all clients and follows the quotas in the metadata, like Kafka's ClientQuotaManager."""
+
     def __init__(
         self,
         config: Callable[[], NodeConfig],
@@ -72,7 +72,7 @@ class Quotas:
         monotonic_ms: Callable[[], int],
         is_node: Callable[[RequestContext], bool] = lambda context: context.is_node,
     ) -> None:
-        """`is_node`: see `Access`."""
+        """`is_node` tells whether a request comes from another node of the cluster."""
         self._config = config
         self._image = image
         self.now_ms = monotonic_ms
@@ -87,7 +87,7 @@ class Quotas:
         # Keys are hashes, because a client id may have 32 KB.
         self._clients: OrderedDict[int, tuple[int, dict[QuotaType, QuotaBucket]]] = OrderedDict()
         self._shared: WeakValueDictionary[int, QuotaBucket] = WeakValueDictionary()
-        self._host_names: dict[str, str] = {}  # by address, where the table does not have the address itself
+        self._host_names: dict[str, str] = {}  # by IP address, for quotas that are set on a host name
         self._resolving: asyncio.Task[None] | None = None
 
     def on_image(self, _: object, image: MetadataImage) -> None:
@@ -108,7 +108,7 @@ class Quotas:
             self._resolving = None
 
     def is_exempt(self, api: Api, context: RequestContext) -> bool:
-        """Whether a request is part of a login, or from another node."""
+        """Whether a request is free of quotas, because it is part of a login or comes from another node."""
         if api.key in (ApiKey.SASL_HANDSHAKE, ApiKey.SASL_AUTHENTICATE):
             return True
         is_anonymous = api.key == ApiKey.API_VERSIONS and context.principal == "User:ANONYMOUS"
@@ -134,7 +134,7 @@ class Quotas:
         return self._remember(key, client_limits(self._table, user, context.client_id or ""))
 
     def charge(self, context: RequestContext, quota: QuotaType, amount: float) -> int:
-        """For how many milliseconds the client is throttled. `amount`: bytes, or seconds for REQUEST."""
+        """Counts `amount` (bytes, or seconds for REQUEST) against a client's quota, and returns the throttle in ms."""
         bucket = self.buckets_of(context).get(quota)
         if bucket is None:
             return 0
@@ -147,7 +147,7 @@ class Quotas:
         return throttle_ms
 
     def delay_ms(self, context: RequestContext, quota: QuotaType) -> int:
-        """For how long the client is still throttled."""
+        """Returns for how long a client is still throttled."""
         bucket = self.buckets_of(context).get(quota)
         return 0 if bucket is None else bucket.throttle_ms(self.now_ms())
 
@@ -160,7 +160,7 @@ class Quotas:
         return _number(self._config(), "quota.window.size.seconds")
 
     def admit(self, client_host: str) -> int:
-        """0 for a new connection within the quota of its address. Another is closed after so many milliseconds."""
+        """Returns 0 if a new connection is within its address's quota, or else the ms after which to close it."""
         if not self.is_used:
             return 0
         key, address = hash(client_host), _plain(client_host)
@@ -208,7 +208,7 @@ class Quotas:
             )
         else:
             saved_s = _number(config, "quota.window.num") * self.window_s
-        # Bytes and time begin with one window, so that a new client id does not buy a burst.
+        # Buckets for bytes and request time start with one window's worth, so that a new client id gets no burst.
         is_refusing = quota in (QuotaType.MUTATION, QuotaType.CONNECTION)
         return QuotaBucket(rate, now_ms, saved_s, saved_s if is_refusing else self.window_s)
 
@@ -226,7 +226,7 @@ class Quotas:
 
 
 async def addresses_of(host: str) -> list[str]:
-    """No addresses for a name that is unknown."""
+    """Resolves a host name or an IP address to its addresses; empty for an unknown name."""
     await asyncio.sleep(0)  # callers may have thousands
     try:
         return [_plain(str(ip_address(host.strip("[]"))))]
@@ -240,7 +240,7 @@ async def addresses_of(host: str) -> list[str]:
 
 
 def _plain(address: str) -> str:
-    """Without the zone, and without the prefix that an IPv4 address has on an IPv6 socket."""
+    """Strips the zone from an IP address, and the prefix that an IPv4 address has on an IPv6 socket."""
     return address.partition("%")[0].removeprefix("::ffff:")
 
 

@@ -1,7 +1,6 @@
-"""Which of the quotas in the metadata apply to a client, and who shares them. Pure.
+"""Finds the quotas in the metadata that apply to a user, a client id or an IP address, by Kafka's precedence.
 
-Source: KIP-55, KIP-612; Kafka 4.4's ClientQuotaManager.
-"""
+Pure functions. Source: KIP-55, KIP-612; Kafka 4.4's ClientQuotaManager."""
 
 from __future__ import annotations
 
@@ -19,6 +18,8 @@ QuotaTable = Mapping[QuotaEntity, QuotaRecord]
 
 
 class QuotaType(Enum):
+    """The kinds of client quotas, with their keys in AlterClientQuotas."""
+
     PRODUCE = "producer_byte_rate"
     FETCH = "consumer_byte_rate"
     REQUEST = "request_percentage"
@@ -29,7 +30,7 @@ class QuotaType(Enum):
 def client_limits(
     table: QuotaTable, user: str, client_id: str
 ) -> Iterator[tuple[QuotaType, float, QuotaEntity]]:
-    """The quotas of a client. Each has the entity of all clients that share it, which has no defaults."""
+    """Yields the type and limit of each quota of a client, and the entity (without defaults) that shares its bucket."""
     levels: list[QuotaEntity] = []
     for name in user, None:
         levels += [((CLIENT_ID, one), (USER, name)) for one in (client_id, None)] + [((USER, name),)]
@@ -40,7 +41,7 @@ def client_limits(
 def address_limits(
     table: QuotaTable, address: str, name: str
 ) -> Iterator[tuple[QuotaType, float, QuotaEntity]]:
-    """`name` is what the table calls the address."""
+    """Yields the connection quota of an IP address, which may also be set on its host `name`."""
     return _limits(table, [((IP, one),) for one in (address, name, None)], {IP: address})
 
 

@@ -1,5 +1,4 @@
 """TLS, authentication, authorization and the audit log.
 
-`dialer` opens secured connections to other nodes, and `findings` lists what is unsafe about a node. Start with
-`authorization/access`.
-"""
+Start with `authentication/authenticator` and `authorization/access`. `dialer` opens secured connections to other nodes,
+and `findings` lists what is unsafe about a node's configuration."""

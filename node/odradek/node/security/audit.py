@@ -1,8 +1,6 @@
 """The audit log: one JSON object a line, for denials, administrative changes and logins.
 
-Decides which events are written, and how many of one client. A thread writes them, so a slow disk or pipe does not stop
-the event loop. The log says how many events it has left out.
-"""
+A thread writes the lines, so that a slow disk or pipe does not stop the event loop."""
 
 from __future__ import annotations
 
@@ -31,12 +29,12 @@ from odradek.proto.kafka.schema import Message, Struct
 WINDOW_S: Final = 10.0
 LINES_MAX: Final = 100
 CHANGES_MAX: Final = 20_000
-"""Lines of one kind of event for one principal at one host, in a window."""
+"""The most lines in a window for one kind of event, principal and host. Changes have the higher limit."""
 SOURCES_MAX: Final = 1000
-"""Further clients in a window share one limit."""
+"""The most clients with a limit of their own in a window. Further ones share one limit."""
 TEXT_LENGTH_MAX: Final = 500
 ELEMENTS_MAX: Final = 50
-"""Of an array inside one change, such as the configs of a topic."""
+"""The most elements written of an array inside one change, such as the configs of a topic."""
 WAITING_BYTES_MAX: Final = 16 * 1024 * 1024
 STOP_TIMEOUT_S: Final = 2.0
 _ERRORS: Final = frozenset(ErrorCode) - {ErrorCode.NONE}
@@ -51,11 +49,14 @@ _ACL_WORDS: Final[dict[str, dict[int, str]]] = {
 log = logging.getLogger(__name__)
 
 _Source = tuple[str, str, str]
-"""Event, principal and host."""
+"""The key by which lines are limited: event, principal and host."""
 
 
 class Audit:
-    """Raises `ConfigError`."""
+    """Writes the events that `odradek.audit.events` selects to the audit log.
+
+    It limits the lines of each client in a time window, and logs how many it has left out. The constructor raises
+    `ConfigError` if the file cannot be written."""
 
     def __init__(self, config: NodeConfig, wall_ms: Callable[[], int]) -> None:
         path: Any = config.value("odradek.audit.log")
@@ -65,7 +66,7 @@ class Audit:
         self._node_id = config.node_id
         self._wall_ms = wall_ms
         self._lines: dict[_Source, set[int]] = {}
-        """Of the current window, each line as a hash or a number."""
+        """The lines written in the current window, each as a hash or a serial number."""
         self._left_out: Counter[_Source] = Counter()
         self._window: asyncio.TimerHandle | None = None
 
@@ -78,21 +79,21 @@ class Audit:
         resource: Resource,
         name: str,
     ) -> None:
-        """`event` is "denied" or "allowed". The same decision is written once in a window."""
+        """Logs an authorization decision as "denied" or "allowed". The same decision is written once in a window."""
         source = event, context.principal, context.client_host
         if event in self.events and self._admits(source, LINES_MAX, (api, operation, resource, name)):
             what = {"operation": operation.name, "resource_type": resource.name, "resource_name": name}
             self._write(event, _client(context) | {"api": api} | what)
 
     def login(self, principal: str, host: str, listener: str, mechanism: str, failure: str | None) -> None:
-        """The `principal` of a failed login is the name that was tried."""
+        """Logs a login. For a failed one, `principal` is the name that was tried."""
         event = "login" if failure is None else "login_failed"
         if event in self.events and self._admits((event, "" if failure else principal, host), LINES_MAX):
             fields = {"principal": principal, "host": host, "listener": listener, "mechanism": mechanism}
             self._write(event, fields if failure is None else fields | {"reason": failure})
 
     def changes(self, context: RequestContext, request: Message, response: Any) -> Steps[None]:
-        """A line for each topic, ACL, user or other element of a request that has reached its handler."""
+        """Logs a line for each topic, ACL, user or other element of an admin request that has reached its handler."""
         assert request.INFO.key is not None, request
         key, source = ApiKey(request.INFO.key), ("change", context.principal, context.client_host)
         arrays, results = _arrays(request), next(iter(_arrays(response).values()), [])
@@ -162,7 +163,7 @@ def _client(context: RequestContext) -> dict[str, Any]:
 
 
 def _arrays(message: Any) -> dict[str, list[Any]]:
-    """Those that have elements."""
+    """Returns the non-empty array fields of a message, by name."""
     values = ((field.name, getattr(message, field.name)) for field in message.FIELDS)
     return {name: value for name, value in values if value and isinstance(value, list)}
 
@@ -174,7 +175,7 @@ def _name(element: Any) -> str | None:
 
 
 def _plain(value: Any, without: tuple[str, ...] = ()) -> Any:
-    """For JSON. Bytes and the values of configs are left out, because keys and passwords are among them."""
+    """Converts a message for JSON, without bytes and the values of configs, which may be keys or passwords."""
     if isinstance(value, list):
         more = len(value) - ELEMENTS_MAX
         return [*map(_plain, value[:ELEMENTS_MAX]), *([f"... {more} more"] if more > 0 else [])]
@@ -204,7 +205,7 @@ def _clipped(text: str) -> str:
 
 
 class _Writer:
-    """Opens the file for each batch of lines, so logrotate may move it away at any time."""
+    """Appends lines to the audit log on a thread. It reopens the file for each batch, so logrotate may move it."""
 
     def __init__(self, path: str) -> None:
         self._path = path

@@ -16,7 +16,7 @@ from odradek.node.security.tls.certificates import Certificates
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 
 _LOGIN_CLIENT_ID = "odradek-login"
-"""The first request with CLIENT_ID makes the other node decide whether this is a node, which needs the principal."""
+"""Not the nodes' usual client id, which makes the peer check for a node's principal: that is known only after login."""
 _LOGIN_MS_MAX = 10_000
 _SESSION_SHARE = 0.5
 
@@ -34,12 +34,12 @@ class Dialer:
         self._refusals = RateLimitedLog(log)
 
     def prepare(self) -> None:
-        """Reads the settings, before the first connection. Raises ConfigError."""
+        """Reads the SASL settings, so that an error shows before the first connection. Raises ConfigError."""
         if self._security.uses_sasl and self._login is None:
             self._login = SaslClient(self._config, self._security.name)
 
     async def connect(self, connection: PeerConnection, address: Address) -> None:
-        """Raises OSError, also for a login that is refused."""
+        """Connects, does the TLS handshake and logs in. Raises OSError, also if the login is refused."""
         if self._security.uses_tls:
             await tls.connect(self._certificates, self._security.name, connection, *address)
         else:
@@ -69,7 +69,7 @@ class Dialer:
                 connection.usable_until = sent_at + _SESSION_SHARE * response.session_lifetime_ms / 1000
             return bytes(response.auth_bytes)
 
-        self.prepare()  # a node that started alone has not needed it
+        self.prepare()  # a node that started without peers has not read the SASL settings yet
         assert self._login is not None
         mechanism = self._login.mechanism
         handshake: Any = await connection.request(

@@ -1,8 +1,7 @@
-"""What is unsafe about a node: its listeners, certificates, passwords and authorizer.
+"""Checks a node's listeners, certificates, passwords and authorizer for unsafe settings, for `odradek doctor`.
 
-`odradek doctor` reads the findings with DescribeConfigs, as JSON under the name `SETTING`. So any node can ask any
-other, and only a principal that may see the settings sees them.
-"""
+The command reads the findings with DescribeConfigs, as JSON under the name `SETTING`. So any node can ask any other,
+and only a principal that may see the settings sees them."""
 
 from __future__ import annotations
 
@@ -28,7 +27,7 @@ _SECRET_IN_JAAS: Final = r"(?i)\b(password|user_\S+|\w*secret)\s*="
 
 
 class SecurityFinding(NamedTuple):
-    """`subject` has the names of listeners, or of a setting."""
+    """One security problem of a node, with advice. `subject` names the listeners or the setting concerned."""
 
     check: str
     subject: str
@@ -40,7 +39,7 @@ class SecurityFinding(NamedTuple):
 def findings(
     config: NodeConfig, certificates: Mapping[str, TlsContexts], now_ms: int
 ) -> Iterator[SecurityFinding]:
-    """`certificates`: by listener name."""
+    """Yields all security problems of a node. `certificates` are by listener name."""
     addresses = {one.name: (one.host, one.port) for one in config.listeners}
     own = {
         GRPC_LISTENER: config.grpc_listener if config.is_broker else None,
@@ -86,7 +85,7 @@ def _open(listeners: list[ListenerSecurity]) -> Iterator[SecurityFinding]:
 def _logins(config: NodeConfig, security: ListenerSecurity) -> Iterator[SecurityFinding]:
     name = security.name
     mechanisms = [one.upper() for one in config.elements(security.name_of("sasl.enabled.mechanisms"))]
-    # gRPC and HTTP take the password itself, also from a user of SCRAM.
+    # gRPC and HTTP clients send the password itself, even those of a SCRAM user.
     if not security.uses_tls and (
         name in NON_KAFKA_LISTENERS or {"PLAIN", "OAUTHBEARER"}.intersection(mechanisms)
     ):
@@ -125,7 +124,7 @@ def _certificates(certificates: Mapping[str, TlsContexts], now: datetime) -> Ite
 
 
 def _expiries(tls: TlsContexts) -> Iterator[tuple[datetime, str]]:
-    """Of a listener's own certificate, of the rest of its chain, and of the trusted authority above that."""
+    """Yields the expiry time and subject of each certificate in a listener's chain, and of its trusted authority."""
     chain = [one.details for one in tls.chain]
     if chain and chain[-1].issuer != chain[-1].subject:
         with suppress(ValueError):  # OpenSSL reads more certificates than `cryptography`

@@ -1,4 +1,4 @@
-"""Who a client is: the SASL exchanges of Kafka connections, and the `Authorization` header of gRPC and HTTP."""
+"""Authenticates clients, by SASL on Kafka connections and by the `Authorization` header on gRPC and HTTP."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ __all__ = ["Authenticator", "Login", "LoginError", "TryLaterError"]
 
 _STRETCHING_THREADS: Final = 2
 _STRETCHINGS_MAX: Final = 4096
-"""About as many as the threads finish in the time that a login may take."""
+"""The most passwords that wait to be hashed: about what the threads finish in the time that a login may take."""
 _CATCH_UP_S: Final = 1.0
-"""Less than another node waits for its login, so that it can log why that has failed."""
+"""How long a login waits for fresh metadata: less than a peer waits for its login, so that it can log the reason."""
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -48,6 +48,10 @@ log = logging.getLogger(__name__)
 
 
 class Authenticator:
+    """Checks the credentials of logins on all listeners, and counts and audits the results.
+
+    `current` waits until this node has the latest metadata. The constructor raises ConfigError."""
+
     def __init__(
         self,
         config: Callable[[], NodeConfig],
@@ -57,7 +61,6 @@ class Authenticator:
         wall_ms: Callable[[], int],
         audit: Audit,
     ) -> None:
-        """Raises ConfigError."""
         self._config = config()
         self._current = current
         self._catching_up = asyncio.Lock()
@@ -69,16 +72,16 @@ class Authenticator:
         self.listeners: dict[str, ListenerMechanisms] = {}
         self.successes: Counter[tuple[str, str]] = Counter()
         self.failures: Counter[tuple[str, str]] = Counter()
-        """By listener and mechanism, which is empty if the client has named none that the listener offers."""
+        """Logins by listener and mechanism. The mechanism is empty if the client named none that is offered."""
         self._refusals = RateLimitedLog(log)
         self._threads = ThreadPoolExecutor(_STRETCHING_THREADS, "stretch")
         self._stretching: dict[object, asyncio.Future[Any]] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._token_credentials: BoundedCache[tuple[str, str], scram.Credential] = BoundedCache()
         self._right_passwords: BoundedCache[bytes, str] = BoundedCache()
-        """The mechanism, by a keyed digest of a password and the credentials that it was checked against."""
+        """The mechanism that accepted a password, by a keyed digest of the password and the stored credentials."""
         self._callers: BoundedCache[tuple[str, str, Login], bool] = BoundedCache()
-        """The audit log has the first call of each, because every call has the header."""
+        """The gRPC and HTTP callers seen so far. Every call has the header, so only a caller's first is audited."""
         self._digest_key = secrets.token_bytes(32)
 
     def prepare(self, listener: str) -> None:
@@ -90,7 +93,7 @@ class Authenticator:
                 self._tasks.append(asyncio.create_task(bearer.refresh()))
 
     def start(self) -> None:
-        """The node has joined its cluster."""
+        """Starts the removal of expired delegation tokens, once the node has joined its cluster."""
         if self.tokens.are_enabled:
             self._tasks.append(asyncio.create_task(self.tokens.remove_expired()))
 
@@ -100,7 +103,7 @@ class Authenticator:
             work.cancel()
 
     async def begin(self, listener: str, mechanism: str, message: bytes) -> SaslStep:
-        """Takes the first message of a mechanism that the listener offers. Raises LoginError."""
+        """Handles a client's first SASL message, for a mechanism that the listener offers. Raises LoginError."""
         if mechanism == PLAIN:
             return sasl.plain(message, self.listeners[listener].passwords)
         if mechanism != OAUTHBEARER:
@@ -116,7 +119,7 @@ class Authenticator:
         return SaslStep(b"", login)
 
     async def by_header(self, listener: str, authorization: str | None, client_host: str) -> Login:
-        """For gRPC and HTTP: `Basic ...` or `Bearer ...`. Raises LoginError after the delay of a failed login."""
+        """Checks the `Basic` or `Bearer` header of gRPC or HTTP. Raises LoginError after the failed-login delay."""
         mechanism, value = self._scheme_of(listener, authorization)
         try:
             mechanism, login = await self._by_scheme(listener, mechanism, value)
@@ -150,7 +153,7 @@ class Authenticator:
                     )
 
     def _scheme_of(self, listener: str, authorization: str | None) -> tuple[str, str]:
-        """The first mechanism of the listener for the scheme of a header, or nothing, and the rest of the header."""
+        """Splits a header into the listener's first mechanism for its scheme ("" if none) and its credentials."""
         scheme, _, value = trim(authorization or "").partition(" ")
         return self._schemes(listener).get(scheme.capitalize(), ""), trim(value)
 
@@ -159,7 +162,7 @@ class Authenticator:
         return {"Bearer" if name == OAUTHBEARER else "Basic": name for name in names}
 
     async def _by_scheme(self, listener: str, mechanism: str, value: str) -> tuple[str, Login]:
-        """And the mechanism that has the user."""
+        """Checks the credentials of a header, and returns the mechanism that accepted them and the login."""
         if mechanism == OAUTHBEARER:
             return mechanism, await self._by_bearer(listener, value)
         if mechanism:
@@ -172,7 +175,7 @@ class Authenticator:
         self._audit.login(login.principal, client_host, listener, mechanism, None)
 
     async def fail(self, listener: str, mechanism: str, client_host: str, error: LoginError) -> None:
-        """Logs a refused login, and counts one that may be a guess. Returns when the client may learn of it."""
+        """Logs a refused login, counts it if it may be a password guess, and waits for the failed-login delay."""
         is_final = not isinstance(error, TryLaterError)
         outcome = "failed" if is_final else "must be repeated"
         text = f"login from %s on the listener %s {outcome} (%s): %s"
@@ -206,7 +209,7 @@ class Authenticator:
             try:
                 step = verify(proof)
             except LoginError as error:
-                # Only now, because a pause before the challenge would tell which users exist.
+                # Catch up with the metadata only now: a pause before the challenge would tell which users exist.
                 if not error.user or server.is_token:
                     raise
                 await self._catch_up(user)
@@ -222,7 +225,7 @@ class Authenticator:
     async def _of_token(
         self, token_id: str, mechanism: scram.ScramMechanism
     ) -> tuple[scram.Credential, Login]:
-        """A decoy if the token is not valid."""
+        """Returns the SCRAM credential and the login of a delegation token, or a decoy if the token is not valid."""
         if not self.users.is_current or self.tokens.login_of(token_id) is None:
             await self._catch_up()
         if (login := self.tokens.login_of(token_id)) is None:
@@ -231,9 +234,9 @@ class Authenticator:
         return await self._stretched(self._token_credentials, key, lambda: mechanism.derive(password)), login
 
     async def _catch_up(self, user: str = "") -> None:
-        """Returns when this node has the users and tokens that others had before the call. Raises TryLaterError.
+        """Waits until this node has all users and tokens committed before the call. Raises TryLaterError.
 
-        All who wait share the next question to the active controller. `user` has shown an unknown password."""
+        Concurrent callers share the next request to the active controller. `user` has sent an unknown password."""
         if not self.users.is_current:
             raise TryLaterError(f"the password is not accepted, but {STARTING}", user=user)
         begun_before = self._catch_ups_begun
@@ -255,7 +258,7 @@ class Authenticator:
         return await bearer.check(token, self._wall_ms())
 
     async def _by_password(self, listener: str, user: str, password: str) -> tuple[str, Login]:
-        """And the mechanism that has the user."""
+        """Checks a password against PLAIN users, tokens and SCRAM users. Returns the mechanism and the login."""
         offered = self.listeners[listener]
         if sasl.is_password(password, offered.passwords.get(user)):
             return PLAIN, Login(f"User:{user}")
@@ -276,7 +279,7 @@ class Authenticator:
         ]
 
     async def _by_stored_password(self, listener: str, user: str, password: str) -> tuple[str, Login] | None:
-        """That of a token or of a SCRAM user."""
+        """Checks a password against the delegation token or SCRAM user of this name; None if it is wrong."""
         offered = self.listeners[listener].scram
         credentials = {one: self.users.credential(listener, user, one) for one in offered}
         login = self.tokens.login_of(user)
@@ -291,9 +294,9 @@ class Authenticator:
         return (mechanism, Login(f"User:{user}")) if mechanism else None
 
     async def _stretched(self, results: BoundedCache[K, T], key: K, stretch: Callable[[], T]) -> T:
-        """Runs on a thread, once for all who ask with the same key meanwhile. Raises TryLaterError.
+        """Runs a password hash on a thread, once for all concurrent callers with the same key. Raises TryLaterError.
 
-        `results` keeps one that is not empty, also for a client that has given up and comes again."""
+        `results` caches a result that is not empty, also for a client that has given up and comes again."""
 
         def on_done(work: asyncio.Future[T]) -> None:
             del self._stretching[key]
@@ -312,7 +315,7 @@ class Authenticator:
 
 
 def _basic(value: str) -> tuple[str, str]:
-    """The user and the password (RFC 7617)."""
+    """Decodes the user and the password of HTTP Basic authentication (RFC 7617)."""
     try:
         user, password = b64decode(value, validate=True).decode().split(":", 1)
     except ValueError:

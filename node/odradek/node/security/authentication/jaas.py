@@ -1,4 +1,4 @@
-"""The settings of a listener's SASL mechanisms that have Java's form: JAAS entries and the names of classes."""
+"""Finds the JAAS entries of a listener's SASL mechanisms, and checks the settings that name Java classes."""
 
 from __future__ import annotations
 
@@ -21,17 +21,16 @@ _MODULES: Final = {
     "OAuthBearerLoginModule": _PACKAGE + "oauthbearer.OAuthBearerLoginModule",
     "Krb5LoginModule": "com.sun.security.auth.module.Krb5LoginModule",
 }
-"""Those that are no plugin, by their short name."""
+"""The login modules that come with Kafka or the JDK, by their short name."""
 
 log = logging.getLogger(__name__)
 
 
 def entries_of(config: NodeConfig, listener: str, mechanism: str) -> list[JaasEntry]:
-    """Those of the mechanism's login module. Raises ConfigError.
+    """Returns the JAAS entries of a mechanism's login module on a listener. Raises ConfigError.
 
     The setting for the listener and the mechanism counts first, then the file. A setting without the mechanism in its
-    name, which Kafka ignores, counts last. As in Kafka, `${name}` is filled in only in the file.
-    """
+    name, which Kafka ignores, counts last. As in Kafka, `${name}` is filled in only in the file."""
     security = config.security_of(listener)
     name, text = security.name_of(_SETTING, mechanism), security.text(_SETTING, mechanism)
     source = f"{_FILE}={config.value(_FILE)}"
@@ -77,7 +76,7 @@ def _section(config: NodeConfig, security: ListenerSecurity, source: str) -> lis
 
 
 def _served(entries: list[JaasEntry], config: NodeConfig, mechanism: str, source: str) -> list[JaasEntry]:
-    """Those of Kafka's module for the mechanism. A plugin in its place is refused, and one beside it is warned of."""
+    """Keeps the entries of Kafka's module for the mechanism. Refuses a plugin in its place; warns of one beside it."""
     wanted = _MODULES[_module_of(mechanism)]
     classes = [_MODULES.get(entry.module, entry.module) for entry in entries]
     for module in classes:
@@ -94,7 +93,7 @@ def _served(entries: list[JaasEntry], config: NodeConfig, mechanism: str, source
 
 
 def _check_allowed(module: str, config: NodeConfig, place: str) -> None:
-    """As in Kafka, the list of allowed modules replaces that of the others."""
+    """Refuses a login module that the JVM's properties forbid. As in Kafka, an allow list overrides the deny list."""
     limit = jvm.ALLOWED_MODULES if jvm.ALLOWED_MODULES in config.jvm else jvm.DISALLOWED_MODULES
     if (module in split_list(config.jvm.get(limit, ""))) != (limit == jvm.ALLOWED_MODULES):
         raise ConfigError(f"{place}, which -D{limit} does not allow")

@@ -1,8 +1,7 @@
-"""Signed OAUTHBEARER tokens, and the keys of their provider (RFC 7517).
+"""Validates signed OAUTHBEARER tokens against the JSON Web Key Set of their provider (RFC 7517).
 
-The type of a key decides which algorithms count, so a token cannot have a public key taken for an HMAC secret.
-Source of the required claims and settings: Kafka 4.4.0's BrokerJwtValidator. Of keys: RFC 7518 and 8037.
-"""
+The type of a key decides which algorithms count, so a token cannot have a public key taken for an HMAC secret. Source
+of the required claims and settings: Kafka 4.4.0's BrokerJwtValidator. Of keys: RFC 7518 and 8037."""
 
 from __future__ import annotations
 
@@ -37,15 +36,16 @@ _ALGORITHMS: Final = {
     "OKP Ed25519": ("EdDSA",),
     "OKP Ed448": ("EdDSA",),
 }
-"""By the type of a key and its curve."""
+"""The signature algorithms that are accepted, by the type of the key and its curve."""
 _NOT_BY_PYJWT: Final = {f"verify_{claim}": False for claim in ("exp", "nbf", "iat", "sub", "jti")}
 
 log = logging.getLogger(__name__)
 
 
 class JwtValidator:
+    """Checks the signature and claims of JWTs, and keeps the provider's keys fresh. Bad settings raise ConfigError."""
+
     def __init__(self, security: ListenerSecurity, options: Mapping[str, str]) -> None:
-        """Raises ConfigError."""
         value = partial(security.value, mechanism=OAUTHBEARER)
         self._endpoint = OAuthEndpoint(security, "sasl.oauthbearer.jwks.endpoint.url", options)
         self._audience = _expected(
@@ -59,8 +59,7 @@ class JwtValidator:
         self._refresh_s = int(str(value("sasl.oauthbearer.jwks.endpoint.refresh.ms"))) / 1000
         self._verified: BoundedCache[bytes, dict[str, Any]] = BoundedCache()
         self._is_wanted, self._is_fetched = asyncio.Event(), asyncio.Event()
-        self._has_failed = False
-        """The last fetch."""
+        self._has_failed = False  # whether the last fetch of the keys failed
         try:
             self._keys = self._fetch() if self._endpoint.is_file else []
         except OSError as error:
@@ -69,7 +68,7 @@ class JwtValidator:
             raise ConfigError(self._without_keys())
 
     async def check(self, token: str, now_ms: int) -> Login:
-        """Raises LoginError."""
+        """Returns the login that a token grants. Raises LoginError."""
         digest = hashlib.sha256(token.encode(errors="replace")).digest()
         claims = self._verified.get(digest)
         if claims is None:
@@ -86,7 +85,7 @@ class JwtValidator:
         return login_of(claims, self._principal_claim, now_ms, self._skew_ms, trims=True)
 
     async def refresh(self) -> None:
-        """Runs until it is cancelled. While the provider cannot be reached, the last keys count."""
+        """Fetches the provider's keys periodically until it is cancelled. After a failure the last keys stay in use."""
         failures = RateLimitedLog(log)
         while True:
             wait_s, has_failed = self._refresh_s, False
@@ -105,7 +104,7 @@ class JwtValidator:
                 await asyncio.wait_for(self._is_wanted.wait(), wait_s - FETCH_PAUSE_S)
 
     def _verify(self, token: str, header: Mapping[str, Any]) -> dict[str, Any]:
-        """The claims that `login_of` reads."""
+        """Verifies a token's signature, audience and issuer, and returns the claims that `login_of` reads."""
         options: Any = {**_NOT_BY_PYJWT, "require": ["exp", "iat"], "verify_aud": bool(self._audience)}
         reason = f"no key of {self._endpoint.setting} has the token's key id and algorithm"
         for kid, algorithms, key in self._keys:
@@ -123,7 +122,7 @@ class JwtValidator:
         raise invalid(reason)
 
     def _fetch(self) -> list[tuple[object, list[str], Any]]:
-        """The id, the algorithms and the public key of each key for signatures. Blocks. Raises OSError."""
+        """Reads the key set: the id, algorithms and public key of each signing key. Blocks. Raises OSError."""
         body, keys = self._endpoint.read(), []
         try:
             listed = json.loads(text_files.decode(body))["keys"]
@@ -152,7 +151,7 @@ class JwtValidator:
 
 
 def _for_signatures(jwk: dict[str, Any]) -> tuple[list[str], Any]:
-    """The algorithms and the public key. Raises ValueError with the reason why the key may not verify a token."""
+    """Returns the algorithms and the public key of a JWK. Raises ValueError if it may not verify tokens."""
     operations = jwk.get("key_ops", ["verify"])
     if jwk.get("use", "sig") != "sig":
         raise ValueError(f"its use is {jwk['use']!r:.40}, not 'sig'")
@@ -175,12 +174,12 @@ def _for_signatures(jwk: dict[str, Any]) -> tuple[list[str], Any]:
 
 @lru_cache(maxsize=1024)
 def _warn_once(text: str) -> None:
-    """Each listener fetches the same keys, again and again."""
+    """Logs a warning only once, because each listener fetches the same keys again and again."""
     log.warning("%s", text)
 
 
 def _expected(security: ListenerSecurity, setting: str, waiver: str) -> Any:
-    """None if the operator allows any value."""
+    """Returns the expected audience or issuer, or None if the setting `waiver` allows any."""
     expected = security.value(setting, OAUTHBEARER)
     if not expected and not security.value(waiver, OAUTHBEARER):
         raise ConfigError(

@@ -1,4 +1,4 @@
-"""The SASL mechanisms of one listener, as its settings describe them."""
+"""Reads the SASL settings of one listener."""
 
 from __future__ import annotations
 
@@ -28,8 +28,10 @@ log = logging.getLogger(__name__)
 
 
 class ListenerMechanisms:
+    """The SASL mechanisms that one listener enables, with its PLAIN users, its token validator and its limits."""
+
     def __init__(self, config: NodeConfig, listener: str) -> None:
-        """Raises ConfigError."""
+        """Raises ConfigError for settings that are invalid or not supported."""
         security = config.security_of(listener)
         self.names = _enabled(config, listener)
         handlers = {
@@ -47,7 +49,7 @@ class ListenerMechanisms:
         self.session_ms_max = {
             name: int(security.text("connections.max.reauth.ms", name) or 0) for name in self.names
         }
-        """Unlimited unless it is positive."""
+        """`connections.max.reauth.ms` by mechanism. A session is unlimited unless the value is positive."""
         self.message_bytes_max = int(security.text("sasl.server.max.receive.size") or 0)
         self.failure_delay_s = int(security.text("connection.failed.authentication.delay.ms") or 0) / 1000
 

@@ -1,4 +1,4 @@
-"""OAUTHBEARER (RFC 7628), and Kafka's unsecured tokens. Pure. `jwks` checks signed tokens."""
+"""The messages of SASL/OAUTHBEARER (RFC 7628), and Kafka's unsecured tokens. `jwks` checks signed tokens."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def first_message(token: str) -> bytes:
 
 
 def parse_first(message: bytes) -> tuple[str, str]:
-    """The authorization id and the token. Extensions are ignored."""
+    """Returns the authorization id and the token of a client's first message. Extensions are ignored."""
     found = re.fullmatch(_FIRST, text_of(message)) if len(message) <= _TOKEN_BYTES_MAX else None
     if found is None:
         raise LoginError(
@@ -36,7 +36,7 @@ def parse_first(message: bytes) -> tuple[str, str]:
 
 
 def unverified(token: str) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The header and the claims of a JWT. Raises LoginError."""
+    """Decodes the header and the claims of a JWT without checking its signature. Raises LoginError."""
     try:
         if len(token) <= _TOKEN_BYTES_MAX and token.isascii() and token.count(".") == 2:
             header, claims = (json.loads(urlsafe_b64decode(part + "==")) for part in token.split(".")[:2])
@@ -57,7 +57,7 @@ def time_ms(claims: Mapping[str, Any], name: str) -> int:
 def login_of(
     claims: Mapping[str, Any], principal_claim: str, now_ms: int, skew_ms: int, *, trims: bool
 ) -> Login:
-    """The login of a token. Raises LoginError outside its lifetime. Kafka trims the name of a signed token only."""
+    """Turns a token's claims into a login. Raises LoginError outside its lifetime. Kafka trims only a signed name."""
     name, expires_ms = claims.get(principal_claim), time_ms(claims, "exp")
     if not isinstance(name, str) or not trim(name) or re.search("[\ud800-\udfff]", name):
         raise invalid(f"the claim {principal_claim} is not a name")
@@ -69,7 +69,7 @@ def login_of(
 
 
 class UnsecuredJwtValidator:
-    """Believes every token that has no signature. `options` are those of the JAAS entry."""
+    """Accepts JWTs without a signature, like Kafka's unsecured validator. `options` are those of the JAAS entry."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
         self._principal_claim = options.get("unsecuredValidatorPrincipalClaimName") or "sub"
@@ -91,7 +91,7 @@ class UnsecuredJwtValidator:
 
 
 def unsecured_token(options: Mapping[str, str], now_ms: int) -> str:
-    """From the options of a JAAS entry. Raises ConfigError."""
+    """Makes an unsigned JWT from the `unsecuredLogin*` options of a JAAS entry. Raises ConfigError."""
     lifetime_s = _number(options, "unsecuredLoginLifetimeSeconds", 3600)
     claims: dict[str, object] = {"iat": now_ms // 1000, "exp": now_ms / 1000 + lifetime_s}
     for option, text in options.items():

@@ -1,4 +1,4 @@
-"""A URL of an OAuth provider, which has its keys or issues tokens. It may also be a file."""
+"""Makes HTTP requests to an OAuth provider, for its keys or for a token."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ _BYTES_MAX: Final = 1024 * 1024
 
 
 class OAuthEndpoint:
+    """The JWKS URL or token URL of an OAuth provider, with its timeout and trust store. It may be a `file:` URL."""
+
     def __init__(self, security: ListenerSecurity, setting: str, options: Mapping[str, str]) -> None:
         """`options` are those of the JAAS entry, which may name a trust store. Raises ConfigError."""
         self.setting = security.name_of(setting, OAUTHBEARER)
@@ -40,7 +42,7 @@ class OAuthEndpoint:
         self._trust = _trust(options, security.jvm) if parts.scheme == "https" else None
 
     def read(self, form: bytes | None = None, authorization: str = "") -> bytes:
-        """Blocks. Raises OSError."""
+        """Returns the body of a GET, or of a POST of `form`. Blocks. Raises OSError."""
         try:
             request = urllib.request.Request(self._url, form, {"Accept": "application/json"})
             if authorization:
@@ -57,7 +59,7 @@ class OAuthEndpoint:
 
 
 def _trust(options: Mapping[str, str], properties: Mapping[str, str]) -> ssl.SSLContext:
-    """The authorities of the system, unless the options or the JVM's properties name a trust store."""
+    """Builds the SSL context for the provider: the system's CAs, unless JAAS options or the JVM name a trust store."""
     settings = {name: text for name, text in options.items() if name.startswith("ssl.truststore.")}
     store = NodeConfig(settings, jvm=properties)
     try:

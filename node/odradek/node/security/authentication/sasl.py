@@ -1,4 +1,4 @@
-"""What the SASL mechanisms have in common, and PLAIN (RFC 4616). Pure."""
+"""The types that all SASL mechanisms share, and the mechanism PLAIN (RFC 4616). It does no I/O."""
 
 from __future__ import annotations
 
@@ -18,15 +18,18 @@ V = TypeVar("V")
 
 
 class Login(NamedTuple):
+    """The result of a successful authentication: the principal, whether by a delegation token, and when it expires."""
+
     principal: str
     is_token: bool = False
     expires_ms: int | None = None
     provisional: Any = None
-    """For `ScramUsers.watch`, if the node did not know its users yet."""
+    """Set if the node did not know the cluster's SCRAM users yet: the credential that `ScramUsers.watch` rechecks."""
 
 
 class LoginError(Exception):
-    """Its text may be sent to the client. `detail` is for the logs of the node, `user` for the audit log."""
+    """Authentication has failed. The client may see the text; `detail` is for the node's log, `user` for the audit
+    log."""
 
     def __init__(self, text: str, detail: str = "", user: str = "") -> None:
         super().__init__(text)
@@ -35,19 +38,19 @@ class LoginError(Exception):
 
 
 class TryLaterError(LoginError):
-    """The node cannot tell now whether the login is right. Clients get an error that they retry."""
+    """The node cannot tell yet whether the credentials are right, so the client gets an error that it retries."""
 
 
 class SaslStep(NamedTuple):
-    """What a server makes of one message of the client."""
+    """The server's reply to one SASL message, and how the exchange goes on."""
 
     reply: bytes
     then: Login | LoginError | Callable[[bytes], Awaitable[SaslStep]]
-    """The result, or what takes the next message. A failure ends the login when the client has acknowledged it."""
+    """The result, or the handler of the next message. A failure ends the login once the client has acknowledged it."""
 
 
 class BoundedCache(dict[K, V]):
-    """Results of costly checks. A new one displaces the oldest."""
+    """A cache for the results of costly credential checks, which evicts its oldest entry when it is full."""
 
     def add(self, key: K, value: V) -> None:
         if len(self) >= _RECENT_MAX:
@@ -79,6 +82,6 @@ def plain(message: bytes, passwords: Mapping[str, str]) -> SaslStep:
 
 
 def is_password(given: str, expected: str | None) -> bool:
-    """Compares digests, so that the time tells neither the length of the password nor whether there is one."""
+    """Whether a password is right. It compares digests, so timing reveals neither the length nor whether one is set."""
     digests = (hashlib.sha256(text.encode()).digest() for text in (given, expected or ""))
     return hmac.compare_digest(*digests) and bool(expected)

@@ -45,7 +45,7 @@ def mechanism_setting(config: NodeConfig, listener: str) -> str:
 
 
 def name_and_password(config: NodeConfig, listener: str, mechanism: str) -> tuple[str, str] | None:
-    """Raises ConfigError."""
+    """Returns the user name and password of this node from the listener's JAAS entry, if any. Raises ConfigError."""
     for entry in jaas.entries_of(config, listener, mechanism):
         if entry.options.get("username") and entry.options.get("password"):
             return entry.options["username"], entry.options["password"]
@@ -53,8 +53,10 @@ def name_and_password(config: NodeConfig, listener: str, mechanism: str) -> tupl
 
 
 class SaslClient:
+    """Logs this node in to one listener of other nodes, by PLAIN, SCRAM or OAUTHBEARER. Bad settings raise
+    ConfigError."""
+
     def __init__(self, config: NodeConfig, listener: str) -> None:
-        """Raises ConfigError."""
         security, setting = config.security_of(listener), mechanism_setting(config, listener)
         self.mechanism = mechanism = str(config.value(setting))
         if mechanism not in SERVED:
@@ -63,7 +65,7 @@ class SaslClient:
             )
         classes = [jaas.kafka_class(security, name, mechanism, served) for name, served in _CLASSES.items()]
         self.settings = f"{setting}, listener.name.{listener.lower()}.{mechanism.lower()}.sasl.jaas.config"
-        """For the operator, if the login is refused."""
+        """The names of the settings that the operator should check if the login is refused."""
         if mechanism == OAUTHBEARER:
             self._token = _Token(config, security, classes)
         elif (own := name_and_password(config, listener, mechanism)) is None:
@@ -75,7 +77,7 @@ class SaslClient:
             self._stretch = lru_cache(8)(partial(scram.MECHANISMS[mechanism].stretch, self._password))
 
     async def exchange(self, send: Callable[[bytes], Awaitable[bytes]]) -> None:
-        """`send` returns the server's reply to a message. Raises LoginError, OSError."""
+        """Runs the SASL exchange. `send` returns the server's reply to a message. Raises LoginError, OSError."""
         if self.mechanism == PLAIN:
             await send(f"\0{self._user}\0{self._password}".encode())
         elif self.mechanism == OAUTHBEARER:
@@ -115,7 +117,7 @@ class _Token:
         self._renewal: asyncio.Task[str | None] | None = None
 
     async def get(self) -> str:
-        """Waits for the provider only if the last token has expired. Raises LoginError."""
+        """Returns the token, and waits for the provider only if the last one has expired. Raises LoginError."""
         if wall_ms() >= self._renew_ms:
             if self._renewal is None or self._renewal.done():
                 self._renewal = asyncio.create_task(self._renew())
@@ -125,7 +127,7 @@ class _Token:
         return self._text
 
     async def _renew(self) -> str | None:
-        """Why there is no new token, or None."""
+        """Obtains a new token. Returns the reason if that fails, or else None."""
         try:
             text = await asyncio.to_thread(self._obtain)
             self._text, self._expires_ms = text, oauth.time_ms(oauth.unverified(text)[1], "exp")
@@ -138,7 +140,8 @@ class _Token:
 
 
 def _from_provider(security: ListenerSecurity, options: Mapping[str, str]) -> Callable[[], str]:
-    """The grant client_credentials (RFC 6749), or a file that has the token. The result blocks, and raises OSError."""
+    """Returns a function that gets a token by client_credentials (RFC 6749) or from a file; it blocks, or raises
+    OSError."""
     from odradek.node.security.authentication.oauth_endpoint import (
         OAuthEndpoint,  # loads urllib and cryptography
     )

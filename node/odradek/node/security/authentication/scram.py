@@ -1,8 +1,7 @@
-"""SCRAM (RFC 5802, RFC 7677), both sides, without channel binding. Pure.
+"""The server and client sides of SASL/SCRAM (RFC 5802, RFC 7677), without channel binding. It does no I/O.
 
 As in Kafka, names and passwords are UTF-8 without SASLprep, and the extension `tokenauth=true` says that the name is
-the id of a delegation token.
-"""
+the id of a delegation token."""
 
 from __future__ import annotations
 
@@ -36,26 +35,30 @@ _USER_OPTION: Final = r'\s*(name|password|saltedpassword|salt|iterations)=(?:"([
 
 @dataclass(frozen=True, repr=False)
 class Credential:
+    """The SCRAM credential of a user for one mechanism: salt, iterations, StoredKey and ServerKey."""
+
     iterations: int
     salt: bytes
     stored_key: bytes
     server_key: bytes
     password: str = field(default="", compare=False)
-    """Only where the settings have it."""
+    """The password itself, only for a user that is defined in the settings."""
 
 
 class ScramMechanism(NamedTuple):
+    """The cryptographic functions of SCRAM-SHA-256 or SCRAM-SHA-512."""
+
     name: str
     number: int
-    """In AlterUserScramCredentials and in the metadata log."""
+    """The mechanism's id in AlterUserScramCredentials and in the metadata log."""
     digest: str
 
     def stretch(self, password: str, salt: bytes, iterations: int) -> bytes:
-        """The salted password. Takes milliseconds, so it belongs on a thread."""
+        """Computes the salted password with PBKDF2. That takes milliseconds, so it belongs on a thread."""
         return hashlib.pbkdf2_hmac(self.digest, password.encode(), salt, iterations)
 
     def credential(self, salted_password: bytes, salt: bytes, iterations: int) -> Credential:
-        """Raises ValueError."""
+        """Builds a credential from a salted password. Raises ValueError."""
         _check_iterations(iterations)
         if not salted_password or not 0 < len(salt) <= _SALT_BYTES_MAX:
             raise ValueError(f"expected a salted password, and a salt of 1 to {_SALT_BYTES_MAX} bytes")
@@ -63,18 +66,18 @@ class ScramMechanism(NamedTuple):
         return Credential(iterations, salt, stored_key, self.sign(salted_password, "Server Key"))
 
     def derive(self, password: str, salt: bytes = b"", iterations: int = ITERATIONS_MIN) -> Credential:
-        """Stretches. Raises ValueError."""
+        """Builds a credential from a password, which is as slow as `stretch`. Raises ValueError."""
         _check_iterations(iterations)
         salt = salt or os.urandom(_SALT_BYTES)
         return self.credential(self.stretch(password, salt, iterations), salt, iterations)
 
     def matches(self, password: str, credential: Credential) -> bool:
-        """Stretches."""
+        """Whether a password is that of a credential. As slow as `stretch`."""
         derived = self.derive(password, credential.salt, credential.iterations)
         return hmac.compare_digest(derived.stored_key, credential.stored_key)
 
     def decoy(self, user: str, model: Credential) -> Credential:
-        """For a user who does not exist. It looks like `model`, is the same at each attempt, and has no password."""
+        """Fakes a credential for an unknown user: it looks like `model`, has a stable salt, and matches no password."""
         salt = hashlib.shake_256(self.sign(model.server_key, f"decoy {user}")).digest(len(model.salt))
         if model.salt.isalnum():  # as the salts of Java clients are
             salt = bytes(b"0123456789abcdefghijklmnopqrstuvwxyz"[byte % 36] for byte in salt)
@@ -97,7 +100,7 @@ MECHANISMS: Final = {
 
 
 class ScramServer:
-    """One login, from the first message of the client on. Raises LoginError."""
+    """The server's side of one SCRAM exchange, built from the client's first message. It raises LoginError."""
 
     def __init__(self, mechanism: ScramMechanism, message: bytes) -> None:
         self._mechanism = mechanism
@@ -109,7 +112,7 @@ class ScramServer:
     def challenge(
         self, credential: Credential, login: Login, own_nonce: str
     ) -> tuple[bytes, Callable[[bytes], SaslStep]]:
-        """And what checks the client's proof. `login` is the result if the client has the password of `credential`."""
+        """Returns the server's first message, and a function that checks the client's proof and then grants `login`."""
         mechanism, nonce = self._mechanism, self._client_nonce + own_nonce
         first = f"r={nonce},s={b64encode(credential.salt).decode()},i={credential.iterations}"
 
@@ -132,7 +135,7 @@ class ScramServer:
 
 
 class ScramClient:
-    """One login. Raises LoginError."""
+    """The client's side of one SCRAM exchange. It raises LoginError."""
 
     def __init__(self, mechanism: ScramMechanism, user: str, nonce: str) -> None:
         self._mechanism = mechanism
@@ -141,14 +144,14 @@ class ScramClient:
         self.first = f"n,,{self._bare}".encode()
 
     def salt_of(self, challenge: bytes) -> tuple[bytes, int]:
-        """And the iterations."""
+        """Returns the salt and the iteration count from the server's first message."""
         nonce, salt, iterations = _parse(_SERVER_FIRST, challenge)
         if not nonce.startswith(self._nonce) or not ITERATIONS_MIN <= int(iterations) <= ITERATIONS_MAX:
             raise LoginError("the server's nonce or its number of iterations is not acceptable")
         return b64decode(salt), int(iterations)
 
     def final(self, challenge: bytes, salted_password: bytes) -> tuple[bytes, bytes]:
-        """The proof, and the reply of a server that has the credential."""
+        """Returns the client's final message, and the reply to expect from a server that has the credential."""
         sign = self._mechanism.sign
         without_proof = f"c=biws,r={_parse(_SERVER_FIRST, challenge)[0]}"
         signed = f"{self._bare},{challenge.decode()},{without_proof}"
@@ -159,10 +162,9 @@ class ScramClient:
 
 
 def parse_users(text: str) -> dict[tuple[str, ScramMechanism], Credential]:
-    """Any number of `SCRAM-SHA-256=[name=alice,password=secret]`, as `kafka-storage format --add-scram` takes them.
+    """Parses any number of `SCRAM-SHA-256=[name=alice,password=secret]`, as for `kafka-storage format --add-scram`.
 
-    Stretches. Raises ValueError, which quotes nothing of the text.
-    """
+    It hashes the passwords, which is slow. Raises ValueError, which quotes nothing of the text."""
     users = {}
     for number, (name, options) in enumerate(_all(_USER, text.strip()), 1):
         try:
@@ -209,5 +211,5 @@ def _unescaped(name: str) -> str:
 
 
 def _xor(left: bytes, right: bytes) -> bytes:
-    """Empty if the lengths differ."""
+    """Returns the XOR of two byte strings; empty if their lengths differ."""
     return bytes(a ^ b for a, b in zip(left, right, strict=True)) if len(left) == len(right) else b""

@@ -1,13 +1,8 @@
-"""The SCRAM users: those of the metadata log, and those of the settings until the log has them.
+"""Finds the credentials of SCRAM users in the metadata log, and in the settings until the log has them.
 
-The users of `odradek.scram.users` count in a cluster that has never had a user, and the active controller writes them
-to the log. Those of `odradek.scram.recovery.users` count in any case: a controller stores them before it serves.
-
-A controller that starts needs others to learn what is committed, and they must log in first. So its controller listener
-accepts the node's own login and the users that it has read from its disk. Such a login is provisional: its connection
-ends if the cluster turns out to have another password. Raft's connections can rewrite the log, so they need more: the
-node's own login, or that of a user whom another controller names as its own when this node asks it.
-"""
+The initial users of `odradek.scram.users` are valid in a cluster that has never had a user, and the active controller
+writes them to the log. Those of `odradek.scram.recovery.users` always are: a controller stores them before it
+serves."""
 
 from __future__ import annotations
 
@@ -41,16 +36,23 @@ _RECOVERY: Final = "odradek.scram.recovery.users"
 _RETRY_S: Final = 0.5
 
 _Given = dict[str, dict[ScramMechanism, Credential]]
-"""The users of a setting."""
+"""The credentials that a setting defines, by user and mechanism."""
 _Claim = tuple[str, ScramMechanism, Credential]
-"""A user, and the credential whose password a client has shown."""
+"""A provisional login: the user, and the credential whose password the client has proved to know."""
 
 log = logging.getLogger(__name__)
 
 
 class ScramUsers:
+    """Looks up SCRAM credentials, also while the node starts and does not have the current metadata.
+
+    A starting controller needs its peers to learn what is committed, and they must log in first. So its controller
+    listener accepts the node's own login and the users on its disk. Such a login is provisional: its connection ends if
+    the cluster turns out to have another password. Raft's connections can rewrite the log, so they need more: the
+    node's own login, or that of a user whom another controller names as its own when this node asks it."""
+
     def __init__(self, config: NodeConfig, controller: Controller, data_format: DataFormatUpgrade) -> None:
-        """Raises ConfigError."""
+        """Raises ConfigError if the users in the settings are malformed."""
         self._config = config
         self._controller = controller
         self._data_format = data_format
@@ -62,15 +64,15 @@ class ScramUsers:
             log.warning("%s counts only on a controller, and this node is none", _RECOVERY)
             self._recovered = {}
         self._own: dict[str, _Given] = {}
-        """By controller listener."""
+        """The user with which this node logs in to other controllers, by controller listener."""
         self._model = Credential(scram.ITERATIONS_MIN, os.urandom(24), b"", os.urandom(32))
         self.has_read_log: Callable[[], bool] = lambda: False
-        """The image has all that this node knew to be committed when it stopped."""
+        """Whether the metadata image has all that this node knew to be committed when it stopped."""
         self.is_current = False
         self.needs_peer_users = asyncio.Event()
-        """Set when a login should be compared with what the other controllers say: see `on_peer_user`."""
+        """Set when a login makes it necessary to ask the other controllers for their users (`on_peer_user`)."""
         self._peer_users: dict[str, ScramRecord] = {}
-        """The users of other controllers, until this node is current."""
+        """The users that other controllers have named as their own, until this node has the current metadata."""
         self._has_silent_peer = self._has_reminded = False
         self._provisional: dict[asyncio.Transport, _Claim] = {}
         self._writing: asyncio.Task[None] | None = None
@@ -87,18 +89,18 @@ class ScramUsers:
 
     @property
     def _must_remind(self) -> bool:
-        """A snapshot of an earlier release does not say that all users were deleted. A node that has started from one
-        accepts the first users until the log says so again."""
+        """Whether to record again that all users were deleted. A snapshot of an earlier release does not say so, and a
+        node that has started from one accepts the initial users until the log does."""
         image = self._controller.image
         return image.has_had_scram_users and not image.scram and not self._has_reminded
 
     @property
     def are_known(self) -> bool:
-        """A login that is accepted now is not provisional."""
+        """Whether the node knows the cluster's users, so that a login accepted now is not provisional."""
         return self.is_current and self._controller.image.has_had_scram_users
 
     def prepare(self, listener: str) -> None:
-        """Raises ConfigError."""
+        """Reads this node's own SCRAM login for a controller listener. Raises ConfigError."""
         config = self._config
         if listener in config.controller_listener_names:
             self._own[listener] = {}
@@ -109,11 +111,11 @@ class ScramUsers:
                 self._own[listener][own[0]] = {mechanism: replace(mechanism.derive(own[1]), password=own[1])}
 
     def credential(self, listener: str, user: str, mechanism: ScramMechanism) -> Credential:
-        """A decoy for a user who has none. Raises TryLaterError."""
+        """Returns the credential to check a login against, or a decoy for an unknown user. Raises TryLaterError."""
         if not self.is_current:
             if listener not in self._own or not self.has_read_log():
                 raise TryLaterError(STARTING)
-            # It comes first, because the password of the nodes may have changed while this one was down.
+            # The node's own login comes first, because the nodes' password may have changed while this one was down.
             if own := self._own[listener].get(user, {}).get(mechanism):
                 return own
             self.needs_peer_users.set()
@@ -132,7 +134,7 @@ class ScramUsers:
         return first.get(user, {}).get(mechanism)
 
     def own_user_record(self) -> bytes:
-        """For `on_peer_user` of another controller: the user with which this node logs in to it.
+        """Encodes the user with which this node logs in to other controllers, for their `on_peer_user`.
 
         The credentials are left out while the session that asks may have an old password."""
         user = next(iter(self._own.get(self._config.controller_listener_names[0], ())), "")
@@ -140,7 +142,7 @@ class ScramUsers:
         return encode_to_bytes(row or ScramRecord(user=user), 0)
 
     def on_peer_user(self, record: bytes) -> None:
-        """The answer of a controller that this node has called. That of an earlier release is empty."""
+        """Remembers the user that another controller has named as its own. An earlier release sends an empty record."""
         if not record:
             self._has_silent_peer = True
         elif not self.is_current:
@@ -158,7 +160,7 @@ class ScramUsers:
         return not self.is_current and (user in self._peer_users or self._has_silent_peer)
 
     def decoy(self, user: str, mechanism: ScramMechanism) -> Credential:
-        """Made from a stored credential, so that all nodes show the same salt, as they do for a real user."""
+        """Fakes an unknown user's credential from a stored one, so that all nodes show one salt, as for a real user."""
         row = next(iter(self.all.values()), None)
         return mechanism.decoy(user, _credential(row) or self._model if row else self._model)
 
@@ -169,12 +171,12 @@ class ScramUsers:
         self._review()
 
     def on_current(self) -> None:
-        """The node has applied all metadata that was committed before it started."""
+        """Rechecks provisional logins, once the node has applied all metadata committed before it started."""
         self.is_current, self._peer_users = True, {}
         self._review()
 
     async def recover(self, router: Router, audit: Audit, current: Callable[[], Awaitable[None]]) -> None:
-        """Returns when the cluster has the passwords of `odradek.scram.recovery.users`."""
+        """Stores the passwords of `odradek.scram.recovery.users`, and retries until the cluster has them."""
         if not self._recovered:
             return
         for user, credentials in self._recovered.items():
@@ -198,7 +200,7 @@ class ScramUsers:
         self._review()
 
     async def write_initial_users(self) -> None:
-        """Raises ControllerError."""
+        """Writes the users of `odradek.scram.users` to the log, unless it has ever had one. Raises ControllerError."""
         if first := [*_rows(self._unstored_first).values()]:
             await self._data_format.require_tables()
             await self._controller.run(
@@ -226,7 +228,8 @@ class ScramUsers:
                     transport.abort()
 
     def _holds(self, user: str, mechanism: ScramMechanism, used: Credential) -> bool:
-        """Stretches a password of the settings, because each node gives it a salt of its own."""
+        """Whether `used` is still valid. A password from the settings is hashed again: each node salts it
+        differently."""
         valid = self.find(user, mechanism)
         if valid is None or valid == used:
             return valid is not None

@@ -1,4 +1,4 @@
-"""The secrets of delegation tokens, and the removal of expired ones. `api/kafka/handlers/tokens` has the requests."""
+"""Delegation tokens (KIP-48): their secrets and their expiry. `api/kafka/handlers/tokens` serves the requests."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ from odradek.node.security.authentication.sasl import Login
 
 
 class DelegationTokens:
+    """Derives the passwords of delegation tokens from `delegation.token.secret.key`, and removes expired tokens."""
+
     def __init__(self, config: NodeConfig, controller: Controller, wall_ms: Callable[[], int]) -> None:
         self._controller = controller
         self._wall_ms = wall_ms
@@ -36,7 +38,7 @@ class DelegationTokens:
         return b64encode(self.hmac_of(token_id)).decode()
 
     def login_of(self, token_id: str) -> Login | None:
-        """What the password of the token gives, while it is valid."""
+        """Returns the login that a token grants, or None if it is unknown or has expired."""
         token = self._controller.image.tokens.get(token_id)
         if token is None or not self.are_enabled or token.expiry_ms <= self._wall_ms():
             return None
@@ -55,7 +57,7 @@ class DelegationTokens:
             self._have_changed.clear()
 
     async def remove_expired(self) -> None:
-        """Runs until it is cancelled."""
+        """Removes expired tokens periodically while this node is the active controller, until it is cancelled."""
         while True:
             await asyncio.sleep(self._interval_s)
             if self._controller.is_active:

@@ -1,5 +1,3 @@
-"""TLS for listeners and for connections to other nodes: key stores, trust stores, principals, and replacing
-certificates at run time.
+"""TLS for listeners and for connections to other nodes: key stores, trust stores, principals, certificate reloading.
 
-Start with `certificates`, then `transport`.
-"""
+Start with `certificates`, then `transport`."""

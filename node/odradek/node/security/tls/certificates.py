@@ -1,7 +1,4 @@
-"""The certificates of a node's listeners, and their replacement while the node runs.
-
-A thread loads them again when a setting or a file has changed. It starts with the first listener that uses TLS.
-"""
+"""Loads the certificates of a node's listeners, and reloads them while the node runs."""
 
 from __future__ import annotations
 
@@ -24,13 +21,13 @@ if TYPE_CHECKING:
 WATCH_INTERVAL_S = 1.0
 _FILES: Final = ("ssl.keystore.location", "ssl.truststore.location")
 _RETRY_S: Final = 60
-"""A certificate that was refused may have become valid."""
+"""A refused certificate is tried again after this time, because it may have become valid."""
 
 log = logging.getLogger(__name__)
 
 
 class _TlsSource(NamedTuple):
-    """What a `TlsContexts` is made from."""
+    """A listener's `ssl.*` settings and the status of its store files, which are compared to detect a change."""
 
     settings: list[object]
     files: list[object]
@@ -47,12 +44,14 @@ class _TlsSource(NamedTuple):
 
 
 class Certificates:
+    """Holds the current `TlsContexts` of each listener.
+
+    A thread reloads them when a setting or a file has changed. It starts with the first listener that uses TLS."""
+
     def __init__(self, config: Callable[[], NodeConfig]) -> None:
         self._config = config
-        self.loaded: dict[str, TlsContexts] = {}
-        """By listener name."""
-        self.failed_handshakes: dict[str, int] = {}
-        """By listener name."""
+        self.loaded: dict[str, TlsContexts] = {}  # by listener name
+        self.failed_handshakes: dict[str, int] = {}  # by listener name
         self._refusals = RateLimitedLog(log)
         self._sources: dict[str, _TlsSource] = {}
         self._refused: dict[str, tuple[_TlsSource, float]] = {}  # with the time of the next attempt
@@ -61,7 +60,7 @@ class Certificates:
         self._is_stopped = False
 
     def of(self, listener: str) -> TlsContexts:
-        """The current ones, cheap enough for each connection. Raises ConfigError at the first call."""
+        """Returns a listener's contexts, cheaply enough for each connection. The first call may raise ConfigError."""
         if listener not in self.loaded:
             from odradek.node.security.tls.contexts import load
 
@@ -84,16 +83,16 @@ class Certificates:
         self._refusals.warn(f"{listener} {reason}", text, peer, listener, reason)
 
     def on_config(self) -> None:
-        """The dynamic settings have changed."""
+        """Wakes the reloading thread after a change of the dynamic settings."""
         if self._watched is not None:
             self._watched = self._config()
             self._wake.set()
 
     async def check(self, config: NodeConfig, names: Collection[str]) -> None:
-        """Whether the listeners can change to `config`, in which a request sets `names`. Raises ConfigError."""
+        """Raises ConfigError unless all TLS listeners can change to `config`, in which a request sets `names`."""
         for listener in list(self.loaded):
             await asyncio.to_thread(self._check, config, names, listener)
-        self._wake.set()  # a request that repeats a path changes no setting
+        self._wake.set()  # a request that repeats a path changes no setting, but asks for a reload
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -129,7 +128,7 @@ class Certificates:
             return
         self._refused[listener] = source, time.monotonic() + _RETRY_S
         new = load(config, listener)
-        # `check` has compared the names for other settings, perhaps before a restart and with another ssl.allow.*.
+        # For changed settings `check` has compared DN and SANs, perhaps before a restart and with another ssl.allow.*.
         is_same = source.settings == before.settings
         check_replacement(config, self.loaded[listener], new, compares_names=is_same)
         del self._refused[listener]

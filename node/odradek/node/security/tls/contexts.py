@@ -32,41 +32,41 @@ from odradek.node.security.tls.x509 import Certificate, pem_of
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 _VERIFY_MODES: Final = {"required": ssl.CERT_REQUIRED, "requested": ssl.CERT_OPTIONAL, "none": ssl.CERT_NONE}
 _DEFAULT_CIPHERS: Final = "ECDHE+AES128+AESGCM:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA256:ECDHE+AES+SHA384"
-"""For TLS 1.2. AES-128 costs the least."""
+"""The default cipher suites of TLS 1.2. AES-128 comes first, because it costs the least."""
 _WEAK: Final = {
     66: "its key is too short: RSA needs 2048 bits, and EC 224",
     67: "the key of an issuer, in its chain or in {}, is too short: RSA needs 2048 bits, and EC 224",
     68: "it, or an issuer in its chain, is signed with SHA-1 or MD5, and needs SHA-256",
 }
-"""By OpenSSL's code of the failed verification."""
+"""Explanations for a peer's weak certificate, by OpenSSL's verification code."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class TlsContexts:
-    """What one listener uses, until its certificates are replaced."""
+    """The SSL contexts, certificates and principal mapping rules of one listener, until they are reloaded."""
 
     listener: str
     server_context: ssl.SSLContext
     client_context: ssl.SSLContext
     new_client_context: Callable[[], ssl.SSLContext]
-    """Makes another, which the caller may change."""
+    """Makes a new client context, which the caller may change."""
     key_pem: bytes = field(repr=False)
     chain: list[Certificate]
-    """Empty, like the key, if the node only connects to this listener and has no key store for it."""
+    """The node's certificate chain. Empty, like the key, if the node only connects to this listener and has no key."""
     trusted: list[Certificate]
     trust_store: str
-    """Its setting and file, for messages."""
+    """The setting and the file of the trust store, for error messages."""
     client_auth: str
-    """required, requested or none."""
+    """The effective `ssl.client.auth`: required, requested or none."""
     expires_ms: int
-    """Of the listener's own certificate; 0 without one."""
+    """When the listener's own certificate expires; 0 without one."""
     cipher_suites: frozenset[str]
-    """OpenSSL's names. A handshake must be checked against them: Python cannot turn off those of TLS 1.3."""
+    """The allowed suites, by OpenSSL's names. Checked after a handshake: Python cannot turn off those of TLS 1.3."""
     rules: MappingRules
     uses_sasl: bool
-    """Then the login names the user, and no rule needs to match a client's certificate."""
+    """With SASL the login names the principal, so no mapping rule needs to match a client's certificate."""
 
     @property
     def chain_pem(self) -> bytes:
@@ -77,7 +77,7 @@ class TlsContexts:
         return pem_of(self.trusted)
 
     def reason(self, error: BaseException) -> str:
-        """Why a handshake has failed."""
+        """Explains a failed handshake in words for the log."""
         code = getattr(error, "reason", None)
         text = getattr(error, "verify_message", None) or (
             code.lower().replace("_", " ") if code else str(error)
@@ -92,12 +92,12 @@ class TlsContexts:
         return text
 
     def principal(self, certificate: bytes | None) -> str:
-        """Of a client, from its certificate in DER. Raises ValueError if no mapping rule applies."""
+        """Returns a client's principal from its certificate in DER. Raises ValueError if no mapping rule applies."""
         return "User:" + (self.rules.name_of(subject_of(certificate)) if certificate else "ANONYMOUS")
 
 
 def load(config: NodeConfig, listener: str) -> TlsContexts:
-    """Raises ConfigError."""
+    """Reads a listener's key store and trust store, and builds its contexts. Raises ConfigError."""
     security = config.security_of(listener)
     identity, client_auth = read_identity(security), _client_auth(security)
     if identity is None and (config.is_controller or listener not in config.controller_listener_names):
@@ -163,7 +163,7 @@ def _context(
 
 def _client_auth(security: ListenerSecurity) -> str:
     if security.uses_sasl and security.name_of("ssl.client.auth") == "ssl.client.auth":
-        return "none"  # KIP-684
+        return "none"  # KIP-684: on SASL_SSL, ssl.client.auth counts only with the listener's prefix
     return security.text("ssl.client.auth")
 
 
@@ -181,7 +181,7 @@ def _elements(security: ListenerSecurity, setting: str) -> tuple[str, ...]:
 
 
 def _set_versions_and_ciphers(context: ssl.SSLContext, security: ListenerSecurity) -> frozenset[str]:
-    """Returns the cipher suites that are allowed."""
+    """Applies the settings for TLS versions and cipher suites to a context, and returns the allowed suites."""
     enabled = _elements(security, "ssl.enabled.protocols")
     if not enabled:  # as in Java, ssl.protocol only gives the default
         enabled = ("TLSv1.2",) if security.text("ssl.protocol") == "TLSv1.2" else tuple(_VERSIONS)
@@ -226,7 +226,7 @@ def _openssl_name(iana: str) -> str:
 
 
 def _set_identity(context: ssl.SSLContext, identity: TlsIdentity) -> None:
-    """Python takes a key only from a file. That file is encrypted, and on Linux it is in memory."""
+    """Loads key and chain into a context. Python needs a file for that: it is encrypted, and on Linux in memory."""
     password = secrets.token_hex().encode()
     encryption = serialization.BestAvailableEncryption(password)
     data = identity.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption) + pem_of(identity.chain)

@@ -1,4 +1,4 @@
-"""Cuts ASN.1 in DER into its elements, for the places where `cryptography` does not give the bytes."""
+"""Splits ASN.1 data in DER into its elements, for the places where `cryptography` does not expose the bytes."""
 
 from __future__ import annotations
 
@@ -7,18 +7,20 @@ from typing import Final, NamedTuple
 INTEGER: Final = 0x02
 _CONSTRUCTED: Final = 0x20
 _OPEN_LENGTH: Final = 0x80
-"""BER, as Bouncy Castle writes PKCS12: two zeros end the element."""
+"""BER's indefinite length, which Bouncy Castle writes in PKCS12: two zeros end the element."""
 _DEPTH_MAX: Final = 32
 
 
 class Element(NamedTuple):
+    """One ASN.1 element: its tag, its content, and its whole encoding with tag and length."""
+
     tag: int
     content: bytes
     encoded: bytes
 
 
 def elements(data: bytes) -> list[Element]:
-    """Those that follow one another in `data`. Raises ValueError."""
+    """Returns the elements that follow one another in `data`. Raises ValueError."""
     found, at = [], 0
     while at < len(data):
         found.append(_element(data, at, 0))
@@ -57,13 +59,13 @@ def octets(string: Element) -> bytes:
 
 
 def children(encoded: bytes) -> list[Element]:
-    """Of one SEQUENCE or SET. Raises ValueError."""
+    """Returns the elements inside one encoded SEQUENCE or SET. Raises ValueError."""
     (parent,) = elements(encoded)
     return elements(parent.content)
 
 
 def dotted(identifier: bytes) -> str:
-    """The content of an OBJECT IDENTIFIER, such as 2.5.4.3."""
+    """Decodes the content of an OBJECT IDENTIFIER to its dotted form, such as 2.5.4.3."""
     arcs, arc = [], 0
     for byte in identifier:
         arc = arc << 7 | byte & 0x7F

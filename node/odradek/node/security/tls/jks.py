@@ -1,4 +1,4 @@
-"""Java's key store format JKS: a list of entries and a SHA-1 digest. Keys and certificates stay in DER. Pure."""
+"""Reads Java's key store format JKS: a list of entries and a SHA-1 digest. Keys and certificates stay in DER."""
 
 from __future__ import annotations
 
@@ -15,19 +15,20 @@ _DIGEST_SALT: Final = b"Mighty Aphrodite"
 
 
 class JksEntry(NamedTuple):
+    """One entry of a JKS file: an encrypted private key with its chain, or a trusted certificate with an empty key."""
+
     protected_key: bytes
-    """Empty for a trusted certificate."""
     chain: list[bytes]
 
 
 def has_password(store: bytes, password: str) -> bool:
-    """False for a damaged store too."""
+    """Whether the store's digest matches the password. False for a damaged store too."""
     signed = password.encode("utf-16-be") + _DIGEST_SALT + store[:-_DIGEST_BYTES]
     return hashlib.sha1(signed).digest() == store[-_DIGEST_BYTES:]
 
 
 def entries(store: bytes) -> list[JksEntry]:
-    """Raises ValueError."""
+    """Parses a JKS file, without checking its digest. Raises ValueError."""
     stream = io.BytesIO(store[len(MAGIC) : -_DIGEST_BYTES])
 
     def take(size: int) -> bytes:
@@ -56,7 +57,7 @@ def entries(store: bytes) -> list[JksEntry]:
 
 
 def decrypt_key(protected_key: bytes, password: str) -> bytes | None:
-    """The key in PKCS#8, or None if the password is wrong. Raises ValueError."""
+    """Returns the private key in PKCS#8, or None if the password is wrong. Raises ValueError."""
     _, (_, data, _) = der.children(protected_key)
     block, encrypted, check = data[:_DIGEST_BYTES], data[_DIGEST_BYTES:-_DIGEST_BYTES], data[-_DIGEST_BYTES:]
     secret, mask = password.encode("utf-16-be"), b""

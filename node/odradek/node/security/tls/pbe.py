@@ -1,8 +1,7 @@
-"""Encryption with a password, as in PKCS12 files and encrypted PKCS#8 keys. Pure.
+"""Decrypts the password-based encryption (PBE) of PKCS12 files and of encrypted PKCS#8 keys.
 
 `cryptography` has the ciphers, but decrypts only whole files, with one password, and not in all of Java's schemes.
-Source: RFC 8018, RFC 7292 (appendix B), RFC 7914, RFC 2268.
-"""
+Source: RFC 8018, RFC 7292 (appendix B), RFC 7914, RFC 2268."""
 
 from __future__ import annotations
 
@@ -19,8 +18,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from odradek.node.security.tls import der
 
 _T = TypeVar("_T")
-_ITERATIONS_MAX: Final = 5_000_000
-"""As in Java."""
+_ITERATIONS_MAX: Final = 5_000_000  # Java's limit
 _SCRYPT_BYTES_MAX: Final = 256 * 1024 * 1024
 _RSA, _NIST = "1.2.840.113549.", "2.16.840.1.101.3.4."
 _PBES2, _PBMAC1 = f"{_RSA}1.5.13", f"{_RSA}1.5.14"
@@ -39,14 +37,14 @@ _HASHES: Final = {
         for n, bits in enumerate((1, 224, 256, 384, 512, "512_224", "512_256"), 7)
     },
 }
-"""By their own identifiers, and by those of their HMACs."""
+"""The names of hash functions, by their object identifiers and by those of their HMACs."""
 _PKCS12_CIPHERS: Final = {
     f"{_RSA}1.12.1.{n}": cipher
     for n, cipher in enumerate(
         [("RC4", 16), ("RC4", 5), ("DES", 24), ("DES", 16), ("RC2", 16), ("RC2", 5)], 1
     )
 }
-"""With the bytes of their keys."""
+"""The cipher and its key length in bytes, by the object identifier of the scheme."""
 _PBES2_CIPHERS: Final = {
     "1.3.14.3.2.7": ("DES", 8),
     f"{_RSA}3.7": ("DES", 24),
@@ -64,7 +62,7 @@ _KEY, _IV, _MAC_KEY = 1, 2, 3
 
 
 def decrypt(scheme: der.Element, data: bytes, password: str) -> bytes | None:
-    """The SEQUENCE in `data`, or None if the password is wrong. Raises ValueError, UnsupportedAlgorithm."""
+    """Decrypts `data` to an ASN.1 SEQUENCE; None if the password is wrong. Raises ValueError, UnsupportedAlgorithm."""
     name, (parameters,) = der.identified(scheme)
     first, second = der.elements(parameters.content)
     if name == _PBES2:
@@ -122,12 +120,12 @@ def _iterations(count: der.Element) -> int:
 
 
 def _secrets(password: str) -> list[bytes]:
-    """Programs differ in whether an empty password ends with a zero."""
+    """Returns the PKCS12 encodings of a password. Programs differ in whether an empty one ends with a zero."""
     return [(password + "\0").encode("utf-16-be")] if password else [b"\0\0", b""]
 
 
 def _derived(derivation: der.Element, password: str, size: int) -> bytes:
-    """By PBKDF2 or scrypt."""
+    """Derives a key from a password with PBKDF2 or scrypt."""
     name, (parameters,) = der.identified(derivation)
     salt, count, *rest = der.elements(parameters.content)
     if name == _SCRYPT:

@@ -1,7 +1,6 @@
-"""The entries of a PKCS12 file, as Java sees them. Keys stay encrypted, and certificates in DER. Pure.
+"""Reads the key and certificates of a PKCS12 file, as Java does. Keys stay encrypted, and certificates in DER.
 
-Source: RFC 7292; the JDK's keytool, observed.
-"""
+Source: RFC 7292; the JDK's keytool, observed."""
 
 from __future__ import annotations
 
@@ -19,21 +18,25 @@ _TRUSTED: Final = "2.16.840.1.113894.746875.1.1"
 
 
 class Store(NamedTuple):
+    """The contents of a PKCS12 file: its first private key, all certificates, and those that Java would trust."""
+
     key: bytes
-    """The first one, in PKCS#8, which may be encrypted. Empty if there is none."""
+    """The private key in PKCS#8, which may be encrypted. Empty if there is none."""
     certificates: list[bytes]
     trusted: list[bytes]
-    """Those that were added as trusted, and that of each key, but not its issuers."""
+    """The certificates that were imported as trusted, and that of each key, but not its issuers."""
 
 
 class _Bag(NamedTuple):
+    """One SafeBag of a PKCS12 file: a key or a certificate, with its attributes."""
+
     kind: str
     value: bytes
     attributes: dict[str, bytes]
 
 
 class WrongPasswordError(Exception):
-    pass
+    """The password does not open the PKCS12 file."""
 
 
 def read(data: bytes, password: str) -> Store:

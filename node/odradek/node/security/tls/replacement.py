@@ -1,4 +1,4 @@
-"""Whether new certificates may take the place of those that a listener uses. Source: Kafka 4.4.0, SslFactory."""
+"""Checks whether new certificates may replace those of a running listener. Source: Kafka 4.4.0, SslFactory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from odradek.node.security.tls.contexts import TlsContexts
 def check_replacement(
     config: NodeConfig, old: TlsContexts, new: TlsContexts, *, compares_names: bool = True
 ) -> None:
-    """Raises ConfigError."""
+    """Raises ConfigError if the new certificate has expired, has other names, or would lock out other nodes."""
     listener = new.listener
     if old.chain and old.chain != new.chain:
         if not new.chain:
@@ -52,7 +52,7 @@ def _alternative_names(certificate: x509.Certificate) -> set[str]:
 
 
 def _handshake_failure(tls: TlsContexts) -> str:
-    """Of a node that connects to itself, without a check of the host name. Empty if it succeeds."""
+    """Tries a handshake of a listener with itself, without the host name check. Returns why it fails, or ""."""
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     context = tls.new_client_context()
     context.check_hostname = False

@@ -1,8 +1,7 @@
-"""Trusted certificates with one name and different keys, such as an authority that was renewed under its name.
+"""Lets a trust store hold several certificates with the same subject and different keys, as after a CA's renewal.
 
 Java tries each of them. OpenSSL tries only the first, unless the peer's certificate names its issuer's key. So a
-handshake changes to a context that has only the right one, as soon as the peer has sent its certificates.
-"""
+handshake switches to a context that has only the right one, as soon as the peer has sent its certificates."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ from odradek.node.security.tls.x509 import Certificate
 
 _HANDSHAKE_RECORD, _CERTIFICATE_MESSAGE = 22, 11
 _CHAIN_MAX: Final = 10
-"""Of the certificates of a peer that are looked at, as in Java."""
+"""The most certificates of a peer that are looked at, as in Java."""
 _CONTEXTS_MAX: Final = 32
 _NO_COMPRESSED_CERTIFICATES: Final = 1 << 33
 """SSL_OP_NO_RX_CERTIFICATE_COMPRESSION of OpenSSL 3.2, for which Python has no name."""
@@ -28,10 +27,9 @@ def context_trusting(
     own: Sequence[Certificate],
     new_context: Callable[[Sequence[Certificate]], ssl.SSLContext],
 ) -> ssl.SSLContext:
-    """A context that trusts all of `trusted`. `new_context` makes one of a list.
+    """Returns an SSL context that trusts all of `trusted`. `new_context` builds a context from a list of certificates.
 
-    OpenSSL completes the chain `own` from the trusted certificates, so that must not meet a wrong one either.
-    """
+    OpenSSL completes the node's chain `own` from the trusted certificates, so wrong issuers of it are left out too."""
     keys: dict[bytes, set[bytes]] = {}
     for one in trusted:
         keys.setdefault(one.subject, set()).add(one.key)
@@ -67,7 +65,7 @@ def context_trusting(
 
 
 def _certificates(message: bytes, is_tls_13: bool) -> Iterator[Certificate]:
-    """Source: RFC 8446, section 4.4.2. OpenSSL refuses a malformed message afterwards."""
+    """Parses a TLS Certificate message (RFC 8446, section 4.4.2). OpenSSL refuses a malformed one afterwards."""
     at = 8 + int.from_bytes(message[4:5]) if is_tls_13 else 7
     with suppress(ValueError):
         while at < len(message):

@@ -1,4 +1,4 @@
-"""Key stores and trust stores in PEM, PKCS12 and JKS. The content decides the format, not `ssl.*store.type`."""
+"""Reads key stores and trust stores in PEM, PKCS12 and JKS. The content decides the format, not `ssl.*store.type`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 
 
 class _Store(NamedTuple):
-    """The names of its settings."""
+    """The names of the three settings of a key store or a trust store."""
 
     type: str
     location: str
@@ -46,13 +46,14 @@ _TRUST_STORE: Final = _Store("ssl.truststore.type", "ssl.truststore.location", "
 
 
 class TlsIdentity(NamedTuple):
+    """A listener's private key and its certificate chain: the key's certificate, then its issuers."""
+
     key: PrivateKeyTypes
     chain: list[Certificate]
-    """The key's certificate, then its issuers."""
 
 
 def read_identity(security: ListenerSecurity) -> TlsIdentity | None:
-    """None if no key store is set. Raises ConfigError."""
+    """Reads a listener's key and chain; None if no key store is set. Raises ConfigError."""
     key_text, chain_text = security.text("ssl.keystore.key"), security.text("ssl.keystore.certificate.chain")
     if key_text or chain_text:
         _refuse_file_beside(security, "ssl.keystore.key", "ssl.keystore.location")
@@ -75,7 +76,7 @@ def read_identity(security: ListenerSecurity) -> TlsIdentity | None:
 
 
 def read_trusted(security: ListenerSecurity) -> list[Certificate]:
-    """Empty if no trust store is set. Raises ConfigError."""
+    """Reads a listener's trusted certificates; empty if no trust store is set. Raises ConfigError."""
     if text := security.text("ssl.truststore.certificates"):
         _refuse_file_beside(security, "ssl.truststore.certificates", "ssl.truststore.location")
         with _reading(security, "ssl.truststore.certificates"):
@@ -115,12 +116,12 @@ def _refuse_file_beside(security: ListenerSecurity, inline: str, location: str) 
 
 
 def key_store_name(security: ListenerSecurity) -> str:
-    """The setting with the node's certificates, and its file, for messages."""
+    """Names the setting and the file of a listener's key store, for error messages."""
     return _name(security, "ssl.keystore.location") or security.name_of("ssl.keystore.certificate.chain")
 
 
 def trust_store_name(security: ListenerSecurity) -> str:
-    """The same for the trusted certificates."""
+    """Names the setting and the file of a listener's trust store, for error messages."""
     if security.text("ssl.truststore.certificates"):
         return security.name_of("ssl.truststore.certificates")
     return _name(security, "ssl.truststore.location") or "the system's trust store"
@@ -159,7 +160,7 @@ def _wrong_password(security: ListenerSecurity, setting: str, of: str) -> ValueE
 
 
 def _identity(key: PrivateKeyTypes | None, certificates: list[Certificate]) -> TlsIdentity:
-    """Stores have the chain in any order, and other certificates beside it."""
+    """Builds the chain of a key from a store's certificates, which may be in any order and include others."""
     if key is None:
         raise ValueError("it has no private key")
     if not isinstance(key, _KEYS):
@@ -182,7 +183,7 @@ def _has_key(certificate: Certificate, key: PrivateKeyTypes) -> bool:
 
 
 def _open_jks(security: ListenerSecurity, store: _Store, data: bytes) -> list[jks.JksEntry]:
-    # As in Java, the password only guards against changes.
+    # As in Java, the store password only checks integrity, so a store also opens without one.
     if all(one and not jks.has_password(data, one) for one in security.possible_passwords(store.password)):
         raise _wrong_password(security, store.password, "the file")
     return jks.entries(data)
@@ -216,7 +217,7 @@ def _open_pkcs12(security: ListenerSecurity, store: _Store, data: bytes) -> pkcs
 
 
 def _key(security: ListenerSecurity, encoded: bytes) -> PrivateKeyTypes:
-    """Of DER, which may be encrypted PKCS#8."""
+    """Loads a private key from DER, and decrypts it if it is encrypted PKCS#8."""
     try:
         scheme, *rest = der.children(encoded)
         if scheme.tag != der.INTEGER:  # else it is the version of a plain key
@@ -242,7 +243,7 @@ def _pem_text(data: bytes) -> str:
 
 
 def _pem_blocks(text: str, label: str) -> list[bytes]:
-    """Line ends do not matter, because a properties file joins the lines of a value."""
+    """Decodes the PEM blocks with a label. Line ends do not matter, because a properties file joins a value's lines."""
     bodies = [body for name, body in re.findall(_PEM_BLOCK, text) if name.endswith(label)]
     if any("Proc-Type:" in body for body in bodies):
         raise ValueError("the key has OpenSSL's old encryption: convert it with openssl pkcs8 -topk8")

@@ -1,7 +1,6 @@
-"""The name of a certificate's owner, and `ssl.principal.mapping.rules`. Pure.
+"""Turns the subject of a client certificate into a principal's name, with `ssl.principal.mapping.rules`.
 
-ACLs and `super.users` have the name as Java's `X500Principal.getName()` writes it, so this must agree to the byte.
-"""
+ACLs and `super.users` have the name as Java's `X500Principal.getName()` writes it, so this must agree to the byte."""
 
 from __future__ import annotations
 
@@ -23,13 +22,13 @@ _KEYWORDS: Final = {
     "0.9.2342.19200300.100.1.25": "DC",
 }
 _ENCODINGS: Final = {12: "utf-8", 19: "ascii", 20: "latin-1", 22: "ascii", 27: "ascii", 30: "utf-16-be"}
-"""By the tag of an ASN.1 string."""
+"""The text encoding of each type of ASN.1 string, by its tag."""
 _VERSION_TAG: Final = 0xA0
 _ESCAPED: Final = r'[,=+<>#;"\\]|^[ \r]+|[ \r]+\Z'
 _RULE: Final = r"(?a)\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,[,\s]*|\Z)"
 _TOKEN: Final = r"(?as)\\Q.*?(?:\\E|\Z)|\\p\{\w+\}|\\[wds]-|\\.|\(\?<(?=\w)|\(\?[\w-]+[:)]|\[\^?\]?|&&|."
 _LINE_ENDS: Final = r"\n\r\x85\u2028\u2029"
-"""Python has only the first."""
+"""The line terminators of Java's regular expressions. Python's know only the first."""
 _NOT_IN_CRLF: Final = r"(?!(?<=\r)\n)"
 _END: Final = rf"(?={_NOT_IN_CRLF}(?:\r\n|[{_LINE_ENDS}])?\Z)"
 _BY_FLAG: Final = {
@@ -37,7 +36,7 @@ _BY_FLAG: Final = {
     "$": ("m", _END, rf"(?={_NOT_IN_CRLF}[{_LINE_ENDS}]|\Z)"),
     "^": ("m", "^", rf"(?<![^{_LINE_ENDS}]){_NOT_IN_CRLF}(?!\Z)"),
 }
-"""The flag that changes the meaning of a sign in Java, and that meaning without it and with it."""
+"""For each metacharacter: the Java flag that changes its meaning, and its translation without and with that flag."""
 _RENAMED: Final = {"(?<": "(?P<", "\\z": "\\Z", "\\Z": _END}
 _JAVA_CLASSES: Final = {
     "Alnum": "a-zA-Z0-9",
@@ -49,7 +48,7 @@ _JAVA_CLASSES: Final = {
 
 
 def subject_of(certificate: bytes) -> str:
-    """Of a certificate in DER, in the form of RFC 2253. Raises ValueError."""
+    """Returns the subject of a certificate in DER, in the form of RFC 2253. Raises ValueError."""
     fields = der.children(der.children(certificate)[0].encoded)
     subject = fields[5 if fields[0].tag == _VERSION_TAG else 4]
     return ",".join(
@@ -68,16 +67,17 @@ def _attribute(identifier: der.Element, value: der.Element) -> str:
 
 
 class _Rule(NamedTuple):
+    """One `RULE:pattern/replacement/[LU]`, translated to Python's regular expressions."""
+
     pattern: re.Pattern[str]
     replacement: str
     case: str
 
 
 class MappingRules:
-    """`RULE:pattern/replacement/[LU]` and `DEFAULT`, with commas between them. The first that matches counts."""
+    """The parsed `ssl.principal.mapping.rules`, like Kafka's SslPrincipalMapper. The constructor raises ValueError."""
 
     def __init__(self, text: str) -> None:
-        """Raises ValueError."""
         self._rules: list[_Rule | None] = []
         text = trim(text)
         while text:
@@ -88,7 +88,7 @@ class MappingRules:
             text = text[match.end() :]
 
     def name_of(self, subject: str) -> str:
-        """Raises ValueError if no rule matches."""
+        """Maps a subject to a user name by the first rule that matches. Raises ValueError if none does."""
         for rule in self._rules:
             if rule is None:
                 return subject
@@ -109,7 +109,8 @@ def _rule(pattern: str, replacement: str, case: str) -> _Rule:
 
 
 def _python_pattern(java: str) -> str:
-    """Python itself refuses most syntax that only Java has. This translates or refuses what it would misread."""
+    """Translates a Java regular expression, or refuses what Python would misread. `re` refuses most other Java
+    syntax."""
     java = re.sub(r"^\^(\(\?[a-z]+\))", r"\1\\A", java)  # Python takes flags only at the start
     parts, is_in_class = [], False
     flags: list[set[str]] = [set()]  # of each open group

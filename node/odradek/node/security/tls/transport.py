@@ -1,9 +1,8 @@
-"""TLS between a socket and a protocol.
+"""An asyncio transport that does TLS for listeners and for connections to other nodes.
 
 The event loops' own TLS keeps 256 KB for each connection, and tells the protocol of a connection only after the
 handshake, which is too late for connection limits. Here each listener has a thread for its handshakes, so that a flood
-of them delays only other handshakes of that listener.
-"""
+of them delays only other handshakes of that listener."""
 
 from __future__ import annotations
 
@@ -37,6 +36,8 @@ def _handshake_thread(listener: str) -> ThreadPoolExecutor:
 
 
 class _PerThread(threading.local):
+    """Holds the receive buffer that all TLS connections of one thread share."""
+
     buffer: memoryview | None = None
 
 
@@ -44,7 +45,7 @@ _received = _PerThread()
 
 
 def serve(certificates: Certificates, listener: str, connection: Connection) -> asyncio.BaseProtocol:
-    """The protocol for an accepted socket. Without SASL it sets `connection.principal` before bytes arrive."""
+    """Wraps an accepted connection in TLS. Without SASL, the handshake sets `connection.principal`."""
     tls = certificates.of(listener)
 
     def on_handshake(certificate: bytes | None) -> None:
@@ -60,7 +61,7 @@ def serve(certificates: Certificates, listener: str, connection: Connection) -> 
 async def connect(
     certificates: Certificates, listener: str, protocol: asyncio.BaseProtocol, host: str, port: int
 ) -> None:
-    """Connects `protocol` to that listener of another node. Raises OSError."""
+    """Connects `protocol` over TLS to a listener of another node. Raises OSError."""
     loop = asyncio.get_running_loop()
     failure: asyncio.Future[str] = loop.create_future()
 
@@ -83,10 +84,10 @@ async def connect(
 
 
 class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
-    """The protocol of a socket, and the transport of `protocol`, which must not write before the handshake ends.
+    """Encrypts one connection: it is the asyncio protocol of the socket, and the transport of `protocol`.
 
-    `host` is None on the server's side. `on_handshake` gets the peer's certificate, and may raise ValueError.
-    """
+    `protocol` must not write before the handshake ends. `host` is None on the server's side. `on_handshake` gets the
+    peer's certificate, and may raise ValueError."""
 
     _socket: asyncio.Transport
     _ssl: ssl.SSLObject
@@ -108,7 +109,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._callbacks = on_handshake, on_failure  # until the handshake ends
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._timer: asyncio.TimerHandle | None = None
-        self._step: asyncio.Future[None] | None = None  # the thread has `_ssl`
+        self._step: asyncio.Future[None] | None = None  # while it is set, the handshake thread owns `_ssl`
         self._has_begun = False
         self._is_established = False
         self._is_paused = False
@@ -142,7 +143,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
             buffer = _received.buffer = memoryview(bytearray(_RECEIVE_BUFFER_BYTES))
         if not self._is_established:
             return buffer[:_RECORD_BYTES]
-        # Little more than the protocol takes, because no memory limit counts what stays here.
+        # Read little more than the protocol takes, because no memory limit counts the bytes that wait here.
         return buffer[: len(self._plain_buffer()) + _RECORD_BYTES]
 
     def buffer_updated(self, nbytes: int) -> None:
@@ -310,13 +311,13 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         return memoryview(bytearray(_PIECE_BYTES))
 
     def _catch_up(self) -> None:
-        """What arrived before a pause comes before the socket's next bytes, and before its end."""
+        """Delivers the bytes that arrived before a pause, ahead of the socket's next bytes and of its end."""
         self._decrypt(memoryview(b""))
         if not (self._is_paused or self.is_closing()):
             self._socket.resume_reading()
 
     def _decrypt(self, received: memoryview) -> None:
-        """Fills the protocol's buffer before each call of it, so that it sees few large reads."""
+        """Decrypts received bytes. It fills the protocol's buffer before each call, so that reads are few and large."""
         incoming, is_full = self._incoming, True
         while is_full and not (self._is_paused or self._is_closing):
             buffer, read = self._plain_buffer(), self._ssl.read

@@ -1,8 +1,7 @@
-"""An X.509 certificate. Pure.
+"""Parses X.509 certificates as leniently as Java does.
 
-`cryptography` is stricter than Java and OpenSSL, and means to refuse the serial number 0 of several public roots.
-So a certificate stays in DER, and only those of which the node needs details are parsed.
-"""
+`cryptography` is stricter than Java and OpenSSL, and means to refuse the serial number 0 of several public roots. So a
+certificate stays in DER, and only those of which the node needs details are parsed."""
 
 from __future__ import annotations
 
@@ -27,10 +26,12 @@ _UNREADABLE: Final = (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidV
 
 @dataclass(frozen=True)
 class Certificate:
+    """An X.509 certificate in DER, with its subject, issuer and public key."""
+
     encoded: bytes
     subject: bytes
     issuer: bytes
-    """Both in a form that is only for comparing them."""
+    """Subject and issuer are normalized for comparison, and not for display."""
     key: bytes
 
     @classmethod
@@ -44,7 +45,7 @@ class Certificate:
 
     @cached_property
     def details(self) -> x509.Certificate:
-        """With a positive serial number in the place of any other. Raises ValueError."""
+        """The certificate as `cryptography` parses it, with its serial number made positive. Raises ValueError."""
         serial = _fields(self.encoded)[0]
         positive = serial.encoded
         if int.from_bytes(serial.content, signed=True) <= 0:
@@ -56,11 +57,11 @@ class Certificate:
 
     @property
     def name(self) -> str:
-        """For messages. Raises ValueError."""
+        """The subject as text, for error messages. Raises ValueError."""
         return self.details.subject.rfc4514_string()
 
     def is_issued_by(self, issuer: Certificate) -> bool:
-        """By the name and the signature. Whether the issuer may issue it is for OpenSSL to say."""
+        """Whether the name and the key of `issuer` match this certificate. OpenSSL checks whether it may issue any."""
         if self.issuer != issuer.subject:
             return False
         try:
@@ -74,7 +75,7 @@ class Certificate:
         return True
 
     def weakness(self, *, is_trusted: bool = False) -> str:
-        """Why OpenSSL refuses it in a chain, or empty. The signature of a root or a trusted one does not count."""
+        """Says why OpenSSL finds the key or signature too weak, or "". A root's or trusted signature is not checked."""
         try:
             key = load_der_public_key(self.key)
             if isinstance(key, rsa.RSAPublicKey) and key.key_size < _RSA_BITS_MIN:
@@ -95,14 +96,14 @@ def pem_of(certificates: Iterable[Certificate]) -> bytes:
 
 
 def _fields(encoded: bytes) -> list[der.Element]:
-    """From the serial number on."""
+    """Returns the fields of a certificate's TBSCertificate, from the serial number on."""
     signed, _, _ = der.children(encoded)
     fields = der.elements(signed.content)
     return fields if fields and fields[0].tag == der.INTEGER else fields[1:]
 
 
 def _comparable(name: der.Element) -> bytes:
-    """Names are equal whatever their case, blanks and types of string."""
+    """Normalizes a distinguished name, so that case, blanks and ASN.1 string types do not matter."""
     attributes = (
         der.identified(one) for part in der.elements(name.content) for one in der.elements(part.content)
     )
