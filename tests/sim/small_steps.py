@@ -24,7 +24,7 @@ LIMITS = {
     "node.kafka_api.handlers.fetch": {"_DECODED_AT_ONCE_BYTES_MAX": 100, "_PARTITIONS_PER_STEP": 1},
     "node.kafka_api.handlers.markers": {"_MARKERS_PER_STEP": 1},
     "node.kafka_api.handlers.produce": {"_BULK_FROM": 1, "_UNPAUSED_PARTITIONS": 0, "_SMALL_BYTES": 100},
-    "node.net.connection": {"_FRAMES_PER_STEP": 1, "_REST_FROM_BYTES": 500},
+    "node.net.listener": {"_FRAMES_PER_STEP": 1, "_REST_FROM_BYTES": 500},
     "node.net.limits": {"allowed_bytes": lambda: 160_000},
     "node.net.outbox": {"DIRECT_BYTES_MAX": 100, "PIECE_BYTES": 30_000, "_LARGE_PIECE_BYTES": 30_000},
     "node.partition.catch_up": {"PIECE_BATCHES_MAX": 2},

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -39,19 +39,19 @@ from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.limits import memory_limit
 from odradek.node.net.listener import NodeConnections
-from odradek.node.net.peer import Address, Peers
+from odradek.node.net.peer import Peers
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.ports import NodePorts
 from odradek.node.quorum.feed import MetadataFeed
 from odradek.node.quorum.quorum import LocalQuorum
 from odradek.node.quorum.remote_quorum import RemoteQuorum
 from odradek.node.quotas.buckets import Quotas
-from odradek.node.replication.config import replication_config
+from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.api import Api
 from odradek.node.requests.context import handshake_id_of
 from odradek.node.requests.router import Router, after
-from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.node.security.authentication.authenticator import Authenticator
 from odradek.node.security.authorization.access import Access
 from odradek.node.security.authorization.rules import authorize
@@ -63,13 +63,12 @@ from odradek.node.transactions.producer_id_manager import ProducerIdManager
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnMetadata
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
+from odradek.raft.ports import Address
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 
 ALTER_PARTITION_TIMEOUT_S = 2
-
-NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]
 
 
 class Node:
@@ -200,7 +199,7 @@ class Node:
         self.replication = Replication(
             config.node_id,
             log_dirs,
-            replication_config(config),
+            ReplicationConfig.of(config),
             ReplicationPorts(
                 image=lambda: self.controller.image,
                 log_config=self.log_config,

@@ -6,14 +6,15 @@ from dataclasses import dataclass, field
 from itertools import count, groupby
 from types import SimpleNamespace
 
+from tests.support.in_process.replication_config import replication_config
+
 from odradek.node.api.kafka.handlers.fetch import fetch
 from odradek.node.api.kafka.handlers.produce import produce
 from odradek.node.config import NodeConfig
 from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.produce import ProduceService
+from odradek.node.partition.partition import Partition
 from odradek.node.partition.ports import ReplicationPorts
-from odradek.node.partition.replicas import Partition
-from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.authorization.access import Access
@@ -155,7 +156,7 @@ class World:
                 ("throttle_rates", "peers", "memory", "alter_partition", "on_source_lost", "report_directory")
             ),
         )
-        self.replication = Replication(1, self.dirs, ReplicationConfig(**config), ports)
+        self.replication = Replication(1, self.dirs, replication_config(**config), ports)
         self.replicas = self.replication.replicas
         self.node = parts(self.replication, self.topics.name_of, self._bell, self.topics.partition)
 

@@ -13,8 +13,8 @@ from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import NodeConfig
 from odradek.node.metadata.persistent_map import PersistentMap
 from odradek.node.metadata.tables import QuotaRecord
-from odradek.node.net.connection import Connection
-from odradek.node.net.listener import ConnectionLimits, Listener
+from odradek.node.net.limits import ConnectionLimits
+from odradek.node.net.listener import Connection, Listener
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.requests.api import Route
 from odradek.node.runtime.memory_limit import MemoryLimit

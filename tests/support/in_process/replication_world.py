@@ -12,13 +12,13 @@ from types import SimpleNamespace
 from typing import Any
 
 from tests.support.in_process.data_path import Bell, Held, parts, produce_request
+from tests.support.in_process.replication_config import replication_config
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.handlers.fetch import fetch
 from odradek.node.api.kafka.handlers.partitions import _Deletion, list_offsets
 from odradek.node.api.kafka.handlers.produce import produce
 from odradek.node.partition.ports import ReplicationPorts
-from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -279,7 +279,7 @@ class ClusterWorld:
     """Nodes 1 to `count`, and what they have agreed on."""
 
     def __init__(self, count=3, config=None, log_config=None, log_dirs=("d",)):
-        self.config = config or ReplicationConfig()
+        self.config = config or replication_config()
         self.log_config = log_config or LogConfig(min_insync_replicas=2)
         self.log_dirs = log_dirs
         self.now_ms = 1_000

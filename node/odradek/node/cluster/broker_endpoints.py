@@ -13,7 +13,7 @@ from typing import Final
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.metadata.image import BrokerImage
-from odradek.node.net.peer import Address
+from odradek.raft.ports import Address
 
 _NOT_KAFKA: Final = (GRPC_LISTENER, GRPC_NODES_LISTENER)
 

@@ -32,7 +32,7 @@ from odradek.node.controller import (
 from odradek.node.controller.balance import balance_leaders, needs_balance
 from odradek.node.controller.effective_configs import EffectiveConfigs
 from odradek.node.controller.elections import RulesOf, apply_rules, topics_with_new_rules
-from odradek.node.controller.membership import BrokerMembership, NewTimer
+from odradek.node.controller.membership import BrokerMembership
 from odradek.node.controller.operations import (
     TIMEOUT_MS,
     ControllerError,
@@ -46,6 +46,7 @@ from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.publisher import ImageListener, MetadataPublisher
 from odradek.node.metadata.records import ControllerResult
 from odradek.node.net.controller_requests import ControllerRequests
+from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.raft.group import RaftGroup
 
 R = TypeVar("R")

@@ -36,13 +36,10 @@ from odradek.node.controller.state import MetadataState
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.records import ControllerResult
 from odradek.node.net.controller_requests import ControllerRequests
-from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.proto.kafka.errors import ErrorCode
 
 log = logging.getLogger(__name__)
-
-
-NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]
 
 
 class _PendingTakeover(NamedTuple):

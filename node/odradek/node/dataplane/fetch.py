@@ -26,20 +26,21 @@ from odradek.node.dataplane.fetch_reader import (
     FIRST_WITH_RACK,
     FIRST_WITH_REPLICA_STATE,
     FIRST_WITH_TOPIC_IDS,
+    FetchParams,
     FetchReader,
     PartitionRead,
     next_offset,
 )
 from odradek.node.dataplane.fetch_session import FetchPartition, FetchPlan, FetchSession, FetchSessions, Key
 from odradek.node.dataplane.internal_topics import InternalTopics
-from odradek.node.partition.replicas import Partition
+from odradek.node.partition.partition import Partition
 from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.node.runtime.deadlines import Deadlines
-from odradek.node.security.authorization.access import Access, Refusal
+from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import HEADER_SIZE
@@ -47,8 +48,6 @@ from odradek.proto.kafka.record_batch import HEADER_SIZE
 log = logging.getLogger(__name__)
 
 SESSION_EVICTION_MS_MIN: Final = 120_000
-DISK_WAITS_MAX: Final = 4
-"""After so many waits a request reads on the loop, because the page cache may drop what was read for it."""
 DISK_GRACE_MS: Final = 2_000
 """Then a request is answered without its cold records, so that a disk that hangs does not stop other partitions."""
 LATE_MS: Final = 5
@@ -73,7 +72,7 @@ class FetchService:
         sessions_max: int,
         session_bytes_max: int,
         new_session_id: Callable[[], int],
-        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
+        new_timer: NewTimer,
     ) -> None:
         self.reader = FetchReader(replication, topic_name, internal_topics)
         self.bytes_max = bytes_max
@@ -105,18 +104,14 @@ class FetchService:
         return self.deadlines.next_deadline_ms()
 
 
-class Fetch:
+class Fetch(FetchParams):
     """One request, from `start` until `plan` and `reads` hold its answer. Without a session it is a `FetchWaiter`."""
 
     copied_bytes_max: int
     """Records beyond so many bytes of the answer stay in their files, as regions."""
     frees_request = False
     """Whether the partitions of the request are dropped when they have been taken in."""
-    refusal: Callable[[str, bytes], Refusal | None] | None = None
-    """With an authorizer: why the client may not read the topic of this name or id."""
     _acls: object = None
-    disk_waits_left = DISK_WAITS_MAX
-    skips_cold = False
     _work: asyncio.Future[None] | None = None
     _watch: _SessionWatch | None = None
     _is_open = False  # started, and neither answered nor abandoned

@@ -11,17 +11,20 @@ Source: KIP-320 (fencing), KIP-392 (reading from followers), KIP-595 (diverging 
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.dataplane.fetch_session import FetchPartition
 from odradek.node.dataplane.internal_topics import InternalTopics
-from odradek.node.partition.replicas import Partition
+from odradek.node.partition.partition import Partition
 from odradek.node.replication.replication import Replication
+from odradek.node.security.authorization.access import Refusal
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.proto.kafka.record_batch import HEADER_SIZE, iter_headers
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.fetch_reads import aborted_transactions, check_refused, read_for_consumer
@@ -29,16 +32,33 @@ from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.purge_point import PurgePoint
 from odradek.storage.log.region import Region
 
-if TYPE_CHECKING:
-    from odradek.node.dataplane.fetch import Fetch
-
 READ_COMMITTED: Final = 1
 FIRST_WITH_RACK: Final = 11
 FIRST_WITH_TOPIC_IDS: Final = 13
 FIRST_WITH_REPLICA_STATE: Final = 15
 NO_RECORDS: Final = -(2**31)
 """As `max_bytes` of a request, it withholds even the first batch: see `api/kafka/throttle`."""
+DISK_WAITS_MAX: Final = 4
+"""After so many waits a request reads on the loop, because the page cache may drop what was read for it."""
 _NONE: Final = ErrorCode.NONE
+
+
+class FetchParams:
+    """The state of a Fetch request that applies to the reads of all its partitions."""
+
+    request: FetchRequest
+    version: int
+    replica_id: int
+    copy_room: int
+    """How many more bytes of records may be copied into the response."""
+    refusal: Callable[[str, bytes], Refusal | None] | None = None
+    """With an authorizer: why the client may not read the topic of this name or id."""
+    disk_waits_left = DISK_WAITS_MAX
+    skips_cold = False
+
+    @abstractmethod
+    def on_read_ready(self) -> None:
+        """Called when the records of a pending read are in the page cache."""
 
 
 @dataclass(slots=True)
@@ -78,7 +98,7 @@ class FetchReader:
         self._replicas = replication.replicas
         self._topic_name = topic_name
 
-    def look_up(self, fetch: Fetch, asked: FetchPartition) -> Steps[None] | None:
+    def look_up(self, fetch: FetchParams, asked: FetchPartition) -> Steps[None] | None:
         """Before the first `read`. For a partition that is not open, returns the work that loads its log."""
         topic = self._topic_name(asked.topic_id) if fetch.version >= FIRST_WITH_TOPIC_IDS else asked.topic
         if topic is None:
@@ -91,7 +111,7 @@ class FetchReader:
         return None
 
     def read(
-        self, fetch: Fetch, asked: FetchPartition, room: int, is_first: bool, behind_gap: int = -1
+        self, fetch: FetchParams, asked: FetchPartition, room: int, is_first: bool, behind_gap: int = -1
     ) -> PartitionRead | None:
         """`room`: the bytes left in the response, which the first partition with records may exceed.
 
@@ -144,7 +164,7 @@ class FetchReader:
             )
         return self._records(fetch, asked, partition, room, is_first, max(offset, behind_gap))
 
-    def _find(self, fetch: Fetch, asked: FetchPartition) -> Partition | ErrorCode:
+    def _find(self, fetch: FetchParams, asked: FetchPartition) -> Partition | ErrorCode:
         """The partition, if this client may read it here."""
         may_read_follower = fetch.replica_id < 0 and fetch.version >= FIRST_WITH_RACK
         partition = asked.partition
@@ -169,7 +189,7 @@ class FetchReader:
 
     def _records(
         self,
-        fetch: Fetch,
+        fetch: FetchParams,
         asked: FetchPartition,
         partition: Partition,
         room: int,
@@ -230,7 +250,7 @@ class FetchReader:
                 _note_sent(partition, fetch.replica_id, offset)
         return read
 
-    def discard(self, fetch: Fetch, read: PartitionRead) -> None:
+    def discard(self, fetch: FetchParams, read: PartitionRead) -> None:
         """These records are not sent, so they do not count against the replication throttle."""
         if fetch.replica_id >= 0 and read.asked.partition is not None:
             self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))

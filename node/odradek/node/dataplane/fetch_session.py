@@ -17,12 +17,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
+from odradek.node.partition.partition import Partition
 from odradek.proto.kafka.errors import ErrorCode
-
-if TYPE_CHECKING:
-    from odradek.node.partition.partition import Partition
 
 SESSIONLESS_EPOCH = -1
 INITIAL_EPOCH = 0

@@ -15,10 +15,10 @@ from functools import partial
 from typing import Final, Protocol
 
 from odradek.common.slices import Steps
-from odradek.node.partition.partition import OffsetWaiter
-from odradek.node.partition.replicas import ACKS_ALL, Partition, Replicas
-from odradek.node.partition.work_queue import WorkQueue
-from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.node.partition.partition import OffsetWaiter, Partition
+from odradek.node.partition.replicas import ACKS_ALL, Replicas
+from odradek.node.runtime.deadline_timer import NewTimer
+from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.node.transactions.verification import RETRY, Verified, admit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import CODEC_MASK, HEADER_SIZE, TRANSACTIONAL, parse_header
@@ -68,14 +68,14 @@ class ProduceService:
         self,
         replicas: Replicas,
         clock: Callable[[], int],
-        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
+        new_timer: NewTimer,
     ) -> None:
         self._replicas = replicas
         self._clock = clock
         self._timer = new_timer(self._sweep)
         self._deadlines_ms: dict[WaitingProduce, int] = {}
         self._drained: asyncio.Event | None = None
-        self.appending: dict[str, WorkQueue] = {}
+        self.appending: dict[str, SerialQueue] = {}
         """The requests that are not appended completely, by connection id."""
 
     def in_order(
@@ -83,7 +83,7 @@ class ProduceService:
     ) -> None:
         """Do the appends of a request after those of the earlier requests of its connection, and after `gate`."""
         if connection_id not in self.appending:
-            self.appending[connection_id] = WorkQueue(0, partial(self._on_appended, connection_id))
+            self.appending[connection_id] = SerialQueue(0, partial(self._on_appended, connection_id))
         self.appending[connection_id].add(appends, gate)
 
     def _on_appended(self, connection_id: str) -> None:

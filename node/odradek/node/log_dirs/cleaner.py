@@ -18,8 +18,9 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
 from odradek.node.log_dirs.maintenance import run_in_worker
-from odradek.node.partition.replicas import Partition, Replicas
-from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.node.partition.partition import Partition
+from odradek.node.partition.replicas import Replicas
+from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.storage.compaction.compaction import Compaction
 from odradek.storage.compaction.plan import CompactionPlan, plan_compaction
 from odradek.storage.disk.port import DiskError
@@ -47,7 +48,7 @@ class Cleaner:
         config: Callable[[], NodeConfig],
         may_write_format: Callable[[], bool],
         clock: Callable[[], int],
-        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
+        new_timer: NewTimer,
     ) -> None:
         self._logs = logs
         self._replicas = replicas

@@ -17,8 +17,6 @@ Source: KIP-858; Kafka's AssignmentsManager, for the outcomes. That a new disk c
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from odradek.node.metadata.image import (
     LOST_DIRECTORY,
     UNASSIGNED_DIRECTORY,
@@ -28,10 +26,8 @@ from odradek.node.metadata.image import (
 )
 from odradek.node.partition.damaged import must_step_aside
 from odradek.node.partition.ports import ReplicationPorts
+from odradek.node.partition.replicas import Replicas
 from odradek.storage.manager.log_dirs import LogDirs
-
-if TYPE_CHECKING:
-    from odradek.node.partition.replicas import Replicas
 
 
 def directory_to_report(assigned: bytes, actual: bytes, *, is_lost: bool) -> bytes | None:

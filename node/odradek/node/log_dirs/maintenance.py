@@ -9,7 +9,7 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.runtime.deadline_timer import FAILED_MS, DeadlineTimer
+from odradek.node.runtime.deadline_timer import FAILED_MS, NewTimer
 from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps
 from odradek.storage.disk.port import DiskSyncError
 from odradek.storage.log.log_dir import LogDirectory
@@ -25,7 +25,7 @@ class Maintenance:
         self,
         logs: LogSchedule,
         clock: Callable[[], int],
-        new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer],
+        new_timer: NewTimer,
     ) -> None:
         self._logs = logs
         self._clock = clock

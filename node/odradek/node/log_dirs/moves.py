@@ -18,7 +18,8 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.image import UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
-from odradek.node.partition.replicas import Partition, Replicas
+from odradek.node.partition.partition import Partition
+from odradek.node.partition.replicas import Replicas
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.log_dir import LogDirectory

@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable
 from odradek.common import slices
 from odradek.node.net.peer import (
     CLIENT_ID,
-    Address,
     PeerNotReachedError,
     Peers,
     api_key_of,
@@ -19,7 +18,7 @@ from odradek.node.net.peer import (
     encode_request,
 )
 from odradek.proto.kafka.schema import Message
-from odradek.raft.ports import CannotBeAskedError, NotAskedError
+from odradek.raft.ports import Address, CannotBeAskedError, NotAskedError
 
 
 class ControllerRequests:

@@ -6,12 +6,36 @@ Decides: which addresses `max.connections.per.ip.overrides` is about; a host nam
 from __future__ import annotations
 
 import socket
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import cast
 
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.net.listener import UNLIMITED, ConnectionLimits
 from odradek.node.runtime.machine_memory import allowed_bytes
 from odradek.node.runtime.memory_limit import MemoryLimit
+
+UNLIMITED = 2**31 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class ConnectionLimits:
+    """`max.connections`, `max.connections.per.ip`, `connections.max.idle.ms`, `socket.request.max.bytes`.
+
+    `by_address`: where the limit of one address differs. `connections_max` and `rate_max` are for all listeners of
+    the node together. They never refuse or delay a connection of the listener that `is_protected`.
+    """
+
+    connections_max: int
+    connections_per_ip_max: int
+    idle_ms_max: int
+    frame_bytes_max: int
+    by_address: Mapping[str, int] = field(default_factory=dict)
+    listener_connections_max: int = UNLIMITED
+    rate_max: int = UNLIMITED
+    """`max.connection.creation.rate`, which allows the connections of `saved_s` at once."""
+    listener_rate_max: int = UNLIMITED
+    saved_s: int = 1
+    is_protected: bool = False
 
 
 def memory_limit(config: NodeConfig) -> MemoryLimit:

@@ -4,20 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import socket
 from collections import Counter, deque
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
 from itertools import islice
 from time import perf_counter
+from typing import Any, Protocol, cast
 
+from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.net.connection import Connection, FrameHandler
-from odradek.node.runtime.memory_limit import MemoryLimit
+from odradek.node.net.inbox import Inbox
+from odradek.node.net.limits import ConnectionLimits
+from odradek.node.net.liveness import Presence, is_sending
+from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
+from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
 from odradek.node.runtime.token_bucket import TokenBucket
+from odradek.proto.kafka.codec import DecodeError
+from odradek.proto.kafka.frames import FrameError, FrameReader
 from odradek.storage.disk.descriptors import refusal
+from odradek.storage.log.region import RegionGoneError
 
-UNLIMITED = 2**31 - 1
 _RATE_WAIT_MS_MAX = 10_000
 """Clients give a connection up after so long."""
 _CANDIDATES = 100
@@ -27,29 +34,31 @@ _CLOSES_PER_TURN = 64
 _READS_PER_CHECK = 32
 _CROWD_READS = 64
 _CROWD_S = 0.008
+_FRAMES_PER_STEP = 16
+_REST_FROM_BYTES = 256 * 1024
+_CLOSE_GRACE_S = 5
 
 log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class ConnectionLimits:
-    """`max.connections`, `max.connections.per.ip`, `connections.max.idle.ms`, `socket.request.max.bytes`.
+class PeerError(Exception):
+    """The peer broke the protocol above the framing: log once, close its connection."""
 
-    `by_address`: where the limit of one address differs. `connections_max` and `rate_max` are for all listeners of
-    the node together. They never refuse or delay a connection of the listener that `is_protected`.
-    """
 
-    connections_max: int
-    connections_per_ip_max: int
-    idle_ms_max: int
-    frame_bytes_max: int
-    by_address: Mapping[str, int] = field(default_factory=dict)
-    listener_connections_max: int = UNLIMITED
-    rate_max: int = UNLIMITED
-    """`max.connection.creation.rate`, which allows the connections of `saved_s` at once."""
-    listener_rate_max: int = UNLIMITED
-    saved_s: int = 1
-    is_protected: bool = False
+class FrameHandler(Protocol):
+    """What a connection drives: one session of a Kafka client."""
+
+    def receive(self, frame: memoryview) -> bool:
+        """Take one frame; False asks for no more until the session calls `Connection.resume`."""
+
+    def unanswered(self) -> int:
+        """How many of the frames that it took have no response yet. Responses are in order."""
+
+    def cost(self, head: memoryview, size: int) -> tuple[int, str]:
+        """See `inbox.Cost`."""
+
+    def closed(self) -> None:
+        """The connection is gone; nothing can be written."""
 
 
 class _Rate:
@@ -281,3 +290,441 @@ class Listener:
             self._per_ip[connection.peer_host] -= 1
             if not self._per_ip[connection.peer_host]:
                 del self._per_ip[connection.peer_host]
+
+
+class Connection(asyncio.BufferedProtocol):
+    """One accepted socket."""
+
+    __slots__ = (
+        "_active",
+        "_busy",
+        "_choked",
+        "_corked",
+        "_corked_bytes",
+        "_draining",
+        "_eof",
+        "_handler",
+        "_has_leftover",
+        "_has_writelines",
+        "_idle_timer",
+        "_inbox",
+        "_listener",
+        "_muted",
+        "_outbox",
+        "_reader",
+        "_reading",
+        "_resting",
+        "_sending",
+        "_stopping",
+        "_taken",
+        "connected_ms",
+        "descriptor",
+        "is_token_login",
+        "local_address",
+        "memory",
+        "peer_host",
+        "peer_port",
+        "presence",
+        "principal",
+        "transport",
+    )
+
+    def __init__(self, listener: Listener) -> None:
+        self._listener = listener
+        self._reader = FrameReader(listener.receive_buffer, listener.limits.frame_bytes_max)
+        self._handler: FrameHandler | None = None
+        self.memory = listener.memory
+        self._inbox: Inbox | None = None  # from the first large request on
+        self._outbox: Outbox | None = None  # while responses wait for the socket
+        self._corked: list[Part] | None = None
+        self._corked_bytes = 0
+        self._has_leftover = False  # the reader keeps a part of the stream
+        self._taken = 0  # frames
+        self._draining = False  # long work takes the frames that have arrived
+        self._sending = False  # long work empties the outbox, or waits for the disk
+        self._resting = False  # it has read its share of a turn
+        self._busy = False  # the session wants no more frames now
+        self._muted = False  # it is throttled
+        self._choked = False  # the peer does not read what we wrote
+        self._reading = True
+        self._active = True
+        self._eof = False
+        self._stopping = False
+        self._has_writelines = False
+        self._idle_timer: asyncio.TimerHandle | None = None
+        self.transport: asyncio.Transport | None = None
+        self.descriptor = -1
+        self.peer_host = ""
+        self.peer_port = 0
+        self.local_address = ("", 0)
+        self.connected_ms = 0
+        self.presence: Presence | None = None
+        self.principal = "User:ANONYMOUS"
+        """TLS and the login set it."""
+        self.is_token_login = False
+
+    # -- asyncio's side
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast(asyncio.Transport, transport)
+        # Why: asyncio's own writelines never tells the protocol to pause before 3.12.9 and 3.13.2 (CVE-2024-12254).
+        self._has_writelines = type(transport).__module__.startswith(("uvloop", "odradek"))
+        accepted = transport.get_extra_info("socket")
+        self.descriptor = accepted.fileno() if accepted else -1
+        peer = transport.get_extra_info("peername")
+        self.peer_host, self.peer_port = (peer[0], peer[1]) if peer else ("", 0)
+        local = transport.get_extra_info("sockname")
+        self.local_address = (local[0], local[1]) if local else ("", 0)
+        self.connected_ms = int(asyncio.get_running_loop().time() * 1000)
+        self.presence = Presence(transport)
+        if not self._listener.admit(self):
+            return
+        self.transport.set_write_buffer_limits(high=SMALL_BYTES)
+        self._handler = self._listener.open_session(self)
+        self._idle_check()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.transport = None
+        self._listener.forget(self)
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        self._drop_outbox()
+        if exc is None or not self._draining:  # else frames have arrived, perhaps Produce with acks=0
+            self._end_session()
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        if self.memory.is_tight and not (self._inbox and self._inbox.is_reserved):
+            return self._reader.get_buffer()[:SMALL_BYTES]
+        return self._reader.get_buffer() if self._has_leftover else self._listener.receive_buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        listener = self._listener
+        listener.bytes_in += nbytes
+        listener.unchecked_reads -= 1
+        must_queue = listener.unchecked_reads <= 0 and listener.is_crowded()
+        self._active = True
+        handler = self._handler
+        if handler is None:
+            return
+        frame = None
+        if self._reading and nbytes <= SMALL_BYTES and not must_queue:
+            frame = self._reader.sole_frame(nbytes)
+        if frame is None:
+            self._reader.buffer_updated(nbytes)
+            if self._muted and self.transport is not None:
+                self.transport.pause_reading()  # uvloop ignores it in `connection_made`
+            if self._inbox is not None:
+                self._inbox.on_read(nbytes)
+            if nbytes >= _REST_FROM_BYTES:
+                self._resting = True
+                listener.resting.add(self)
+            self._drain(must_queue)
+            return
+        try:
+            self._taken += 1
+            if not handler.receive(frame):
+                self._busy = True
+                self._set_reading()
+        except Exception as error:
+            self._reject(error)
+
+    def eof_received(self) -> bool:
+        if self.presence is not None:
+            self.presence.end()
+        # A half-closed peer may still read: answers to what it already sent go out before we close.
+        self._eof = self._handler is not None and self._handler.unanswered() > 0
+        return self._eof or self._listener.closing.add(self)
+
+    def pause_writing(self) -> None:
+        self._choked = True
+        self._open_outbox().claim.watch(self._on_stall)
+
+    def resume_writing(self) -> None:
+        self._choked = False
+        if self._outbox is not None:
+            self._outbox.claim.unwatch()
+        if not self._sending:
+            self._send_soon()
+
+    # -- the session's side
+
+    def write(self, parts: Sequence[Part]) -> None:
+        """Send one answer, perhaps of no bytes. Answers to frames that arrived together leave in one write."""
+        handler, transport = self._handler, self.transport
+        if handler is None or transport is None or transport.is_closing():
+            return
+        if self._inbox is not None:
+            self._inbox.on_answered(self._taken - handler.unanswered())
+        sole: Any = parts[0] if len(parts) == 1 else None
+        size = sum(map(len, parts)) if sole is None else len(sole)
+        if self._corked is not None:
+            self._corked += parts
+            self._corked_bytes += size
+        elif size > DIRECT_BYTES_MAX or self._outbox is not None:
+            self._open_outbox().add(parts)
+            if not self._sending:
+                self._send_soon()
+        else:
+            if sole is None:
+                self._transmit(parts, size)
+            else:  # most responses, which save a call
+                self._active = True
+                self._listener.bytes_out += size
+                transport.write(sole)
+            if self._eof and not handler.unanswered():
+                self.close()  # a half-closed peer has all its answers
+
+    def release_when_sent(self, reservation: Claim) -> None:
+        """For the response that was written last. The outbox counts its bytes, but the reservation keeps its place.
+
+        Otherwise each slow reader in turn would get the one reservation that may exceed the memory limit.
+        """
+        if self._outbox is None:
+            reservation.release()
+        else:
+            reservation.hold(0)
+            self._outbox.reservations.append(reservation)
+
+    def resume(self) -> None:
+        """The session can take frames again."""
+        self._busy = False
+        self._drain()
+
+    def mute(self) -> None:
+        """Take no frames until `unmute`."""
+        self._muted = True
+        self._set_reading()
+
+    def unmute(self) -> None:
+        self._muted = False
+        self._drain()
+
+    def close(self) -> None:
+        """Flush what was written, then close; a peer that does not read is not waited for long."""
+        transport = self.transport
+        self._end_session()
+        if transport is not None and not transport.is_closing():
+            if transport.get_write_buffer_size() or self._outbox is not None:
+                asyncio.get_running_loop().call_later(_CLOSE_GRACE_S, self.abort)
+            if self._outbox is None:
+                transport.close()
+
+    def hand_over(self, protocol: asyncio.BaseProtocol) -> None:
+        """The socket leaves the listener and speaks another protocol. The peer must be waiting for a response."""
+        self._uncork()
+        transport = self.transport
+        if transport is None or transport.is_closing():
+            return
+        self.connection_lost(None)
+        transport.set_protocol(protocol)
+        transport.set_write_buffer_limits()
+        transport.resume_reading()
+        protocol.connection_made(transport)
+
+    def limit_frames(self, bytes_max: int | None) -> None:
+        """Lowers `socket.request.max.bytes` from the next frame on. None restores it."""
+        usual = self._listener.limits.frame_bytes_max
+        self._reader.frame_bytes_max = usual if bytes_max is None else min(bytes_max, usual)
+
+    # -- the listener's side
+
+    def stop_reading(self) -> None:
+        """Take no further request; answers to those taken still go out."""
+        self._stopping = True
+        self._set_reading()
+
+    def end_rest(self) -> None:
+        self._resting = False
+        self._set_reading()
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it has moved bytes since the last check for `connections.max.idle.ms`."""
+        return self._active
+
+    def abort(self) -> None:
+        if self.transport is not None:
+            self.transport.abort()
+
+    # -- receiving
+
+    def _wants_frames(self) -> bool:
+        if self._busy or self._muted or self._stopping or self._outbox:
+            return False
+        return not (self._inbox and self._inbox.is_waiting)
+
+    def _drain(self, must_queue: bool = False) -> None:
+        """Give the session the frames that have arrived."""
+        if not self._draining:
+            self._draining = True
+            if must_queue:
+                slices.later(self._take_all_frames())
+            elif self._take_frames():
+                slices.spawn(self._take_all_frames())
+            else:
+                self._draining = False
+            self._settle()
+
+    def _take_all_frames(self) -> slices.Steps[None]:
+        while self._take_frames():
+            yield
+        self._draining = False
+        if self.transport is None:
+            self._end_session()
+        self._settle()
+
+    def _take_frames(self) -> bool:
+        """One step. True if there may be more."""
+        self._corked, self._corked_bytes = [], 0
+        try:
+            for _ in range(_FRAMES_PER_STEP):
+                handler = self._handler
+                if handler is None or not self._wants_frames():
+                    return False
+                frame = (self._inbox and self._inbox.frame) or self._reader.next_frame()
+                if frame is None:
+                    return False
+                if len(frame) > SMALL_BYTES and not self._open_inbox(handler).admit(frame, self._taken):
+                    return False
+                self._taken += 1
+                if not handler.receive(frame):
+                    self._busy = True
+                if self._corked_bytes > SMALL_BYTES:
+                    break
+        except Exception as error:
+            self._uncork()
+            self._reject(error)
+            return False
+        finally:
+            self._uncork()
+        return True
+
+    def _uncork(self) -> None:
+        corked, self._corked = self._corked, None
+        if corked:
+            self.write(corked)
+
+    def _settle(self) -> None:
+        reader, handler = self._reader, self._handler
+        reader.settle()
+        self._has_leftover = not reader.is_empty
+        if handler is not None and (self._inbox is not None or reader.kept_bytes > SMALL_BYTES):
+            awaits_peer = not (self._busy or self._draining or self._outbox)
+            self._open_inbox(handler).count(reader, self._on_stall if awaits_peer else None)
+        self._set_reading()
+
+    def _open_inbox(self, handler: FrameHandler) -> Inbox:
+        if self._inbox is None:
+            self._inbox = Inbox(self.memory, handler.cost, self._drain)
+        return self._inbox
+
+    def _set_reading(self) -> None:
+        wanted = self._wants_frames() and not (self._draining or self._resting)
+        if wanted == self._reading or self.transport is None or self.transport.is_closing():
+            return
+        self._reading = wanted
+        if wanted:
+            self.transport.resume_reading()
+        else:
+            self.transport.pause_reading()
+
+    # -- sending
+
+    def _transmit(self, buffers: Sequence[Any], size: int) -> None:
+        transport = self.transport
+        if transport is None or transport.is_closing():
+            self._choked = True  # for good, so that no more records are read for it
+            return
+        self._active = True
+        self._listener.bytes_out += size
+        if size and self._has_writelines:
+            transport.writelines(buffers)
+        elif size:
+            transport.write(b"".join(buffers))
+
+    def _open_outbox(self) -> Outbox:
+        if self._outbox is None:
+            assert self.transport is not None
+            self._outbox = Outbox(self.memory, self.transport.get_write_buffer_size())
+            self._set_reading()
+        return self._outbox
+
+    def _send_soon(self) -> None:
+        self._sending = True
+        slices.later(self._send())
+
+    def _send(self) -> slices.Steps[None]:
+        while self._outbox is not None and self._outbox.parts and not self._choked:
+            try:
+                piece, is_pending = self._outbox.next_piece(self._send_soon)
+            except Exception as error:  # the size of the response is sent, so it cannot end early
+                self._drop_outbox()
+                self._reject(error)
+                return
+            self._transmit(piece, sum(map(len, piece)))
+            del piece
+            if is_pending:
+                return
+            if self._outbox.parts:
+                yield
+        self._sending = False
+        if not self._choked:
+            self._drop_outbox()
+            if self._handler is None or (self._eof and not self._handler.unanswered()):
+                self.close()
+            else:
+                self._drain()
+
+    def _drop_outbox(self) -> None:
+        if self._outbox is not None:
+            self._outbox.close()
+            self._outbox = None
+
+    # -- the end
+
+    def _end_session(self) -> None:
+        handler, self._handler = self._handler, None
+        if self._inbox is not None:
+            self._inbox.close()
+            self._inbox = None
+        if handler is not None:
+            handler.closed()
+
+    def _on_stall(self) -> None:
+        stall_s = self.memory.stall_s
+        if self.transport is None or is_sending(self.transport.get_extra_info("socket"), stall_s):
+            return
+        self.memory.stalls += 1
+        limit = f"odradek.connections.max.stall.ms={stall_s * 1000:.0f}"
+        self._reject(
+            PeerError(f"its transfer has stalled for {limit}, and queued.max.request.bytes is reached")
+        )
+        self.abort()
+
+    def _reject(self, error: Exception) -> None:
+        """The boundary of one connection's work: a protocol error or a bug costs it, not the node."""
+        failure = str(error)
+        if not isinstance(error, (FrameError, DecodeError, PeerError, RegionGoneError)):
+            log.error("a request from %s failed", self.peer_host, exc_info=error)
+            failure = repr(error)
+        kind = re.sub(r"\d+", "", failure)
+        self._listener.refusals.warn(
+            kind, "closing connection of %s:%d: %s", self.peer_host, self.peer_port, failure
+        )
+        self.close()
+
+    def _idle_check(self) -> None:
+        """Runs once per idle period, not per request: a request only sets a flag."""
+        idle_ms_max = self._listener.limits.idle_ms_max
+        if idle_ms_max < 0 or self.transport is None:
+            return
+        is_waiting = self._busy or self._muted or (self._handler and self._handler.unanswered())
+        if not self._active and not is_waiting and not (self._inbox and self._inbox.is_waiting):
+            log.debug(
+                "closing connection of %s:%d: idle for %d ms", self.peer_host, self.peer_port, idle_ms_max
+            )
+            self.close()
+            return
+        self._active = False
+        loop = asyncio.get_running_loop()
+        self._idle_timer = loop.call_later(idle_ms_max / 1000, self._idle_check)

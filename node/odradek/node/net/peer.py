@@ -30,8 +30,7 @@ from odradek.proto.kafka.headers import (
 )
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.schema import Buffer, Message
-
-Address = tuple[str, int]
+from odradek.raft.ports import Address
 
 CLIENT_ID = "odradek"
 _RECEIVE_BUFFER_BYTES = 256 * 1024

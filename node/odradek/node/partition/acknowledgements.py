@@ -15,7 +15,7 @@ from typing import Final
 from odradek.common.slices import Steps, begin
 from odradek.node.partition.partition import OffsetWaiter, Partition
 from odradek.node.partition.ports import ReplicationPorts
-from odradek.node.partition.work_queue import WorkQueue
+from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
 
 _UNPAUSED_STEPS: Final = 24
@@ -24,7 +24,7 @@ _UNPAUSED_STEPS: Final = 24
 class Acknowledgements:
     """Decides when a waiting write is answered. `updates`: changes of the image that some partitions still lack."""
 
-    def __init__(self, node_id: int, ports: ReplicationPorts, updates: WorkQueue) -> None:
+    def __init__(self, node_id: int, ports: ReplicationPorts, updates: SerialQueue) -> None:
         self._node_id = node_id
         self._ports = ports
         self._updates = updates

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Sequence
 
 from odradek.common.slices import Steps, finish
 from odradek.node.metadata.image import TopicImage
-from odradek.node.partition.work_queue import WorkQueue
 from odradek.node.runtime.metrics import Traffic
+from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.manager.deleted_topics import DeletedTopics
 
@@ -27,7 +27,7 @@ class Deletions:
         self._notes = notes
         self._traffic = traffic
         self._remove = remove
-        self._queue = WorkQueue(unpaused, self._on_empty)
+        self._queue = SerialQueue(unpaused, self._on_empty)
         self.pending: dict[str, int] = {}
         """The partition counts of the topics that are not deleted completely."""
         self._purged: dict[str, set[int]] = {}

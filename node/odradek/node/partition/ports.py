@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.net.peer import Peers
-from odradek.node.runtime.deadline_timer import DeadlineTimer
+from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest, AlterPartitionResponse
 from odradek.storage.log_config import LogConfig
@@ -28,7 +28,7 @@ class ReplicationPorts:
     monotonic: Callable[[], int]
     """The ms of the event loop."""
     call_soon: Callable[[Callable[[], None]], object]
-    new_timer: Callable[[Callable[[int], int | None]], DeadlineTimer]
+    new_timer: NewTimer
     is_lease_held: Callable[[], bool]
     """Whether this node can be sure that the cluster still takes it for alive."""
     broker_epoch: Callable[[], int]

@@ -25,15 +25,13 @@ from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED, PartitionWatchers
-from odradek.node.partition.work_queue import WorkQueue
 from odradek.node.runtime.metrics import Traffic
+from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import EndTxnMarker
 from odradek.storage.log.partition_log import AppendResult, PartitionLog
 from odradek.storage.manager.log_dirs import LogDirs
 from odradek.storage.validation.batch_validator import Rejected, Validated
-
-__all__ = ["Partition", "Replicas"]
 
 ACKS_ALL: Final = -1
 _MARKER_BYTES: Final = 78
@@ -72,7 +70,7 @@ class Replicas:
         self._created: set[bytes] = set()  # topics made since the node started: they have no records anywhere
         self._changed: dict[Partition, int] = {}  # -> what happened to it in this turn
         self.watchers: PartitionWatchers[Partition, FetchWaiter] = PartitionWatchers()
-        self.updates = WorkQueue(_UNPAUSED_STEPS)
+        self.updates = SerialQueue(_UNPAUSED_STEPS)
         """Changes of the image that have not reached all partitions yet."""
         self.acknowledgements = Acknowledgements(node_id, ports, self.updates)
         self.on_outdated: Callable[[Partition], None] = lambda partition: None

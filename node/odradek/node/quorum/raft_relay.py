@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
 from typing import Any, Final, cast
 
-from odradek.node.net.peer import Address, PeerConnection
+from odradek.node.net.peer import PeerConnection
 from odradek.node.security.dialer import Dialer
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -24,6 +24,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     OpenRaftStreamResponse,
 )
 from odradek.proto.kafka.schema import Message
+from odradek.raft.ports import Address
 
 LOOPBACK: Final = "127.0.0.1"
 _BUFFER_BYTES: Final = 256 * 1024

@@ -19,7 +19,7 @@ from odradek.common.slices import run
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.coordinator.runtime import CoordinatorRuntime
-from odradek.node.net.peer import Address, Peers, PeerUnavailableError
+from odradek.node.net.peer import Peers, PeerUnavailableError
 from odradek.node.ports import OnAsk
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -29,6 +29,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ReadIndexRequest,
     ReadIndexResponse,
 )
+from odradek.raft.ports import Address
 
 _WAIT_MS: Final = 1_000
 _TIMEOUT_MS: Final = 4_000

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Self
 
 from odradek.node.config import NodeConfig
 
@@ -14,26 +14,26 @@ RACK_AWARE_SELECTOR: Final = "org.apache.kafka.common.replica.RackAwareReplicaSe
 class ReplicationConfig:
     """Defaults are Kafka's."""
 
-    lag_ms_max: int = 30_000
-    fetch_wait_ms_max: int = 500
-    fetch_bytes_min: int = 1
-    fetch_bytes_max: int = 1_048_576
+    lag_ms_max: int
+    fetch_wait_ms_max: int
+    fetch_bytes_min: int
+    fetch_bytes_max: int
     """Of one partition in one answer."""
-    response_bytes_max: int = 10_485_760
-    backoff_ms_max: int = 1_000
-    request_timeout_ms: int = 30_000
-    is_rack_aware: bool = False
+    response_bytes_max: int
+    backoff_ms_max: int
+    request_timeout_ms: int
+    is_rack_aware: bool
     """Whether consumers are sent to a replica in their own rack (KIP-392)."""
 
-
-def replication_config(config: NodeConfig) -> ReplicationConfig:
-    return ReplicationConfig(
-        lag_ms_max=config.replica_lag_time_max_ms,
-        fetch_wait_ms_max=config.replica_fetch_wait_max_ms,
-        fetch_bytes_min=config.replica_fetch_min_bytes,
-        fetch_bytes_max=config.replica_fetch_max_bytes,
-        response_bytes_max=config.replica_fetch_response_max_bytes,
-        backoff_ms_max=config.replica_fetch_backoff_ms,
-        request_timeout_ms=config.replica_socket_timeout_ms,
-        is_rack_aware=config.replica_selector_class == RACK_AWARE_SELECTOR,
-    )
+    @classmethod
+    def of(cls, config: NodeConfig) -> Self:
+        return cls(
+            lag_ms_max=config.replica_lag_time_max_ms,
+            fetch_wait_ms_max=config.replica_fetch_wait_max_ms,
+            fetch_bytes_min=config.replica_fetch_min_bytes,
+            fetch_bytes_max=config.replica_fetch_max_bytes,
+            response_bytes_max=config.replica_fetch_response_max_bytes,
+            backoff_ms_max=config.replica_fetch_backoff_ms,
+            request_timeout_ms=config.replica_socket_timeout_ms,
+            is_rack_aware=config.replica_selector_class == RACK_AWARE_SELECTOR,
+        )

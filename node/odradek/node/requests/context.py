@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from odradek.node.metadata.image import MetadataImage
+from odradek.node.net.liveness import Presence
 from odradek.node.net.peer import CLIENT_ID
-from odradek.node.net.presence import Presence
 
 
 class Stamp(NamedTuple):

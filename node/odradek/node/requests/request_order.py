@@ -17,7 +17,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Any, Final
 
-from odradek.node.net.presence import loop_us
+from odradek.node.net.liveness import loop_us
 from odradek.node.requests.api import Api, Owner
 from odradek.node.requests.context import RequestContext, Stamp
 from odradek.proto.kafka.api import ApiKey

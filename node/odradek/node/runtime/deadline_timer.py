@@ -61,3 +61,6 @@ class DeadlineTimer:
             next_ms = self._on_due(now_ms)
         finally:  # after a bug, too, which the loop logs: the other deadlines still count
             self.announce(next_ms)
+
+
+NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]

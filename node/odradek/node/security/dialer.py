@@ -8,12 +8,13 @@ from typing import Any
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.net.peer import Address, PeerConnection
+from odradek.node.net.peer import PeerConnection
 from odradek.node.security.authentication.sasl import LoginError
 from odradek.node.security.authentication.sasl_client import SaslClient
 from odradek.node.security.tls import transport as tls
 from odradek.node.security.tls.certificates import Certificates
 from odradek.proto.kafka.messages.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
+from odradek.raft.ports import Address
 
 _LOGIN_CLIENT_ID = "odradek-login"
 """Not the nodes' usual client id, which makes the peer check for a node's principal: that is known only after login."""

@@ -19,8 +19,7 @@ from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.api.kafka.handlers.cluster import is_served_by_controllers
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.config.listeners import cannot_listen, format_address
-from odradek.node.net.connection import Connection
-from odradek.node.net.listener import Listener
+from odradek.node.net.listener import Connection, Listener
 from odradek.node.node import Node
 from odradek.node.quorum.raft_relay import RaftRelay
 from odradek.node.requests.api import Api, Owner, Route

@@ -7,9 +7,8 @@ from functools import partial
 
 from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import Session
-from odradek.node.net.connection import Connection, FrameHandler
 from odradek.node.net.limits import connection_limits
-from odradek.node.net.listener import Listener
+from odradek.node.net.listener import Connection, FrameHandler, Listener
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext

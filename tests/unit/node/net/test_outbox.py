@@ -12,8 +12,9 @@ from tests.support.waiting import until
 from odradek.common.durations import new_durations
 from odradek.node.api.kafka.session import Session
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.net.listener import ConnectionLimits, Listener
-from odradek.node.net.tcp_progress import is_sending
+from odradek.node.net.limits import ConnectionLimits
+from odradek.node.net.listener import Listener
+from odradek.node.net.liveness import is_sending
 from odradek.node.requests.api import Route
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.kafka.codec import decode
@@ -83,7 +84,7 @@ async def test_it_is_closed_if_others_need_its_memory_and_its_socket_sends_nothi
     others.hold(world.memory.limit_bytes)
     if sys.platform == "linux":
         with monkeypatch.context() as patient:
-            patient.setattr("odradek.node.net.connection.is_sending", lambda sock, _: is_sending(sock, 100))
+            patient.setattr("odradek.node.net.listener.is_sending", lambda sock, _: is_sending(sock, 100))
             for _ in range(5):
                 await asyncio.sleep(0.01)
         assert not world.memory.stalls

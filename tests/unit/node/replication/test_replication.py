@@ -1,9 +1,9 @@
 """Three replicas in one process: the whole way from a produce to a follower's disk and back, and its stories."""
 
 import pytest
+from tests.support.in_process.replication_config import replication_config
 from tests.support.in_process.replication_world import ClusterWorld, batch
 
-from odradek.node.replication.config import ReplicationConfig
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest
 from odradek.storage.log_config import LogConfig
@@ -215,7 +215,7 @@ async def test_the_records_of_one_produce_cost_one_fetch_of_each_follower_in_fli
 
 
 async def test_consumers_in_a_rack_are_sent_to_the_replica_there():
-    cluster = ClusterWorld(config=ReplicationConfig(is_rack_aware=True))
+    cluster = ClusterWorld(config=replication_config(is_rack_aware=True))
     cluster.agree(
         brokers={
             one: type(broker)(broker.epoch, rack=f"r{one}") for one, broker in cluster.image.brokers.items()

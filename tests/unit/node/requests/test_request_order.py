@@ -11,7 +11,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.net.presence import Presence
+from odradek.node.net.liveness import Presence
 from odradek.node.requests import request_order
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext, Stamp

@@ -15,8 +15,8 @@ from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import NodeConfig
 from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import EMPTY_IMAGE
+from odradek.node.net.liveness import Presence
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError, decode_response
-from odradek.node.net.presence import Presence
 from odradek.node.requests import router as router
 from odradek.node.requests.api import CloseConnection, Owner, settled
 from odradek.node.requests.context import RequestContext, Stamp

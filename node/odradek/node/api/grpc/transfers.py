@@ -24,7 +24,7 @@ from grpc import StatusCode
 from odradek.common.slices import Steps, finish, run, spawn
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, Call, Method
 from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
-from odradek.node.net.tcp_progress import is_sending
+from odradek.node.net.liveness import is_sending
 from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 

@@ -26,7 +26,7 @@ from odradek.common.slices import Steps
 from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.api.kafka.throttle import Throttle
-from odradek.node.net.connection import Connection, PeerError
+from odradek.node.net.listener import Connection, PeerError
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.quotas.buckets import Quotas, QuotaType
 from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled

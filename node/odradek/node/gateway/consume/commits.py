@@ -19,7 +19,7 @@ from odradek.node.gateway.consume.subscription import (
     partition_count,
 )
 from odradek.node.gateway.own_requests import drained
-from odradek.node.net.presence import Presence
+from odradek.node.net.liveness import Presence
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode

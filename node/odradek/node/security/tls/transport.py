@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from odradek.node.security.tls.certificates import Certificates
 
 if TYPE_CHECKING:
-    from odradek.node.net.connection import Connection
+    from odradek.node.net.listener import Connection
     from odradek.node.security.tls.contexts import TlsContexts
 
 HANDSHAKE_TIMEOUT_S = 30

@@ -10,7 +10,8 @@ import pytest
 from odradek.common.durations import SUM, new_durations
 from odradek.node.api.kafka.session import Session
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.net.listener import ConnectionLimits, Listener
+from odradek.node.net.limits import ConnectionLimits
+from odradek.node.net.listener import Listener
 from odradek.node.requests.api import CloseConnection, Route
 from odradek.node.runtime.deferred import Deferred
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit

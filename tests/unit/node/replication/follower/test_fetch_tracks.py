@@ -1,10 +1,10 @@
 """Writes to partitions in sync do not wait for those that lag or need new files."""
 
 import pytest
+from tests.support.in_process.replication_config import replication_config
 from tests.support.in_process.replication_world import ClusterWorld, batch
 from tests.unit.node.replication.follower.fetches import asked_by, following
 
-from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.fetch_tracks import (
     HAND_OVER_MS,
     LAGGING_BYTES_MIN,
@@ -16,7 +16,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 @pytest.fixture
 async def cluster():
-    world = ClusterWorld(config=ReplicationConfig(fetch_bytes_max=len(batch())))
+    world = ClusterWorld(config=replication_config(fetch_bytes_max=len(batch())))
     world.create()
     await following(world)
     await world.result(world.nodes[1].produce(batch()))

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 from tests.support.in_process.compacting import COMPACT, RETENTION_MS, compact, read_committed
+from tests.support.in_process.replication_config import replication_config
 from tests.support.in_process.replication_world import ClusterWorld
 from tests.support.in_process.storage_kit import NOW_MS, end_txn, keyed, produce
 
 from odradek.node.partition.waiters import APPENDED
-from odradek.node.replication.config import ReplicationConfig
 from odradek.storage.disk.port import DiskFullError
 from odradek.storage.log.purge_point import PURGE_POINT
 from odradek.storage.segment.segment import Segment
@@ -20,7 +20,7 @@ class Table(ClusterWorld):
     """A compacted partition that node 1 leads. Each Fetch copies one batch."""
 
     def __init__(self):
-        super().__init__(3, ReplicationConfig(fetch_bytes_max=1), COMPACT)
+        super().__init__(3, replication_config(fetch_bytes_max=1), COMPACT)
         self.create()
 
     def log(self, node_id):

@@ -1,9 +1,9 @@
 """A follower's requests as Kafka reads them."""
 
 from tests.support.in_process.data_path import World
+from tests.support.in_process.replication_config import replication_config
 
 from odradek.common.slices import finish
-from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.fetch_schedule import Ask, Followed
 from odradek.node.replication.follower.replica_fetch import (
     FETCH_VERSION,
@@ -28,7 +28,7 @@ def one(topic, index):
 
 def test_positions_are_told_by_topic_id_with_the_replica_and_its_broker_epoch():
     ask = Ask(77, 3, [one(b"a", 0), one(b"b", 1), one(b"a", 2)], [(b"c" * 16, 4), (b"c" * 16, 5)], 250)
-    request = finish(fetch_request(ask, 2, 99, ReplicationConfig(fetch_bytes_max=1_000), 5_000))
+    request = finish(fetch_request(ask, 2, 99, replication_config(fetch_bytes_max=1_000), 5_000))
     request = decode(FetchRequest, FETCH_VERSION, bytearray(b"".join(encode(request, FETCH_VERSION))))
     assert (request.replica_state.replica_id, request.replica_state.replica_epoch) == (2, 99)
     assert (request.session_id, request.session_epoch, request.max_wait_ms) == (77, 3, 250)

@@ -24,7 +24,7 @@ from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.dataplane.produce import SMALL_BYTES, Records
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
-from odradek.node.partition.replicas import Partition
+from odradek.node.partition.partition import Partition
 from odradek.node.requests.api import CloseConnection, Outcome
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from odradek.common.slices import Steps, begin
 
 
-class WorkQueue(deque[Steps[None]]):
+class SerialQueue(deque[Steps[None]]):
     """Does one work after the other. The first item is the work that is under way."""
 
     def __init__(self, unpaused: int, on_empty: Callable[[], None] | None = None) -> None:

@@ -7,12 +7,13 @@ Source: `struct tcp_info` in linux/tcp.h.
 from __future__ import annotations
 
 import asyncio
+import socket
+import sys
 from struct import Struct
 from typing import Final
 
-from odradek.node.net.tcp_progress import tcp_info
-
-_TCP_INFO: Final = Struct("=B51xI")  # tcpi_state, tcpi_last_data_recv
+_RECEIVED: Final = Struct("=B51xI")  # tcpi_state, tcpi_last_data_recv
+_SENT: Final = Struct("=24xI16xI96xI")  # tcpi_unacked, tcpi_last_data_sent, tcpi_notsent_bytes
 _ESTABLISHED: Final = 1
 _KERNEL_TICK_MS: Final = 10
 
@@ -54,8 +55,25 @@ class Presence:
     def _info(self) -> tuple[int, ...] | None:
         if self._transport is None or self._transport.is_closing():
             return None
-        return tcp_info(self._transport.get_extra_info("socket"), _TCP_INFO)
+        return tcp_info(self._transport.get_extra_info("socket"), _RECEIVED)
 
 
 def loop_us() -> int:
     return int(asyncio.get_running_loop().time() * 1_000_000)
+
+
+def is_sending(sock: socket.socket | None, within_s: float) -> bool:
+    """Whether the kernel has bytes for the peer, and has sent some in that time. False where that is unknown."""
+    unacknowledged, silent_ms, unsent = tcp_info(sock, _SENT) or (0, 0, 0)
+    return bool((unacknowledged or unsent) and silent_ms < 1000 * within_s)
+
+
+def tcp_info(sock: socket.socket | None, fields: Struct) -> tuple[int, ...] | None:
+    """Fields of the kernel's `struct tcp_info`. None where there is none."""
+    if sock is None or sys.platform != "linux":
+        return None
+    try:
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, fields.size)
+    except OSError:
+        return None
+    return fields.unpack(info.ljust(fields.size, b"\0"))
