@@ -90,7 +90,7 @@ def add_environment(
     def value_of(name: str, text: str, variable: str) -> str:
         value, note = read_value(name, text, variable)
         if name.endswith(_STORE_PASSWORDS) and "\\" in text:
-            with suppress(ConfigError):  # it has only one reading
+            with suppress(ConfigError):  # a malformed escape leaves only the literal reading
                 alternative_passwords[Secret(value.strip())] = Secret(
                     (unescape(text) if value == text else text).strip()
                 )
@@ -114,7 +114,7 @@ def add_jaas_file(
     if (argument := properties.get(jvm.JAAS_FILE)) is None:
         return []
     path = argument.text.lstrip("=").strip("\"'")
-    with suppress(KeyError):  # a listener that needs the file says that it cannot be read
+    with suppress(KeyError):  # an unknown ${name} is reported later, by a listener that needs the file
         path = jvm.expand(path, {name: one.text for name, one in properties.items()})
     if path.startswith("file:"):
         from urllib.parse import unquote
@@ -136,7 +136,7 @@ def _add_secret_files(
         wins = is_needed and (asks_clients or "TRUSTSTORE" not in variable)
         if environ.get(variable) and (wins or (name not in given and os.path.exists(path))):
             try:
-                is_store = name.endswith("location")  # the images make variables of the passwords
+                is_store = name.endswith("location")  # otherwise a password, read like a variable's value
                 text = path if is_store else ProvidedSecret(value_of(name, read_secret(path), path))
                 given[name] = GivenSetting(text, variable)
             except ConfigError as error:

@@ -57,7 +57,7 @@ _PLACEHOLDER: Final = r"(?s)\$\{\{.*?(?:\}\}|\Z)|\$\{([^}]*)\}"
 
 
 def read_arguments(environ: Mapping[str, str]) -> dict[str, GivenSetting]:
-    """The value of each system property, with its variable."""
+    """Returns the value of each `-D` system property, with the environment variable that sets it."""
     return {
         found[1]: GivenSetting(Secret(found[2]), variable)
         for variable, argument in _arguments(environ)

@@ -57,7 +57,7 @@ def format_address(host: str, port: int) -> str:
 
 def cannot_listen(address: str, setting: str, error: OSError) -> ConfigError:
     """Builds the error for a listener whose address is taken, or does not belong to this machine."""
-    code = error.errno or 0  # below 0 for a name without an address
+    code = error.errno or 0  # negative if the host name does not resolve
     reason = os.strerror(code) if code > 0 else error.strerror or error
     advice = "Stop the process that uses it, or choose" if code == errno.EADDRINUSE else "Choose"
     return ConfigError(f"cannot listen on {address}: {reason}. {advice} another address with {setting}")

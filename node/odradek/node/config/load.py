@@ -164,7 +164,7 @@ def _unreachable(config: NodeConfig) -> Iterator[str]:
 
 
 def parse_assignments(assignments: Sequence[str]) -> dict[str, str]:
-    """Settings from name=value texts. Raises `ConfigError`."""
+    """Parses the name=value arguments of `--set`. Raises `ConfigError`."""
     settings: dict[str, str] = {}
     for assignment in assignments:
         name, separator, value = assignment.partition("=")

@@ -24,7 +24,7 @@ _ADDRESSES: Final = (
     "odradek.http.listener",
 )
 
-#: ${X}, $(X), $X, {{ x }}, <x>, %X%, @X@.
+#: Template placeholders: ${X}, $(X), $X, {{ x }}, <x>, %X%, @X@.
 _PLACEHOLDER: Final = (
     r"\$\{[^}]*\}?|\$\([^)]*\)?|\$[A-Za-z_]\w*|\{\{.*?\}\}|<[^<>/]+>|%[A-Za-z_]\w*%|@[A-Za-z_]\w*@"
 )
@@ -35,9 +35,9 @@ _WORD: Final = (
     r"|(?i:(change|replace)[._-]?me)|__\w+__|undefined|null|None"
     r"|(?:[A-Z][A-Z0-9]*_)*IP|IP_ADDRESS|HOST|HOSTNAME|HOST_NAME"
     r"|(?=[\d.]*[xX])([0-9]{1,3}|[xX]{1,3})(\.([0-9]{1,3}|[xX]{1,3})){3}"
-    r")(?=:(?!//))"  # a listener may have such a name
+    r")(?=:(?!//))"  # only before a port: a listener may have such a name
 )
-#: C:\\kafka, C:/kafka, and C:kafka, which is what a properties file makes of C:\kafka.
+#: A Windows drive: C:\\kafka, C:/kafka, and C:kafka, which is what a properties file makes of C:\kafka.
 _DRIVE: Final = r"[A-Za-z]:"
 _QUOTE: Final = r"^['\"‘’“”„«»]|['\"‘’“”„«»]$"
 #: A trailing comment, but not a name such as "rack #1".
