@@ -34,8 +34,8 @@ done
 names=$(
     [ ! -f "$config" ] || PYTHONIOENCODING=utf-8:replace python3 -c '
 import sys
+from odradek.common import text_files
 from odradek.node.config.properties import parse_properties
-from odradek.proto import text_files
 print(*parse_properties(text_files.read(sys.argv[1])), sep="\n")
 ' "$config" 2>/dev/null || :
 )
