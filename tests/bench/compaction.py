@@ -29,7 +29,7 @@ from odradek.storage.compaction.plan import plan_compaction
 from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.maintenance_steps import do_now
 from odradek.storage.disk.os_disk import OsDisk
-from odradek.storage.log.cleaner_checkpoint import read_cleaned
+from odradek.storage.log.cleaner_checkpoint import read_cleaner_checkpoint
 from odradek.storage.log_config import LogConfig
 from odradek.storage.manager.log_dirs import LogDirs
 
@@ -104,7 +104,7 @@ def _turn(node: Server, topic: str, filling: list[bytearray]) -> tuple[list[floa
             assert not wire.produce(connection, {topic: [0]}, bytes(batch))[0].error
         end = max(int(path.stem) for path in folder.glob("*.log"))
         configure(node, topic, {"cleanup.policy": "compact"})
-        during = _probe(connection, lambda: read_cleaned(OsDisk(), str(folder)).first_dirty < end)
+        during = _probe(connection, lambda: read_cleaner_checkpoint(OsDisk(), str(folder)).first_dirty < end)
         turns = iter(range(len(during) // 20))
         return during, _probe(connection, lambda: next(turns, None) is not None)
 

@@ -138,7 +138,7 @@ class SecuredNode(OneNode):
             assert answered <= {ApiKey.API_VERSIONS, ApiKey.SASL_AUTHENTICATE}, f"{answered} without a login"
 
 
-class Authenticator(SecuredNode):
+class Logins(SecuredNode):
     """What a client sends before its login. Each mechanism gets each input, and so does the `Authorization` header.
 
     The two parts of an input are also signed as the header and the claims of a token.
