@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from types import TracebackType
 from typing import Any, Final
 
-from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, Connection, Method
+from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection, Rpc
 from odradek.client.descriptions import (
     Acl,
     Cluster,
@@ -74,7 +74,7 @@ class Admin:
         timeout_ms: int = DEFAULT_TIMEOUT_MS,
         security: Security | None = None,
     ) -> None:
-        self._connection = Connection(bootstrap, client_id=client_id, security=security)
+        self._connection = ClusterConnection(bootstrap, client_id=client_id, security=security)
         self._timeout_ms = timeout_ms
 
     async def __aenter__(self) -> Admin:
@@ -459,17 +459,17 @@ class Admin:
 
     # -- calls
 
-    async def _call(self, method: Method[Any, Any], request: Any) -> Any:
+    async def _call(self, method: Rpc[Any, Any], request: Any) -> Any:
         return await self._connection.call(method, request, timeout_ms=self._timeout_ms)
 
-    async def _call_once(self, method: Method[Any, Any], request: Any) -> Any:
+    async def _call_once(self, method: Rpc[Any, Any], request: Any) -> Any:
         """A call that must not be made twice: creating what was just created would be refused. With several nodes
         to ask, a question finds one that answers first."""
         if len(self._connection.addresses) > 1:
             await self._call(_GET_CLUSTER, cluster_pb.GetClusterRequest())
         return await self._connection.call(method, request, timeout_ms=self._timeout_ms, is_repeatable=False)
 
-    async def _pages(self, method: Method[Any, Any], request: Any) -> AsyncIterator[Any]:
+    async def _pages(self, method: Rpc[Any, Any], request: Any) -> AsyncIterator[Any]:
         request.page_size = PAGE_SIZE
         while True:
             page = await self._call(method, request)
@@ -509,8 +509,8 @@ def _acl_message(acl: Acl) -> security_pb.Acl:
     return security_pb.Acl(**named._asdict())
 
 
-def _method(module: Any, service: str, name: str) -> Method[Any, Any]:
-    return Method(f"{service}/{name}", getattr(module, f"{name}Request"), getattr(module, f"{name}Response"))
+def _method(module: Any, service: str, name: str) -> Rpc[Any, Any]:
+    return Rpc(f"{service}/{name}", getattr(module, f"{name}Request"), getattr(module, f"{name}Response"))
 
 
 _LIST_TOPICS: Final = _method(topic_pb, "TopicService", "ListTopics")

@@ -1,7 +1,7 @@
 """Calls to the nodes of a cluster: one channel for each address, and the order in which addresses are tried.
 
 Decides: which node gets a call that any node can answer, and when the next node is tried. Does not decide what a call
-means: the caller gives the method (`Method`).
+means: the caller gives the method (`Rpc`).
 
 A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`, and
 the login. Every failure is raised as an `OdradekError`. An address that cannot be reached gets one warning, until it
@@ -77,7 +77,7 @@ ResponseT = TypeVar("ResponseT", bound="Message")
 
 
 @dataclass(frozen=True, slots=True)
-class Method(Generic[RequestT, ResponseT]):
+class Rpc(Generic[RequestT, ResponseT]):
     """A method of the API: `Method("LogService/Metadata", MetadataRequest, MetadataResponse)`."""
 
     name: str
@@ -108,7 +108,7 @@ def parse_addresses(bootstrap: str) -> tuple[str, ...]:
     return tuple(addresses)
 
 
-class Connection:
+class ClusterConnection:
     """Channels to the nodes of one cluster. Belongs to the event loop in which it is first used.
 
     `bootstrap` is `host:port[,host:port...]`; further addresses are learnt (`learn`). An async context
@@ -141,7 +141,7 @@ class Connection:
         self._authorities: dict[str, str | None] = {}
         self._replaced: set[grpc.aio.Channel] = set()
 
-    async def __aenter__(self) -> Connection:
+    async def __aenter__(self) -> ClusterConnection:
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -238,7 +238,7 @@ class Connection:
 
     async def call(
         self,
-        method: Method[RequestT, ResponseT],
+        method: Rpc[RequestT, ResponseT],
         request: RequestT,
         *,
         timeout_ms: int = DEFAULT_TIMEOUT_MS,
@@ -292,7 +292,7 @@ class Connection:
     async def call_at(
         self,
         address: str,
-        method: Method[RequestT, ResponseT],
+        method: Rpc[RequestT, ResponseT],
         request: RequestT,
         *,
         timeout_ms: float = DEFAULT_TIMEOUT_MS,
@@ -328,7 +328,7 @@ class Connection:
         del callable_  # an error that the program keeps must not keep the channel, and with it gRPC, alive
         raise error
 
-    def open_stream(self, address: str, method: Method[Any, Any]) -> Stream:
+    def open_stream(self, address: str, method: Rpc[Any, Any]) -> Stream:
         """A bidirectional stream to the node at `address`. Raises OdradekError, and later `AioRpcError`."""
         metadata = self._metadata + self._security.metadata()
         stream = self._channel(address).stream_stream(

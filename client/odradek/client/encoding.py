@@ -19,7 +19,7 @@ HEADER_OVERHEAD: Final = 10
 BATCH_OVERHEAD: Final = 61
 
 
-class Identity(NamedTuple):
+class BatchIdentity(NamedTuple):
     """Whose batches these are, to the partition that writes them."""
 
     producer_id: int
@@ -27,7 +27,7 @@ class Identity(NamedTuple):
     is_transactional: bool = False
 
 
-ANONYMOUS: Final = Identity(-1, -1)
+ANONYMOUS: Final = BatchIdentity(-1, -1)
 NO_SEQUENCE: Final = -1
 
 
@@ -54,7 +54,11 @@ def size_of(key: bytes | None, value: bytes | None, headers: Sequence[Header]) -
 
 
 def encode_batch(
-    entries: Sequence[Entry], *, codec: int, identity: Identity = ANONYMOUS, base_sequence: int = NO_SEQUENCE
+    entries: Sequence[Entry],
+    *,
+    codec: int,
+    identity: BatchIdentity = ANONYMOUS,
+    base_sequence: int = NO_SEQUENCE,
 ) -> bytes:
     """One batch of all `entries`, of which there must be at least one."""
     batch = build_new_batch(

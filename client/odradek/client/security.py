@@ -127,7 +127,7 @@ class Security:
                 with closing(writer):
                     if not self.tls:
                         return "the node expects TLS, but this client sent plain text (see tls and tls_ca)"
-                    return None if await _is_greeted(reader) else self._certificate_refused()
+                    return None if await _server_speaks(reader) else self._certificate_refused()
         except ssl.SSLCertVerificationError as error:
             setting = "tls_server_name" if "mismatch" in error.verify_message else "tls_ca"
             return f"the certificate of the node is not trusted: {error.verify_message} (see {setting})"
@@ -238,7 +238,7 @@ def _new_context(*, verifies: bool) -> ssl.SSLContext:
     return context
 
 
-async def _is_greeted(reader: asyncio.StreamReader) -> bool:
+async def _server_speaks(reader: asyncio.StreamReader) -> bool:
     """A gRPC server speaks first. In TLS 1.3 it checks a client certificate after the client's handshake has ended."""
     try:
         return bool(await reader.read(1))

@@ -35,7 +35,7 @@ The command line wins over KAFKA_* variables, and those win over the file.
 """
 
 
-class Node(Protocol):
+class RunnableServer(Protocol):
     """What the command needs of a broker."""
 
     @property
@@ -165,14 +165,16 @@ def _start(options: argparse.Namespace) -> int:
     return run_node(loaded.config, open_node, loaded.explain)
 
 
-def _open_broker(config: NodeConfig, *, force_voters: bool, lost_directories: Sequence[str]) -> Node:
+def _open_broker(
+    config: NodeConfig, *, force_voters: bool, lost_directories: Sequence[str]
+) -> RunnableServer:
     from odradek.node.server.server import Server
 
     return Server(config, force_voters=force_voters, lost_directories=lost_directories)
 
 
 def run_node(
-    config: NodeConfig, open_node: Callable[[NodeConfig], Node], explain: Callable[[str], str] = str
+    config: NodeConfig, open_node: Callable[[NodeConfig], RunnableServer], explain: Callable[[str], str] = str
 ) -> int:
     """Run a node on an event loop of its own until a signal or a failure; the return value is the exit code.
 
@@ -197,7 +199,7 @@ def _loop_factory() -> Callable[[], Any] | None:
 
 
 async def _live(
-    config: NodeConfig, open_node: Callable[[NodeConfig], Node], explain: Callable[[str], str]
+    config: NodeConfig, open_node: Callable[[NodeConfig], RunnableServer], explain: Callable[[str], str]
 ) -> int:
     """One node's life: start, announce, wait for a signal or a failure, stop."""
     import asyncio
@@ -254,7 +256,7 @@ async def _asked(signals: StopSignals) -> tuple[int, str]:
     return EXIT_CLEAN, f"{number.name} received; a second signal ends the process at once"
 
 
-async def _failure(node: Node) -> tuple[int, str]:
+async def _failure(node: RunnableServer) -> tuple[int, str]:
     reason = await node.failed()
     return EXIT_FAILED, f"the node stops after an error: {reason!r}"
 

@@ -24,11 +24,11 @@ from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
+from odradek.testing.delays import Delays
 from odradek.testing.faults import Faults
-from odradek.testing.kafka_answers import TopicName
 from odradek.testing.kafka_faults import KafkaFaults
+from odradek.testing.kafka_topics import TopicName
 from odradek.testing.memory import ROOT, VolatileDisk, directory_ports, memory_ports
-from odradek.testing.pauses import Pauses
 from odradek.testing.stored import awaited_records, stored_records
 
 if TYPE_CHECKING:
@@ -89,7 +89,7 @@ class Broker:
         self._port = port
         self._grpc_port = grpc_port
         self._server: Server | None = None
-        self._seam: _Seam | None = None
+        self._interceptor: _FaultInterceptor | None = None
         self.faults: Final = Faults(has_grpc=grpc)
         """Sets errors, delays and broken connections."""
         self._config()  # what is wrong with the settings is said here
@@ -112,24 +112,24 @@ class Broker:
         if self._server is not None:
             raise RuntimeError("the broker is already running")
         ports = self._ports()
-        seam = _Seam(self.faults, lambda topic_id: node.topic_name(topic_id))
-        node: Server = Server(self._config(), ports, seam)
+        interceptor = _FaultInterceptor(self.faults, lambda topic_id: node.topic_name(topic_id))
+        node: Server = Server(self._config(), ports, interceptor)
         try:
             await node.start()
         except ConfigError as error:
             raise ValueError(str(error)) from error
-        self._server, self._seam = node, seam
+        self._server, self._interceptor = node, interceptor
         self._port = int(node.addresses[0].rpartition(":")[2])
         if node.grpc_address is not None:
             self._grpc_port = int(node.grpc_address.rpartition(":")[2])
 
     async def stop(self) -> None:
         """Stop properly: the data has all acknowledged records, and every connection is closed."""
-        node, seam = self._server, self._seam
-        self._server = self._seam = None
-        if node is None or seam is None:
+        node, interceptor = self._server, self._interceptor
+        self._server = self._interceptor = None
+        if node is None or interceptor is None:
             return
-        seam.pauses.end()
+        interceptor.delays.end()
         await node.stop()
         for turn in range(_TURNS_TO_CLOSE * 2):
             await asyncio.sleep(0)  # sockets are closed, and tasks end, in turns of the loop after this one
@@ -178,7 +178,7 @@ class Broker:
             ],
         )
         request = create(topics=[topic], timeout_ms=_CREATE_TIMEOUT_MS)
-        response: Any = await self._running_seam().ask(ApiKey.CREATE_TOPICS, request, 7)
+        response: Any = await self._running_interceptor().ask(ApiKey.CREATE_TOPICS, request, 7)
         outcome = response.topics[0]
         error = ErrorCode(outcome.error_code)
         if error is not ErrorCode.NONE:
@@ -190,13 +190,15 @@ class Broker:
 
         `committed`: only those that a read_committed consumer gets.
         """
-        return await stored_records(self._running_seam().ask, topic, committed=committed)
+        return await stored_records(self._running_interceptor().ask, topic, committed=committed)
 
     async def wait_for_records(
         self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = False
     ) -> list[ConsumerRecord]:
         """`records`, as soon as the topic exists and has at least `n`. Raises TimeoutError with what it has."""
-        return await awaited_records(self._running_seam().ask, topic, n, timeout_ms, committed=committed)
+        return await awaited_records(
+            self._running_interceptor().ask, topic, n, timeout_ms, committed=committed
+        )
 
     def producer(self, **settings: Unpack[ProducerSettings[V, K]]) -> Producer[V, K]:
         """A producer of `odradek.client` for this broker: `async with broker.producer() as producer`."""
@@ -253,21 +255,21 @@ class Broker:
             raise RuntimeError("the broker has no port before it is started")
         return port
 
-    def _running_seam(self) -> _Seam:
-        if self._seam is None:
+    def _running_interceptor(self) -> _FaultInterceptor:
+        if self._interceptor is None:
             raise RuntimeError("the broker is not running: use it as `async with Broker() as broker`")
-        return self._seam
+        return self._interceptor
 
 
-class _Seam:
+class _FaultInterceptor:
     """`odradek.node.server.server.Interceptor`: faults in both listeners, and a way in that they do not affect. For one
     start."""
 
     def __init__(self, faults: Faults, topic_name: TopicName) -> None:
-        self.pauses = Pauses()
+        self.delays = Delays()
         self._faults = faults
         self._routes: dict[ApiKey, Route] = {}
-        self._kafka = KafkaFaults(faults, self.pauses, topic_name)
+        self._kafka = KafkaFaults(faults, self.delays, topic_name)
 
     def route(self, route: Route) -> Route:
         self._routes[route.api.key] = route
@@ -276,7 +278,7 @@ class _Seam:
     def servicer(self, servicer: Servicer) -> Servicer:
         from odradek.testing.grpc_faults import GrpcFaults
 
-        return GrpcFaults(self._faults, self.pauses).servicer(servicer)
+        return GrpcFaults(self._faults, self.delays).servicer(servicer)
 
     async def ask(self, key: ApiKey, request: Message, version: int) -> Message:
         """What the node answers to a request of the test, which meets no fault."""

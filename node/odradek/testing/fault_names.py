@@ -13,7 +13,7 @@ from importlib import import_module
 from typing import Any, Final
 
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.testing.kafka_answers import CLIENT_APIS, TOPICS
+from odradek.testing.kafka_topics import CLIENT_APIS, TOPICS
 
 _SERVICES: Final = (
     "record_service",

@@ -21,7 +21,7 @@ When = Literal["before", "after"]
 """Whether a fault comes before a request is carried out, or between that and its answer."""
 
 
-class Kind(Enum):
+class FaultKind(Enum):
     FAIL = "fail"
     DELAY = "delay"
     DROP = "drop"
@@ -34,7 +34,7 @@ class Fault:
         self,
         owner: Faults,
         api: str,
-        kind: Kind,
+        kind: FaultKind,
         when: When,
         times: int | None,
         topic: str | None,
@@ -73,7 +73,7 @@ class Fault:
         return f"<Fault {' '.join(parts)}>"
 
 
-class Plan(NamedTuple):
+class FaultPlan(NamedTuple):
     """What one request meets. `end`: the failure or the broken connection, None if it is carried out and answered."""
 
     delay_before_s: float = 0.0
@@ -88,10 +88,10 @@ class Plan(NamedTuple):
         return self.end.argument
 
     def drops(self, when: When) -> bool:
-        return self.end is not None and self.end.kind is Kind.DROP and self.end.when == when
+        return self.end is not None and self.end.kind is FaultKind.DROP and self.end.when == when
 
 
-NO_PLAN: Final = Plan()
+NO_PLAN: Final = FaultPlan()
 Topics = Callable[[], Collection[str]]
 
 
@@ -112,7 +112,7 @@ class Faults:
         `times`: how many requests fail; without it, all until the fault is cleared. `topic`: only this topic fails, and
         other topics in the same request are served. Raises ValueError for an unknown API or error.
         """
-        return self._arm(api, Kind.FAIL, "before", times, topic, error_named(error))
+        return self._arm(api, FaultKind.FAIL, "before", times, topic, error_named(error))
 
     def delay(
         self,
@@ -126,7 +126,7 @@ class Faults:
         """Requests of `api` wait before they are carried out, or their answers wait. Raises ValueError."""
         if not 0 < seconds < float("inf"):
             raise ValueError(f"seconds={seconds}: must be greater than 0")
-        return self._arm(api, Kind.DELAY, when, times, topic, float(seconds))
+        return self._arm(api, FaultKind.DELAY, when, times, topic, float(seconds))
 
     def drop_connection(
         self, api: str, *, when: When, times: int | None = None, topic: str | None = None
@@ -135,7 +135,7 @@ class Faults:
 
         A gRPC call ends with UNAVAILABLE, as with a broken connection. Raises ValueError.
         """
-        return self._arm(api, Kind.DROP, when, times, topic)
+        return self._arm(api, FaultKind.DROP, when, times, topic)
 
     def clear(self) -> None:
         """Remove all faults. The counters stay."""
@@ -153,7 +153,7 @@ class Faults:
         """Whether `take` may find anything."""
         return api in self._armed
 
-    def take(self, api: str, topics: Topics, may_come: Callable[[Fault], bool] = lambda _: True) -> Plan:
+    def take(self, api: str, topics: Topics, may_come: Callable[[Fault], bool] = lambda _: True) -> FaultPlan:
         """What a request of `api` meets; this counts. `topics` is asked for its topics if that matters.
 
         `may_come`: whether a fault could be seen at all in what comes of this request.
@@ -170,13 +170,13 @@ class Faults:
                     if fault.topic not in named:
                         continue
                 self._fire(fault)
-                if fault.kind is Kind.DELAY:
+                if fault.kind is FaultKind.DELAY:
                     before_s += fault.argument if fault.when == "before" else 0.0
                     after_s += fault.argument if fault.when == "after" else 0.0
                 else:
                     end = fault
                     break
-        return Plan(before_s, after_s, end) if before_s or after_s or end else NO_PLAN
+        return FaultPlan(before_s, after_s, end) if before_s or after_s or end else NO_PLAN
 
     # -- for a fault
 
@@ -192,7 +192,7 @@ class Faults:
     def _arm(
         self,
         api: str,
-        kind: Kind,
+        kind: FaultKind,
         when: When,
         times: int | None,
         topic: str | None,

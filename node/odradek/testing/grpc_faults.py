@@ -19,8 +19,8 @@ from grpc import StatusCode
 from odradek.node.api.grpc.log_messages import ProduceBatches
 from odradek.node.api.grpc.methods import Call, Method, Servicer, Shape, Stream
 from odradek.node.api.grpc.refusal import RefusalError, refused
-from odradek.testing.faults import NO_PLAN, Fault, Faults, Plan
-from odradek.testing.pauses import Pauses
+from odradek.testing.delays import Delays
+from odradek.testing.faults import NO_PLAN, Fault, FaultPlan, Faults
 from odradek.v1.record_service_pb2 import ConsumeResponse
 
 _TEXT: Final = "a fault set by the test"
@@ -29,9 +29,9 @@ _TEXT: Final = "a fault set by the test"
 class GrpcFaults:
     """`servicer` wraps a servicer of the node."""
 
-    def __init__(self, faults: Faults, pauses: Pauses) -> None:
+    def __init__(self, faults: Faults, delays: Delays) -> None:
         self._faults = faults
-        self._pauses = pauses
+        self._delays = delays
 
     def servicer(self, servicer: Servicer) -> Servicer:
         service = servicer.service.rpartition(".")[2]
@@ -39,41 +39,41 @@ class GrpcFaults:
         return Servicer(servicer.service, methods)
 
     def _method(self, api: str, method: Method) -> Method:
-        gate = _Gate(api, self._faults, self._pauses)
+        faults = _MethodFaults(api, self._faults, self._delays)
         if method.shape is Shape.UNARY:
 
             async def unary(call: Call, request: Any) -> Any:
-                plan = gate.plan(request)
-                await gate.before(plan)
+                plan = faults.plan(request)
+                await faults.before(plan)
                 response = await method.call(call, request)
-                await gate.after(plan)
+                await faults.after(plan)
                 return response
 
             return method._replace(call=unary)
 
         async def streaming(call: Call, stream: Stream) -> Any:
             has_answer = method.shape is Shape.CLIENT_STREAM
-            plan = gate.plan(None, has_after=has_answer)
-            await gate.before(plan)
-            faulty = _FaultyStream(stream, gate, method.shape)
+            plan = faults.plan(None, has_after=has_answer)
+            await faults.before(plan)
+            faulty = _FaultyStream(stream, faults, method.shape)
             response = await method.call(call, faulty)
             if has_answer:
                 for one in (plan, *faulty.plans):
-                    await gate.after(one)
+                    await faults.after(one)
             return response
 
         return method._replace(call=streaming)
 
 
-class _Gate:
+class _MethodFaults:
     """Where calls of one method pass."""
 
-    def __init__(self, api: str, faults: Faults, pauses: Pauses) -> None:
+    def __init__(self, api: str, faults: Faults, delays: Delays) -> None:
         self._api = api
         self._faults = faults
-        self._pauses = pauses
+        self._delays = delays
 
-    def plan(self, message: Message | ProduceBatches | None, *, has_after: bool = True) -> Plan:
+    def plan(self, message: Message | ProduceBatches | None, *, has_after: bool = True) -> FaultPlan:
         """What is met here. Without `has_after` there is no answer that could be late or lost."""
         if not self._faults.is_armed(self._api):
             return NO_PLAN
@@ -81,19 +81,19 @@ class _Gate:
             self._api, lambda: topics_of(message), lambda fault: has_after or fault.when == "before"
         )
 
-    async def before(self, plan: Plan) -> None:
+    async def before(self, plan: FaultPlan) -> None:
         """Raises RefusalError for what is not to be carried out."""
-        if plan.delay_before_s and not await self._pauses.sleep(plan.delay_before_s):
+        if plan.delay_before_s and not await self._delays.sleep(plan.delay_before_s):
             raise _broken("the broker is stopping")
         if plan.error is not None:
             raise refused(plan.error, f"{_TEXT}: {plan.error.name}")
         if plan.drops("before"):
             raise self._dropped(plan.end)
 
-    async def after(self, plan: Plan) -> None:
+    async def after(self, plan: FaultPlan) -> None:
         """Raises RefusalError for an answer that is to be lost."""
         if plan.delay_after_s:
-            await self._pauses.sleep(plan.delay_after_s)
+            await self._delays.sleep(plan.delay_after_s)
         if plan.drops("after"):
             raise self._dropped(plan.end)
 
@@ -105,28 +105,28 @@ class _Gate:
 class _FaultyStream:
     """`Stream` with faults at what it carries of records."""
 
-    def __init__(self, plain: Stream, gate: _Gate, shape: Shape) -> None:
+    def __init__(self, plain: Stream, faults: _MethodFaults, shape: Shape) -> None:
         self._plain = plain
-        self._gate = gate
+        self._faults = faults
         self._shape = shape
-        self.plans: list[Plan] = []
+        self.plans: list[FaultPlan] = []
         """What requests with records met, where it comes after all of them."""
 
     async def read(self) -> Any | None:
         request = await self._plain.read()
         if request is not None and (self._shape is Shape.CLIENT_STREAM or request.HasField("transact")):
-            plan = self._gate.plan(request)
-            await self._gate.before(plan)
+            plan = self._faults.plan(request)
+            await self._faults.before(plan)
             self.plans.append(plan)
         return request
 
     async def write(self, response: Any) -> None:
         if _has_records(response):
-            plan = self._gate.plan(response)
-            await self._gate.before(plan)
-            await self._gate.after(plan)
+            plan = self._faults.plan(response)
+            await self._faults.before(plan)
+            await self._faults.after(plan)
         elif response.HasField("transacted"):
-            await self._gate.after(self.plans.pop(0))
+            await self._faults.after(self.plans.pop(0))
         await self._plain.write(response)
 
 

@@ -21,10 +21,10 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.metadata import MetadataResponse
 from odradek.proto.kafka.messages.produce import ProduceRequest
 from odradek.proto.kafka.schema import Message
-from odradek.testing import kafka_answers
-from odradek.testing.faults import Fault, Faults, Kind, Plan
-from odradek.testing.kafka_answers import CLIENT_APIS, TopicName
-from odradek.testing.pauses import Pauses
+from odradek.testing import kafka_topics
+from odradek.testing.delays import Delays
+from odradek.testing.faults import Fault, FaultKind, FaultPlan, Faults
+from odradek.testing.kafka_topics import CLIENT_APIS, TopicName
 
 Given = Answer | CloseConnection | None
 """What a handler gives to a session."""
@@ -33,9 +33,9 @@ Given = Answer | CloseConnection | None
 class KafkaFaults:
     """`route` wraps a route of the node."""
 
-    def __init__(self, faults: Faults, pauses: Pauses, topic_name: TopicName) -> None:
+    def __init__(self, faults: Faults, delays: Delays, topic_name: TopicName) -> None:
         self._faults = faults
-        self._pauses = pauses
+        self._delays = delays
         self._topic_name = topic_name
 
     def route(self, route: Route) -> Route:
@@ -50,7 +50,7 @@ class KafkaFaults:
     def _call(self, api: str, route: Route, context: RequestContext, request: Message, version: int) -> Given:
         if not self._faults.is_armed(api):
             return _called(route, context, request, version)
-        topics = partial(kafka_answers.topics_of, api, request, self._topic_name)
+        topics = partial(kafka_topics.topics_of, api, request, self._topic_name)
         plan = self._faults.take(api, topics)
         # Why here and not in `_carried_out`: the session decodes the next request over this one's bytes.
         if plan.delay_before_s:
@@ -65,7 +65,7 @@ class KafkaFaults:
         context: RequestContext,
         request: Message,
         version: int,
-        plan: Plan,
+        plan: FaultPlan,
     ) -> Given:
         if plan.error is None or plan.end is None:
             return _called(route, context, request, version)
@@ -75,10 +75,10 @@ class KafkaFaults:
         refused = request
         rest: Message | None = None
         if topic is not None:
-            refused = kafka_answers.only_topic(api, request, topic, self._topic_name)
-            others = kafka_answers.topics_of(api, request, self._topic_name)
+            refused = kafka_topics.only_topic(api, request, topic, self._topic_name)
+            others = kafka_topics.topics_of(api, request, self._topic_name)
             if any(other != topic for other in others):
-                rest = kafka_answers.without_topic(api, request, topic, self._topic_name)
+                rest = kafka_topics.without_topic(api, request, topic, self._topic_name)
         errors: Message = error_response(refused, plan.error, message)
         if rest is None:
             if has_no_answer:
@@ -89,7 +89,7 @@ class KafkaFaults:
             if has_no_answer:
                 return CloseConnection(message)
             if isinstance(outcome, Message):
-                kafka_answers.add(outcome, errors)
+                kafka_topics.add(outcome, errors)
             return outcome
 
         return _mapped(_called(route, context, rest, version), join)
@@ -105,7 +105,7 @@ class KafkaFaults:
         assert isinstance(response, MetadataResponse), response
         names = [topic.name for topic in response.topics if topic.name]
         plan = self._faults.take(
-            "Metadata", lambda: names, lambda fault: bool(names) or fault.kind is not Kind.FAIL
+            "Metadata", lambda: names, lambda fault: bool(names) or fault.kind is not FaultKind.FAIL
         )
         if plan.error is not None and plan.end is not None:
             _fail_topics(response, plan.end.topic, plan.error)
@@ -113,7 +113,7 @@ class KafkaFaults:
 
     # -- time, and connections
 
-    def _in_time(self, api: str, plan: Plan, carry_out: Callable[[], Given]) -> Given:
+    def _in_time(self, api: str, plan: FaultPlan, carry_out: Callable[[], Given]) -> Given:
         if plan.delay_before_s or plan.delay_after_s:
             return self._late(api, plan, carry_out)
         if plan.drops("before"):
@@ -123,13 +123,13 @@ class KafkaFaults:
             return _mapped(answer, lambda _: _broken(api, plan.end))
         return answer
 
-    async def _late(self, api: str, plan: Plan, carry_out: Callable[[], Given]) -> Outcome:
-        if not await self._pauses.sleep(plan.delay_before_s):
+    async def _late(self, api: str, plan: FaultPlan, carry_out: Callable[[], Given]) -> Outcome:
+        if not await self._delays.sleep(plan.delay_before_s):
             return CloseConnection("the broker is stopping")
         if plan.drops("before"):
             return _broken(api, plan.end)
         outcome = await _settled(carry_out())
-        await self._pauses.sleep(plan.delay_after_s)
+        await self._delays.sleep(plan.delay_after_s)
         return _broken(api, plan.end) if plan.drops("after") else outcome
 
 

@@ -14,7 +14,7 @@ SETTINGS = {"session_timeout_ms": 1500}
 @pytest.fixture
 async def broker(monkeypatch):
     # A member that does not release its partitions makes a test hang. One that counts as idle repeats work.
-    monkeypatch.setattr("odradek.client.consumer.plan.REBALANCE_TIMEOUT_MS", 3_600_000)
+    monkeypatch.setattr("odradek.client.consumer.config.REBALANCE_TIMEOUT_MS", 3_600_000)
     monkeypatch.setattr("odradek.client.consumer.consumer.IDLE_RELEASE_S", 0)
     async with Broker(settings={"num.partitions": 2}) as broker:
         yield broker

@@ -6,7 +6,7 @@ import grpc
 import pytest
 from tests.unit.client.fake_node import FakeNode, refuse
 
-from odradek.client.connection import Connection, Method, parse_addresses
+from odradek.client.connection import ClusterConnection, Rpc, parse_addresses
 from odradek.client.errors import (
     CallTimeoutError,
     ClosedError,
@@ -17,7 +17,7 @@ from odradek.client.errors import (
 )
 from odradek.v1 import log_service_pb2 as pb
 
-METADATA = Method("LogService/Metadata", pb.MetadataRequest, pb.MetadataResponse)
+METADATA = Rpc("LogService/Metadata", pb.MetadataRequest, pb.MetadataResponse)
 
 
 def answering(cluster_id):
@@ -67,7 +67,7 @@ def test_addresses_are_one_text():
 
 async def test_silence_is_reported_once(caplog):
     dead = await dead_address()
-    async with Connection(dead) as connection:
+    async with ClusterConnection(dead) as connection:
         for _ in range(2):
             with pytest.raises(NodeUnavailableError):
                 await connection.call(METADATA, pb.MetadataRequest(), timeout_ms=300)
@@ -80,14 +80,14 @@ async def test_where_nobody_answers_another_is_asked(seed):
     dead = await dead_address()
     async with FakeNode() as node:
         node.unary["LogService/Metadata"] = answering("c")
-        async with Connection(f"{dead},{node.address}", random=Random(seed)) as connection:
+        async with ClusterConnection(f"{dead},{node.address}", random=Random(seed)) as connection:
             assert (await connection.call(METADATA, pb.MetadataRequest())).cluster_id == "c"
             assert connection.preferred == node.address, "and is asked first from then on"
 
 
 async def test_a_node_that_was_learnt_is_asked_when_those_configured_are_gone():
     dead = await dead_address()
-    async with FakeNode() as node, Connection(dead) as connection:
+    async with FakeNode() as node, ClusterConnection(dead) as connection:
         node.unary["LogService/Metadata"] = answering("c")
         connection.learn([node.address])
         assert connection.addresses == (dead, node.address)
@@ -108,7 +108,7 @@ async def test_what_a_node_said_is_told_rather_than_that_the_last_attempt_took_t
         await refuse(context, grpc.StatusCode.UNAVAILABLE, "NOT_CONTROLLER")
         raise AssertionError
 
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         node.unary["LogService/Metadata"] = refuse_then_hang
         with pytest.raises(told):
             await connection.call(
@@ -118,14 +118,14 @@ async def test_what_a_node_said_is_told_rather_than_that_the_last_attempt_took_t
 
 
 async def test_a_refusal_is_not_argued_with():
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         node.unary["LogService/Metadata"] = refusing(grpc.StatusCode.INVALID_ARGUMENT, "INVALID_REQUEST", 1)
         with pytest.raises(InvalidRequestError):
             await connection.call(METADATA, pb.MetadataRequest())
 
 
 async def test_what_may_have_been_carried_out_is_repeated_only_if_that_does_no_harm():
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         node.unary["LogService/Metadata"] = refusing(grpc.StatusCode.UNAVAILABLE, "", 1)
         with pytest.raises(NodeUnavailableError):
             await connection.call(METADATA, pb.MetadataRequest(), is_repeatable=False)
@@ -137,7 +137,7 @@ async def test_a_node_that_comes_back_is_found_soon():
     node = FakeNode()
     node.unary["LogService/Metadata"] = answering("c")
     await node.start()
-    async with Connection(node.address) as connection:
+    async with ClusterConnection(node.address) as connection:
         await connection.call(METADATA, pb.MetadataRequest())
         await node.stop()
         with pytest.raises(NodeUnavailableError):
@@ -148,14 +148,14 @@ async def test_a_node_that_comes_back_is_found_soon():
 
 
 async def test_a_closed_connection_calls_nobody():
-    connection = Connection("127.0.0.1:1")
+    connection = ClusterConnection("127.0.0.1:1")
     await connection.close()
     with pytest.raises(ClosedError):
         await connection.call(METADATA, pb.MetadataRequest())
 
 
 def test_the_pause_grows_and_has_an_end():
-    connection = Connection("a:1", random=Random(1))
+    connection = ClusterConnection("a:1", random=Random(1))
     pauses = [connection.backoff_ms(attempt) for attempt in (0, 2, 4, 40)]
     assert pauses == sorted(pauses)
     assert 25 <= pauses[0] <= 50
@@ -165,7 +165,7 @@ def test_the_pause_grows_and_has_an_end():
 
 
 def test_avoiding_goes_round():
-    connection = Connection("a:1,b:2", random=Random(1))
+    connection = ClusterConnection("a:1,b:2", random=Random(1))
     first = connection.preferred
     connection.avoid("c:3")
     assert connection.preferred == first
@@ -179,7 +179,7 @@ async def test_a_connection_that_neither_opens_nor_fails_is_reported(monkeypatch
     monkeypatch.setattr("odradek.client.connection.SILENCE_S", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
-        async with Connection(address) as connection:
+        async with ClusterConnection(address) as connection:
             with pytest.raises(OdradekError, match=address):
                 await connection.call(METADATA, pb.MetadataRequest(), timeout_ms=400)
             assert address in connection.explain() and address in caplog.text

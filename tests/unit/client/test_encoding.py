@@ -1,6 +1,6 @@
 import pytest
 
-from odradek.client.encoding import BATCH_OVERHEAD, Identity, codec_number, encode_batch, size_of
+from odradek.client.encoding import BATCH_OVERHEAD, BatchIdentity, codec_number, encode_batch, size_of
 from odradek.proto.kafka.record_batch import compute_crc, iter_records, parse_header
 
 ENTRIES = [
@@ -26,7 +26,7 @@ def test_many_records_in_one_batch():
 
 
 def test_the_header_says_who_and_what():
-    batch = encode_batch(ENTRIES, codec=0, identity=Identity(77, 3), base_sequence=12)
+    batch = encode_batch(ENTRIES, codec=0, identity=BatchIdentity(77, 3), base_sequence=12)
     header = parse_header(batch)
     assert (header.producer_id, header.producer_epoch, header.base_sequence) == (77, 3, 12)
     assert (header.base_timestamp, header.max_timestamp) == (1_000, 1_000_000)

@@ -3,7 +3,7 @@ import pytest
 from tests.unit.client.fake_node import FakeNode, refuse
 
 from odradek.client import errors
-from odradek.client.connection import Connection, Method
+from odradek.client.connection import ClusterConnection, Rpc
 from odradek.client.errors import (
     CallTimeoutError,
     CommitFailedError,
@@ -23,12 +23,12 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import log_service_pb2 as pb
 from odradek.v1.error_pb2 import Error
 
-METADATA = Method("LogService/Metadata", pb.MetadataRequest, pb.MetadataResponse)
+METADATA = Rpc("LogService/Metadata", pb.MetadataRequest, pb.MetadataResponse)
 
 
 async def failure(status, reason="", **details):
     """What a call raises that a node refuses so."""
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
 
         async def metadata(request, context):
             await refuse(context, status, reason, **details)

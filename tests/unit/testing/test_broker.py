@@ -24,8 +24,8 @@ from odradek.testing.broker import DEFAULTS, settings_as_text
 
 
 async def ask(broker, key, request, version):
-    assert broker._seam is not None
-    return await broker._seam.ask(key, request, version)
+    assert broker._interceptor is not None
+    return await broker._interceptor.ask(key, request, version)
 
 
 async def topics(broker):

@@ -9,9 +9,9 @@ from odradek.client import TopicPartition, UnknownTopicError
 from odradek.node.api.grpc.methods import Method, Servicer, Shape
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.testing import Broker
+from odradek.testing.delays import Delays
 from odradek.testing.faults import Faults
 from odradek.testing.grpc_faults import GrpcFaults, topics_of
-from odradek.testing.pauses import Pauses
 from odradek.v1 import log_service_pb2, topic_service_pb2
 from odradek.v1 import record_service_pb2 as pb
 
@@ -69,9 +69,9 @@ def records(topic):
 class Door:
     def __init__(self):
         self.faults = Faults(has_grpc=True)
-        self.pauses = Pauses()
+        self.delays = Delays()
         self.plain = Records()
-        servicer = GrpcFaults(self.faults, self.pauses).servicer(
+        servicer = GrpcFaults(self.faults, self.delays).servicer(
             Servicer(self.plain.service, self.plain.methods())
         )
         assert servicer.service == "odradek.v1.RecordService"
@@ -110,7 +110,7 @@ async def test_a_call_waits_and_a_stop_ends_that():
     door.faults.delay("RecordService/Publish", seconds=1000)
     task = asyncio.ensure_future(door.call("Publish", pb.PublishRequest()))
     await asyncio.sleep(0)
-    door.pauses.end()
+    door.delays.end()
     with pytest.raises(RefusalError, match="is stopping"):
         await asyncio.wait_for(task, 10)
 

@@ -12,9 +12,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import HeartbeatRequest, HeartbeatResponse
 from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
 from odradek.proto.kafka.messages.produce import ProduceRequest, ProduceResponse
+from odradek.testing.delays import Delays
 from odradek.testing.faults import Faults
 from odradek.testing.kafka_faults import KafkaFaults
-from odradek.testing.pauses import Pauses
 
 CONTEXT = RequestContext("c", "User:ANONYMOUS", "PLAINTEXT", "127.0.0.1", 9092, "1", "127.0.0.1")
 
@@ -24,7 +24,7 @@ class Door:
 
     def __init__(self, key, handler):
         self.faults = Faults(has_grpc=False)
-        self.pauses = Pauses()
+        self.delays = Delays()
         self.asked = []
 
         def call(context, request, version):
@@ -32,7 +32,7 @@ class Door:
             return handler(request)
 
         self.plain = Route(Api(key, 0, 9, None, Owner.ANY), call, None)
-        self.route = KafkaFaults(self.faults, self.pauses, {b"i" * 16: "orders"}.get).route(self.plain)
+        self.route = KafkaFaults(self.faults, self.delays, {b"i" * 16: "orders"}.get).route(self.plain)
 
     def call(self, request):
         return self.route.call(CONTEXT, request, 9)
@@ -172,7 +172,7 @@ async def test_a_stop_ends_the_waiting():
     door.faults.delay("Heartbeat", seconds=1000)
     task = asyncio.ensure_future(door.outcome(HeartbeatRequest()))
     await asyncio.sleep(0)
-    door.pauses.end()
+    door.delays.end()
     assert isinstance(await asyncio.wait_for(task, 10), CloseConnection) and door.asked == []
 
 

@@ -32,7 +32,7 @@ _WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
 
 
 @dataclass(frozen=True)
-class Finding:
+class DoctorFinding:
     severity: Severity
     check: str
     subject: str
@@ -130,11 +130,11 @@ class Facts:
     fsync_path: str = ""
     fsync_ms: tuple[float, ...] = ()
     #: What the nodes say about themselves, and failures of TLS.
-    security: tuple[Finding, ...] = ()
+    security: tuple[DoctorFinding, ...] = ()
     unknown: tuple[str, ...] = ()
 
 
-def diagnose(facts: Facts) -> list[Finding]:
+def diagnose(facts: Facts) -> list[DoctorFinding]:
     """The findings, the worst first."""
     found = [
         *_nodes(facts),
@@ -148,7 +148,7 @@ def diagnose(facts: Facts) -> list[Finding]:
         *_clocks(facts),
         *facts.security,
         *(
-            Finding(
+            DoctorFinding(
                 "note",
                 "unknown",
                 "-",
@@ -161,26 +161,26 @@ def diagnose(facts: Facts) -> list[Finding]:
     return sorted(found, key=lambda finding: SEVERITIES.index(finding.severity))
 
 
-def tls_failure(subject: str, message: str) -> Finding:
+def tls_failure(subject: str, message: str) -> DoctorFinding:
     """For a node that doctor cannot ask, because the handshake fails."""
     advice = (
         "Replace the file of ssl.keystore.location on that node. The node needs no restart."
         if "expired" in message
         else "Check --tls-ca, --tls-cert and --tls-key, the dates of these certificates, and the log of the node."
     )
-    return Finding("critical", "certificate", subject, f"TLS fails with {message}.", advice)
+    return DoctorFinding("critical", "certificate", subject, f"TLS fails with {message}.", advice)
 
 
-def _nodes(facts: Facts) -> Iterator[Finding]:
+def _nodes(facts: Facts) -> Iterator[DoctorFinding]:
     if facts.controller_id < 0 and facts.nodes:
-        yield Finding(
+        yield DoctorFinding(
             "critical", "controller", "cluster",
             "No node is the active controller: topics cannot be changed, and partitions get no new leaders.",
             "Start nodes until more than half of the voters run and reach each other at their controller listeners.",
         )  # fmt: skip
     for node in facts.nodes:
         if not node.alive:
-            yield Finding(
+            yield DoctorFinding(
                 "warning", "node", f"node {node.node_id}",
                 f"Node {node.node_id} is registered, but the controller receives no heartbeats from it.",
                 "Start it. If it runs, read its log, and check whether it can reach the other nodes. If it is gone for"
@@ -188,10 +188,10 @@ def _nodes(facts: Facts) -> Iterator[Finding]:
             )  # fmt: skip
 
 
-def _quorum(facts: Facts) -> Iterator[Finding]:
+def _quorum(facts: Facts) -> Iterator[DoctorFinding]:
     voters = facts.voters
     if voters is None:
-        yield Finding(
+        yield DoctorFinding(
             "critical", "quorum", "metadata quorum",
             "The metadata quorum has no leader.",
             "More than half of the voters have to run and reach each other: start those that are down.",
@@ -202,33 +202,33 @@ def _quorum(facts: Facts) -> Iterator[Finding]:
     living = count - len(lost)
     names = ", ".join(str(voter.node_id) for voter in lost)
     if count > 1 and living <= needed and lost:
-        yield Finding(
+        yield DoctorFinding(
             "warning" if living == needed else "critical", "quorum", "metadata quorum",
             f"{living} of {count} voters answer and {needed} are needed: if one more fails, nothing can be changed."
             if living == needed else f"Only {living} of {count} voters answer, and {needed} are needed.",
             f"Bring back node {names} before any other node is restarted.",
         )  # fmt: skip
     elif lost:
-        yield Finding(
+        yield DoctorFinding(
             "warning", "quorum", "metadata quorum",
             f"Of {count} voters {len(lost)} do not answer (node {names}); {living - needed} more may fail.",
             f"Bring back node {names}.",
         )  # fmt: skip
     for voter in voters:
         if voter not in lost and not voter.current:
-            yield Finding(
+            yield DoctorFinding(
                 "note", "quorum", f"node {voter.node_id}",
                 f"Voter {voter.node_id} is behind the leader of the quorum.",
                 "It catches up by itself; if it does not, its disk or its network is too slow.",
             )  # fmt: skip
     if count == 1:
-        yield Finding(
+        yield DoctorFinding(
             "note", "quorum", "metadata quorum",
             "There is one voter: if its disk is lost, the cluster is lost.",
             "Fine for development. Otherwise run three nodes (controller.quorum.voters).",
         )  # fmt: skip
     elif count % 2 == 0 and count:
-        yield Finding(
+        yield DoctorFinding(
             "note", "quorum", "metadata quorum",
             f"There are {count} voters, and no more of them may fail than of {count - 1}.",
             "Use an odd number of voters.",
@@ -256,7 +256,7 @@ _WHY_NOT_DIALED: Final = {
 }
 
 
-def _listeners(facts: Facts) -> Iterator[Finding]:
+def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
     dead = {node.node_id for node in facts.nodes if not node.alive}
     is_local = _is_loopback(facts.server.rpartition(":")[0])
     reached = {one.node_id for one in facts.listeners if one.failure is None and one.name != "GRPC"}
@@ -266,20 +266,20 @@ def _listeners(facts: Facts) -> Iterator[Finding]:
         subject = f"node {one.node_id} {one.name}"
         setting = "odradek.grpc.advertised.listener" if one.name == "GRPC" else "advertised.listeners"
         if one.host in _WILDCARD:
-            yield Finding(
+            yield DoctorFinding(
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}, which is not the address of a machine:"
                 " clients cannot connect to it.",
                 f"Set {setting} of node {one.node_id} to a name or address that clients can connect to.",
             )  # fmt: skip
         elif users[one.host, one.port] > 1 and one.node_id not in dead:
-            yield Finding(
+            yield DoctorFinding(
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}, and another node does too: clients reach only one of them.",
                 f"Set {setting} of each node to its own address.",
             )  # fmt: skip
         elif one.failure == "unresolved" and is_local and one.node_id in reached and one.name != "GRPC":
-            yield Finding(
+            yield DoctorFinding(
                 "note", "listener", subject,
                 f"Node {one.node_id} advertises {address}, a name that is unknown here. Another listener answers.",
                 "Fine if this listener is for a network of containers.",
@@ -288,14 +288,14 @@ def _listeners(facts: Facts) -> Iterator[Finding]:
             why, advice = _WHY_NOT_DIALED.get(
                 one.failure, (one.failure, "Check whether this address is right.")
             )
-            yield Finding(
+            yield DoctorFinding(
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}, and {why}. Clients use this address after"
                 " their first connection, so they connect and then fail.",
                 f"{advice} The setting is {setting}.",
             )  # fmt: skip
         elif _is_loopback(one.host) and not is_local:
-            yield Finding(
+            yield DoctorFinding(
                 "critical", "listener", subject,
                 f"Node {one.node_id} advertises {address}: on another machine this is the address of"
                 " that machine itself.",
@@ -308,7 +308,7 @@ def few(names: Sequence[str]) -> str:
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
-def _partitions(facts: Facts) -> Iterator[Finding]:
+def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
     leaderless = [one for one in facts.partitions if one.leader_id < 0]
     rest = [one for one in facts.partitions if one.leader_id >= 0]
     below = [
@@ -316,7 +316,7 @@ def _partitions(facts: Facts) -> Iterator[Finding]:
     ]
     under = [one for one in rest if len(one.in_sync_replicas) < len(one.replicas) and one not in below]
     for missing, some in _by_missing(leaderless):
-        yield Finding(
+        yield DoctorFinding(
             "critical", "partition", few([one.name for one in some]),
             f"{_count(some)} no leader and can neither be read nor written: the replicas that may lead are on"
             f" {missing}.",
@@ -324,14 +324,14 @@ def _partitions(facts: Facts) -> Iterator[Finding]:
             " the records that only it had.",
         )  # fmt: skip
     for missing, some in _by_missing(below):
-        yield Finding(
+        yield DoctorFinding(
             "critical", "partition", few([one.name for one in some]),
             f"{_count(some)} fewer in-sync replicas than min.insync.replicas: writes with acks=all are rejected."
             f" Missing: {missing}.",
             f"Bring {missing} back and let it catch up.",
         )  # fmt: skip
     for missing, some in _by_missing(under):
-        yield Finding(
+        yield DoctorFinding(
             "warning", "partition", few([one.name for one in some]),
             f"{_count(some)} fewer in-sync replicas than replicas: they are under-replicated. Missing: {missing}.",
             f"Bring {missing} back. If it runs, it is too slow: look at its disk and network"
@@ -339,28 +339,28 @@ def _partitions(facts: Facts) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def _replication(facts: Facts) -> Iterator[Finding]:
+def _replication(facts: Facts) -> Iterator[DoctorFinding]:
     """Topics that cannot lose a node although all their replicas may be in sync. A single broker has no remedy."""
     if len(facts.nodes) < 2:
         return
     single = sorted({one.topic for one in facts.partitions if len(one.replicas) == 1})
     tight = sorted({one.topic for one in facts.partitions if 1 < len(one.replicas) <= (one.min_in_sync or 1)})
     if single:
-        yield Finding(
+        yield DoctorFinding(
             "warning", "replication", few(single),
             f"{_topics(single)} partitions with one replica: they are offline while its node is down, and lost with"
             " its disk.",
             "Give them more replicas with `odradek cluster reassign`, and new topics with default.replication.factor.",
         )  # fmt: skip
     if tight:
-        yield Finding(
+        yield DoctorFinding(
             "warning", "replication", few(tight),
             f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
             " rejected while one of their nodes is down.",
             "Give them more replicas with `odradek cluster reassign`, or lower min.insync.replicas.",
         )  # fmt: skip
     if hidden := sorted({one.topic for one in facts.partitions if one.min_in_sync is None}):
-        yield Finding(
+        yield DoctorFinding(
             "note", "unknown", few(hidden),
             "Could not look at min.insync.replicas: writes with acks=all may be rejected now, or when a node stops.",
             "Run `odradek doctor` again as a user with DescribeConfigs on the topics.",
@@ -386,7 +386,7 @@ def _by_missing(partitions: Iterable[PartitionFact]) -> Iterator[tuple[str, list
         yield ("node " if len(nodes) == 1 else "nodes ") + ", ".join(map(str, nodes)), some
 
 
-def _groups(facts: Facts) -> Iterator[Finding]:
+def _groups(facts: Facts) -> Iterator[DoctorFinding]:
     samples: dict[str, list[GroupSample]] = defaultdict(list)
     for sample in facts.groups:
         samples[sample.group_id].append(sample)
@@ -396,7 +396,7 @@ def _groups(facts: Facts) -> Iterator[Finding]:
         steady = frozenset.intersection(*(sample.members for sample in seen))
         flaps = _changes(seen)
         if flaps >= FLAPS:
-            yield Finding(
+            yield DoctorFinding(
                 "warning", "group", group_id,
                 f"Group {group_id} rebalanced about {flaps} times in {watched}"
                 f" ({len(joined)} members seen, {len(steady)} of them all the time). It reads little"
@@ -406,7 +406,7 @@ def _groups(facts: Facts) -> Iterator[Finding]:
                 " restart causes no rebalance.",
             )  # fmt: skip
         elif len(seen) > 2 and all("rebalance" in sample.state for sample in seen):
-            yield Finding(
+            yield DoctorFinding(
                 "warning", "group", group_id,
                 f"Group {group_id} has been rebalancing for {watched}: a member does not rejoin.",
                 "Find the member that is busy or hangs. The coordinator removes it after its max.poll.interval.ms.",
@@ -424,17 +424,17 @@ def _changes(seen: Sequence[GroupSample]) -> int:
     return max(members, began)
 
 
-def _log_dirs(facts: Facts) -> Iterator[Finding]:
+def _log_dirs(facts: Facts) -> Iterator[DoctorFinding]:
     for one in facts.log_dirs:
         subject = f"node {one.node_id} {one.path}"
         if one.error:
-            yield Finding(
+            yield DoctorFinding(
                 "critical", "disk", subject,
                 f"The log directory {one.path} of node {one.node_id} is offline: {one.error}.",
                 "Replace the disk or repair the file system, then restart the node.",
             )  # fmt: skip
         elif one.total_bytes > 0 and one.usable_bytes < LITTLE_SPACE * one.total_bytes:
-            yield Finding(
+            yield DoctorFinding(
                 "critical" if one.usable_bytes < NO_SPACE * one.total_bytes else "warning", "disk", subject,
                 f"{format_size(one.usable_bytes)} of {format_size(one.total_bytes)} are left in {one.path} of node"
                 f" {one.node_id}.",
@@ -443,13 +443,13 @@ def _log_dirs(facts: Facts) -> Iterator[Finding]:
             )  # fmt: skip
 
 
-def _fsync(facts: Facts) -> Iterator[Finding]:
+def _fsync(facts: Facts) -> Iterator[DoctorFinding]:
     if not facts.fsync_ms:
         return
     took = sorted(facts.fsync_ms)
     median, slowest = took[len(took) // 2], took[-1]
     if median >= SLOW_FSYNC_MS or slowest >= 10 * VERY_SLOW_FSYNC_MS:
-        yield Finding(
+        yield DoctorFinding(
             "critical" if median >= VERY_SLOW_FSYNC_MS else "warning", "fsync", facts.fsync_path,
             f"The disk of {facts.fsync_path} takes {median:.1f} ms for an fsync (slowest {slowest:.0f} ms): every"
             " record that is acknowledged waits for one.",
@@ -457,13 +457,13 @@ def _fsync(facts: Facts) -> Iterator[Finding]:
         )  # fmt: skip
 
 
-def _clocks(facts: Facts) -> Iterator[Finding]:
+def _clocks(facts: Facts) -> Iterator[DoctorFinding]:
     for one in facts.clocks:
         away = abs(one.ahead_ms) - one.uncertainty_ms
         if away < CLOCK_SKEW_MS:
             continue
         direction = "ahead of" if one.ahead_ms > 0 else "behind"
-        yield Finding(
+        yield DoctorFinding(
             "critical" if away >= CLOCK_SKEW_CRITICAL_MS else "warning", "clock", f"node {one.node_id}",
             f"The clock of node {one.node_id} is {format_duration_ms(abs(one.ahead_ms))} {direction} the clock here:"
             " timestamps, retention by time and offsets by time are off by as much.",

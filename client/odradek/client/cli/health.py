@@ -10,9 +10,15 @@ from odradek.client.admin import Admin
 from odradek.client.cli import exits
 from odradek.client.cli.diagnosis import VOTER_SILENT_MS, PartitionFact, few
 from odradek.client.cli.main import complain, open_admin, show
-from odradek.client.cli.margins import METADATA, Loss, RaftGroupFact, lagging_voters, loss_without
 from odradek.client.cli.placement import cluster_counts, partition_facts
 from odradek.client.cli.rendering import properties
+from odradek.client.cli.stop_impact import (
+    METADATA,
+    RaftGroupFact,
+    StopImpact,
+    impact_of_stopping,
+    lagging_voters,
+)
 from odradek.client.descriptions import Cluster, QuorumProbe
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
 
@@ -46,14 +52,14 @@ async def health(options: argparse.Namespace) -> int:
     lagging, leaderless = lagging_voters(groups, down), [one.name for one in groups if not one.current]
     counts = cluster_counts(cluster)
     troubles = [down, lagging, leaderless, *(counts[name] for name in counts if name.endswith("_partitions"))]
-    losses = {node: loss_without(node, down, groups, partitions or ()) for node in nodes}
-    may_stop = [node for node in nodes if node not in down and not any(losses[node])]
+    impacts = {node: impact_of_stopping(node, down, groups, partitions or ()) for node in nodes}
+    may_stop = [node for node in nodes if node not in down and not any(impacts[node])]
     data: dict[str, Any] = {
         "healthy": cluster.controller_id >= 0 and not any(troubles),
         "nodes_down": down,
         "controllers_lagging": lagging,
         "quorums_without_leader": leaderless,
-        "any_node_may_stop": None if partitions is None else not any(map(any, losses.values())),
+        "any_node_may_stop": None if partitions is None else not any(map(any, impacts.values())),
         "nodes_that_may_stop": None if partitions is None else may_stop,
         **counts,
     }
@@ -66,14 +72,14 @@ async def health(options: argparse.Namespace) -> int:
         raise exits.CommandError(
             f"there is no node {options.without}: the nodes are {known}", exits.NOT_FOUND
         )
-    return _show_loss(options, data, loss_without(options.without, down, groups, partitions or ()))
+    return _show_impact(options, data, impact_of_stopping(options.without, down, groups, partitions or ()))
 
 
-def _show_loss(options: argparse.Namespace, data: dict[str, Any], loss: Loss) -> int:
-    answer = {"node": options.without, "may_stop": not any(loss)}
-    short = {name: few(names) or None for name, names in loss._asdict().items()}
+def _show_impact(options: argparse.Namespace, data: dict[str, Any], impact: StopImpact) -> int:
+    answer = {"node": options.without, "may_stop": not any(impact)}
+    short = {name: few(names) or None for name, names in impact._asdict().items()}
     tables = [properties(data), properties(answer | short)]
-    show(options, {**data, "without": answer | loss._asdict()}, tables)
+    show(options, {**data, "without": answer | impact._asdict()}, tables)
     return exits.OK if answer["may_stop"] else exits.FAILED
 
 

@@ -309,7 +309,7 @@ def cluster_of(options: argparse.Namespace) -> Profile:
     return cluster
 
 
-class Target(NamedTuple):
+class ClientArguments(NamedTuple):
     """The arguments of a client for the cluster that was chosen."""
 
     servers: str
@@ -317,13 +317,13 @@ class Target(NamedTuple):
     security: Security | None
 
 
-def target_of(options: argparse.Namespace) -> Target:
+def target_of(options: argparse.Namespace) -> ClientArguments:
     """Raises CommandError. Kept in `options`, so that a command asks for a password only once."""
     if "dialled" not in options:
         cluster = cluster_of(options)
         security = credentials.security_of(credentials.settings_of(options, os.environ, cluster.security))
-        options.dialled = Target(reachable(cluster.servers), cluster.client_id, security)
-    target: Target = options.dialled
+        options.dialled = ClientArguments(reachable(cluster.servers), cluster.client_id, security)
+    target: ClientArguments = options.dialled
     return target
 
 

@@ -18,30 +18,30 @@ _START: Final = ("start", "earliest", "beginning", "oldest")
 _END: Final = ("end", "latest", "newest")
 
 
-class Place(NamedTuple):
+class OffsetSpec(NamedTuple):
     """A place in a partition. `value` is the offset, the time in ms since 1970, or a distance in records."""
 
     kind: Literal["start", "end", "offset", "timestamp"]
     value: int = 0
 
     @property
-    def needs_edges(self) -> bool:
+    def is_relative(self) -> bool:
         """It is a distance from an end of the partition, which has to be looked up first."""
         return self.kind in ("start", "end") and self.value > 0
 
 
-def parse_place(text: str, now_ms: int) -> Place:
+def parse_offset_spec(text: str, now_ms: int) -> OffsetSpec:
     """Raises ValueError with a sentence that names what is allowed."""
     if text.lower() in _START:
-        return Place("start")
+        return OffsetSpec("start")
     if text.lower() in _END:
-        return Place("end")
+        return OffsetSpec("end")
     if text.startswith("@"):
-        return Place("timestamp", parse_time_ms(text[1:], now_ms))
+        return OffsetSpec("timestamp", parse_time_ms(text[1:], now_ms))
     if text[1:].isdecimal() and text[0] in "+-":
-        return Place("start" if text[0] == "+" else "end", int(text[1:]))
+        return OffsetSpec("start" if text[0] == "+" else "end", int(text[1:]))
     if text.isdecimal():
-        return Place("offset", int(text))
+        return OffsetSpec("offset", int(text))
     try:
         parse_time_ms(text, now_ms)
     except ValueError:
@@ -49,9 +49,9 @@ def parse_place(text: str, now_ms: int) -> Place:
     raise ValueError(f"{text!r} is a time: write @{text} for the first record at or after it")
 
 
-def offset_between(place: Place, earliest: int, latest: int) -> int:
+def offset_between(spec: OffsetSpec, earliest: int, latest: int) -> int:
     """The offset of a distance, within what the partition holds."""
-    assert place.kind in ("start", "end"), place
-    if place.kind == "start":
-        return min(earliest + place.value, latest)
-    return max(latest - place.value, earliest)
+    assert spec.kind in ("start", "end"), spec
+    if spec.kind == "start":
+        return min(earliest + spec.value, latest)
+    return max(latest - spec.value, earliest)

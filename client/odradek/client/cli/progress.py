@@ -7,7 +7,7 @@ from types import TracebackType
 from typing import Any
 
 
-class Progress:
+class ProgressBar:
     """`with Progress("writing", total) as progress: progress.update(done, "12 MB/s")`.
 
     Drawn by rich, which is loaded only for a terminal. `total` None: how much there is is not known. `hidden`: nothing
@@ -20,7 +20,7 @@ class Progress:
         self._bar: Any = None
         self._task: Any = None
 
-    def __enter__(self) -> Progress:
+    def __enter__(self) -> ProgressBar:
         if sys.stderr.isatty() and not self._hidden:
             from rich.console import Console
             from rich.progress import BarColumn, TaskProgressColumn, TextColumn, TimeRemainingColumn

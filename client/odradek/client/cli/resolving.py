@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from odradek.client.cli.exits import NOT_FOUND, CommandError
-from odradek.client.cli.positions import Place, offset_between
+from odradek.client.cli.positions import OffsetSpec, offset_between
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -27,7 +27,7 @@ async def partitions_of(
     return [TopicPartition(topic, number) for number in wanted]
 
 
-async def edges(
+async def offset_bounds(
     admin: Admin, partitions: list[TopicPartition]
 ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
     """The oldest offset, and the one behind the newest record, of each partition."""
@@ -37,37 +37,39 @@ async def edges(
     return start, await admin.list_offsets(dict.fromkeys(partitions, Position.latest()))
 
 
-def position_of(place: Place) -> Position:
+def position_of(spec: OffsetSpec) -> Position:
     """A place that is no distance, as the client's own kind."""
     from odradek.client.records import Position
 
-    assert not place.needs_edges, place
-    if place.kind == "offset":
-        return Position.at(place.value)
-    if place.kind == "timestamp":
-        return Position.at_time(place.value)
-    return Position.earliest() if place.kind == "start" else Position.latest()
+    assert not spec.is_relative, spec
+    if spec.kind == "offset":
+        return Position.at(spec.value)
+    if spec.kind == "timestamp":
+        return Position.at_time(spec.value)
+    return Position.earliest() if spec.kind == "start" else Position.latest()
 
 
 async def positions_of(
-    admin: Admin, places: Mapping[TopicPartition, Place]
+    admin: Admin, specs: Mapping[TopicPartition, OffsetSpec]
 ) -> dict[TopicPartition, Position]:
     """Places as positions: distances from an end are looked up, all others are left to the consumer."""
     from odradek.client.records import Position
 
-    far = {tp: place for tp, place in places.items() if place.needs_edges}
-    start, end = await edges(admin, list(far)) if far else ({}, {})
+    far = {tp: spec for tp, spec in specs.items() if spec.is_relative}
+    start, end = await offset_bounds(admin, list(far)) if far else ({}, {})
     return {
-        tp: Position.at(offset_between(place, start[tp], end[tp])) if tp in far else position_of(place)
-        for tp, place in places.items()
+        tp: Position.at(offset_between(spec, start[tp], end[tp])) if tp in far else position_of(spec)
+        for tp, spec in specs.items()
     }
 
 
-async def resolve_places(admin: Admin, places: Mapping[TopicPartition, Place]) -> dict[TopicPartition, int]:
+async def resolve_offsets(
+    admin: Admin, specs: Mapping[TopicPartition, OffsetSpec]
+) -> dict[TopicPartition, int]:
     """Places as offsets; behind the last record where none is as new as the time asked for."""
     from odradek.client.records import Position
 
-    positions = await positions_of(admin, places)
+    positions = await positions_of(admin, specs)
     offsets = {tp: one.value for tp, one in positions.items() if one.kind == "offset"}
     asked = {tp: one for tp, one in positions.items() if tp not in offsets}
     offsets |= await admin.list_offsets(asked) if asked else {}

@@ -17,11 +17,11 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeAlias, TypedDict, Unpack
 
-from odradek.client.connection import DEFAULT_CLIENT_ID, Connection
+from odradek.client.connection import DEFAULT_CLIENT_ID, ClusterConnection
+from odradek.client.consumer.config import TOPICS_ARE_A_LIST, ConsumerConfig
 from odradek.client.consumer.exactly_once import ExactlyOnceState
-from odradek.client.consumer.plan import TOPICS_ARE_A_LIST, Plan
-from odradek.client.consumer.state import ConsumerState, Event
-from odradek.client.consumer.stream import StreamKeeper
+from odradek.client.consumer.state import ConsumerState, RebalanceEvent
+from odradek.client.consumer.stream import ReconnectingStream
 from odradek.client.errors import CallTimeoutError, ClosedError, DeserializationError, InvalidRequestError
 from odradek.client.event_loop import check_loop, check_process, let_others_run, steady_ms
 from odradek.client.records import (
@@ -108,7 +108,7 @@ class Consumer(Generic[V, K]):
     When its node fails, the consumer continues at another one, behind the last record that it handed out.
     """
 
-    _stream: StreamKeeper | None = None
+    _stream: ReconnectingStream | None = None
 
     def __init__(self, bootstrap: str, **settings: Unpack[ConsumerSettings[V, K]]) -> None:
         check_settings("Consumer", settings, ConsumerSettings.__annotations__)
@@ -120,16 +120,20 @@ class Consumer(Generic[V, K]):
         }
         self._of_key = converter_of(settings, "key_deserializer")
         self._of_value = converter_of(settings, "value_deserializer")
-        chosen = {name: value for name, value in chosen.items() if name in Plan.__dataclass_fields__}
+        chosen = {
+            name: value for name, value in chosen.items() if name in ConsumerConfig.__dataclass_fields__
+        }
         client_id = settings.get("client_id", DEFAULT_CLIENT_ID)
         topics = settings.get("topics", ())
         if isinstance(topics, str):
             raise ValueError(TOPICS_ARE_A_LIST)
         chosen["topics"] = tuple(topics)
         chosen["instance_id"] = settings.get("instance_id") or f"{client_id}-{uuid.uuid4().hex}"
-        self._plan = Plan(**chosen)  # type: ignore[arg-type]
-        self._connection = Connection(bootstrap, client_id=client_id, security=settings.get("security"))
-        self._state = (ExactlyOnceState if self._plan.exactly_once else ConsumerState)(self._plan)
+        self._config = ConsumerConfig(**chosen)  # type: ignore[arg-type]
+        self._connection = ClusterConnection(
+            bootstrap, client_id=client_id, security=settings.get("security")
+        )
+        self._state = (ExactlyOnceState if self._config.exactly_once else ConsumerState)(self._config)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._turn_ends_ms = 0
         self._rebalance_timers: dict[Callable[[], None], asyncio.TimerHandle] = {}
@@ -138,7 +142,7 @@ class Consumer(Generic[V, K]):
         self._is_stopped = False
         self._is_closed = False
         self._waiting: set[asyncio.Future[None]] = set()
-        self._events: deque[Event] = deque()
+        self._events: deque[RebalanceEvent] = deque()
         self._calling: asyncio.Task[None] | None = None
         self._callback_error: BaseException | None = None
 
@@ -149,7 +153,7 @@ class Consumer(Generic[V, K]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if kind is None and self._plan.auto_commit:
+        if kind is None and self._config.auto_commit:
             self._state.acknowledge_handed(steady_ms())
         await self.close()
 
@@ -165,7 +169,7 @@ class Consumer(Generic[V, K]):
         if self._stream is None:
             check_process()
             self._loop = asyncio.get_running_loop()
-            self._stream = StreamKeeper(self._connection, self._state, self._plan, self._on_change)
+            self._stream = ReconnectingStream(self._connection, self._state, self._config, self._on_change)
 
     def stop(self) -> None:
         """End the iteration after the record in progress, which can still be acknowledged. For signal handlers."""
@@ -232,7 +236,7 @@ class Consumer(Generic[V, K]):
         if asyncio.get_running_loop() is not self._loop:
             check_loop(self._loop)
         now_ms = steady_ms()
-        if self._plan.auto_commit:
+        if self._config.auto_commit:
             self._state.acknowledge_handed(now_ms)
         else:
             self._reading_task = asyncio.current_task(self._loop)
@@ -251,7 +255,7 @@ class Consumer(Generic[V, K]):
             raise stream.failure
         record = self._state.take() if self._calling is None else None
         if record is None:
-            self._tell(wants_more=True)
+            self._send_due(wants_more=True)
             return None
         stream.wake()
         return (
@@ -270,7 +274,7 @@ class Consumer(Generic[V, K]):
         else:
             while len(records) < most and (record := state.take()) is not None:
                 records.append(record)
-        self._tell()
+        self._send_due()
         return records
 
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
@@ -281,7 +285,7 @@ class Consumer(Generic[V, K]):
         self._check_group()
         self._note_background_work()
         self._state.acknowledge(record, steady_ms())
-        self._tell()
+        self._send_due()
 
     def release(self) -> None:
         """Let the rebalance in progress continue, although records are not acknowledged. Does nothing at other times.
@@ -289,7 +293,7 @@ class Consumer(Generic[V, K]):
         For a program that does not acknowledge every record: call it in `on_revoked`, or later.
         """
         self._state.release()
-        self._tell()
+        self._send_due()
 
     async def commit(
         self, offsets: Mapping[TopicPartition, int] | None = None, *, timeout_ms: int | None = None
@@ -305,7 +309,7 @@ class Consumer(Generic[V, K]):
         self._check_open()
         promise: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._state.commit(offsets, promise)
-        self._tell()
+        self._send_due()
         await self._outcome("commit", promise, timeout_ms)
 
     async def transact(self, records: Iterable[OutputRecord]) -> bool:
@@ -319,7 +323,7 @@ class Consumer(Generic[V, K]):
         claim, is_committed = state.claim(), False
         try:
             state.transact(claim, records, promise)
-            self._tell()
+            self._send_due()
             await self._outcome("transaction", promise, None)
             is_committed = bool(promise.result())
         finally:
@@ -348,19 +352,19 @@ class Consumer(Generic[V, K]):
         self._check_open()
         promise: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self._state.seek(TopicPartition(*tp), Position.of(position), promise)
-        self._tell()
+        self._send_due()
         await self._outcome("seek", promise, timeout_ms)
         return promise.result()
 
     def pause(self, *tps: TopicPartition) -> None:
         """Stop these partitions until `resume` or until they are assigned again. Raises InvalidRequestError."""
         self._state.pause(tps)
-        self._tell()
+        self._send_due()
 
     def resume(self, *tps: TopicPartition) -> None:
         """Continue paused partitions where they stopped. Raises InvalidRequestError."""
         self._state.resume(tps)
-        self._tell()
+        self._send_due()
 
     @property
     def assignment(self) -> frozenset[TopicPartition]:
@@ -387,7 +391,7 @@ class Consumer(Generic[V, K]):
                 self._calling = asyncio.get_running_loop().create_task(self._call_back())
             else:
                 self._events.clear()
-        self._tell()
+        self._send_due()
         self._wake_waiting()
 
     def _wake_waiting(self) -> None:
@@ -442,10 +446,10 @@ class Consumer(Generic[V, K]):
             raise
         finally:
             self._calling = None
-            self._tell()
+            self._send_due()
             self._wake_waiting()
 
-    def _tell(self, *, wants_more: bool = False) -> None:
+    def _send_due(self, *, wants_more: bool = False) -> None:
         """Send what the state has for the node. `wants_more`: the program asks for records at this moment."""
         state = self._state
         if state.owes_release and self._calling is None and state.is_finished(wants_more=wants_more):
@@ -474,7 +478,7 @@ class Consumer(Generic[V, K]):
             log.warning(
                 "group %s rebalances with unacknowledged records, which another member may get again: commit in "
                 "on_revoked, or set rebalance_timeout_ms if they are still in progress",
-                self._plan.group_id,
+                self._config.group_id,
             )
             self.release()
 
@@ -482,14 +486,14 @@ class Consumer(Generic[V, K]):
         log.warning(
             "group %s waits until this consumer has acknowledged or committed its records, or calls release(); after "
             "rebalance_timeout_ms (%d) another member may get them again",
-            self._plan.group_id,
-            self._plan.rebalance_timeout_ms,
+            self._config.group_id,
+            self._config.rebalance_timeout_ms,
         )
 
     def _check_group(self) -> None:
-        if self._plan.exactly_once:
+        if self._config.exactly_once:
             raise InvalidRequestError("INVALID_REQUEST", "with exactly_once, only a transaction commits", 42)
-        if not self._plan.can_commit:
+        if not self._config.can_commit:
             raise InvalidRequestError(
                 "INVALID_GROUP_ID", "this consumer has no group_id, so it cannot commit", 24
             )

@@ -10,7 +10,7 @@ from asyncio import Future
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
-from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.errors import OdradekError
 from odradek.client.record_checks import RecordChecker
@@ -21,7 +21,7 @@ _REJECTING: Final = frozenset({"INVALID_ARGUMENT", "NOT_FOUND", "RESOURCE_EXHAUS
 _PASSING: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED", "UNKNOWN"})
 
 
-class Claim(NamedTuple):
+class OffsetClaim(NamedTuple):
     """What a transaction commits for a consumer."""
 
     group_id: str
@@ -36,8 +36,8 @@ class Claim(NamedTuple):
 class ExactlyOnceState(ConsumerState):
     """Between `claim` and `settle` no record is handed out, and a rebalance waits."""
 
-    def __init__(self, plan: Plan) -> None:
-        super().__init__(plan)
+    def __init__(self, config: ConsumerConfig) -> None:
+        super().__init__(config)
         self._member_id = ""
         self._firsts: dict[TopicPartition, int] = {}
         self._claimed: dict[TopicPartition, int] = {}
@@ -58,7 +58,7 @@ class ExactlyOnceState(ConsumerState):
     def is_finished(self, *, wants_more: bool) -> bool:
         return not self._is_claiming and not self._handed
 
-    def claim(self) -> Claim | None:
+    def claim(self) -> OffsetClaim | None:
         """None: the records that were handed out may belong to another member. `settle` comes next in both cases."""
         if self._is_claiming:
             raise RuntimeError("the records of this consumer are being committed by another transaction")
@@ -70,10 +70,10 @@ class ExactlyOnceState(ConsumerState):
             for one, end in self._handed.items()
             if (first := self._firsts.get(one.tp, end)) < end
         ]
-        places = ((tp, self._commit_place(one)) for tp, one in self._partitions.items() if self._is_assigned)
+        places = ((tp, self._commit_offset(one)) for tp, one in self._partitions.items() if self._is_assigned)
         offsets = {tp: at for tp, at in places if at is not None and at > self._claimed.get(tp, -1)}
         self._claimed |= offsets
-        return Claim(self._plan.group_id or "", self._member_id, self._generation, inputs, offsets)
+        return OffsetClaim(self._config.group_id or "", self._member_id, self._generation, inputs, offsets)
 
     def settle(self, *, is_committed: bool) -> bool:
         """The transaction is over. True: a new stream has to read from the committed offsets."""
@@ -83,7 +83,9 @@ class ExactlyOnceState(ConsumerState):
         self._firsts.clear()
         return must_rewind
 
-    def transact(self, claim: Claim | None, records: Iterable[OutputRecord], promise: Future[bool]) -> None:
+    def transact(
+        self, claim: OffsetClaim | None, records: Iterable[OutputRecord], promise: Future[bool]
+    ) -> None:
         """The promise gets whether the transaction is confirmed, or an error that would come again."""
         outputs = _outputs_of(records)
         if claim is not None and claim.inputs:

@@ -25,7 +25,7 @@ UNKNOWN: Final = -1
 _NO_GAP: Final = range(0)
 
 
-class PartitionProgress:
+class TopicPartitionState:
     """`position`: the offset handed out next; `fetched`: the one that arrives next; `acknowledged`: the next one
     that is not dealt with, None if nothing was acknowledged since the start or a seek."""
 
@@ -56,7 +56,7 @@ class PartitionProgress:
         """Request id and place of the newest seek that is not confirmed."""
 
     @property
-    def place(self) -> Position | None:
+    def resume_position(self) -> Position | None:
         """Where it is read on, also where that is not known as an offset yet. None: as if it were new."""
         if self.seek is not None:
             return self.seek[1]
@@ -84,7 +84,7 @@ class _Chunk:
     __slots__ = ("next", "progress", "records", "size_bytes", "skips_to")
 
     def __init__(
-        self, progress: PartitionProgress, records: Sequence[ConsumedRecord], size_bytes: int
+        self, progress: TopicPartitionState, records: Sequence[ConsumedRecord], size_bytes: int
     ) -> None:
         self.progress = progress
         self.records = records
@@ -97,7 +97,7 @@ class _Chunk:
         return len(self.records) - self.next
 
 
-class Buffer:
+class FetchBuffer:
     """Records that arrived, in order of arrival. `size_bytes` counts a chunk until its last record is handed out."""
 
     def __init__(self) -> None:
@@ -107,7 +107,7 @@ class Buffer:
     def __len__(self) -> int:
         return self._count
 
-    def add(self, progress: PartitionProgress, arrived: PartitionRecords) -> int:
+    def add(self, progress: TopicPartitionState, arrived: PartitionRecords) -> int:
         """Keep what is to be handed out, and return how many records were dropped."""
         progress.high_watermark = arrived.high_watermark
         records: Sequence[ConsumedRecord] = arrived.records
@@ -131,7 +131,7 @@ class Buffer:
         self._count += len(records)
         return count - len(records)
 
-    def skip(self, progress: PartitionProgress, skipped: Skipped) -> None:
+    def skip(self, progress: TopicPartitionState, skipped: Skipped) -> None:
         """The position moves there when the records that wait are handed out."""
         progress.high_watermark = skipped.high_watermark
         if progress.seek is not None or not UNKNOWN < progress.fetched < skipped.offset:
@@ -146,7 +146,7 @@ class Buffer:
         else:
             last.skips_to = skipped.offset
 
-    def drop(self, progress: PartitionProgress) -> int:
+    def drop(self, progress: TopicPartitionState) -> int:
         """Forget what waits for this partition, and return how many records that were."""
         dropped = sum(chunk.left for chunk in self._chunks if chunk.progress is progress)
         if dropped:
@@ -156,7 +156,7 @@ class Buffer:
             progress.fetched = progress.position
         return dropped
 
-    def move(self, progress: PartitionProgress, offset: int) -> None:
+    def move(self, progress: TopicPartitionState, offset: int) -> None:
         """What arrives next begins here; what waits is handed out before."""
         progress.fetched, progress.gap = offset, _NO_GAP
         if not any(chunk.progress is progress for chunk in self._chunks):
@@ -175,7 +175,7 @@ class Buffer:
         chunk = self._chunks[0]
         return to_record(chunk.progress.tp, chunk.records[chunk.next])
 
-    def take(self) -> tuple[PartitionProgress, ConsumerRecord] | None:
+    def take(self) -> tuple[TopicPartitionState, ConsumerRecord] | None:
         """The next record, which is handed out by this."""
         if not self._chunks:
             return None

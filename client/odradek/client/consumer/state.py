@@ -21,8 +21,8 @@ from asyncio import Future
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
-from odradek.client.consumer.partition import UNKNOWN, Buffer, PartitionProgress
-from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.config import ConsumerConfig
+from odradek.client.consumer.partition import UNKNOWN, FetchBuffer, TopicPartitionState
 from odradek.client.errors import CommitFailedError, InvalidRequestError, OdradekError
 from odradek.client.records import INT64_MAX, ConsumerRecord, Position, TopicPartition, check_int
 from odradek.v1 import record_service_pb2 as pb
@@ -34,7 +34,7 @@ _NO_GENERATION: Final = -1
 EventKind: TypeAlias = Literal["assigned", "revoked"]
 
 
-class Event(NamedTuple):
+class RebalanceEvent(NamedTuple):
     """Something that callers may want to hear of."""
 
     kind: EventKind
@@ -44,10 +44,10 @@ class Event(NamedTuple):
 class ConsumerState:
     """See the module."""
 
-    def __init__(self, plan: Plan) -> None:
-        self._plan = plan
-        self._partitions: dict[TopicPartition, PartitionProgress] = {}
-        self._buffer = Buffer()
+    def __init__(self, config: ConsumerConfig) -> None:
+        self._config = config
+        self._partitions: dict[TopicPartition, TopicPartitionState] = {}
+        self._buffer = FetchBuffer()
         self._generation = _NO_GENERATION
         self._is_assigned = False
         """This stream said what it reads: requests that speak of partitions make sense."""
@@ -55,14 +55,14 @@ class ConsumerState:
         self.owes_release = False
         self._was_told_revoked = False
         self._outbox: list[pb.ConsumeRequest] = []
-        self._events: list[Event] = []
+        self._events: list[RebalanceEvent] = []
         self._credit_due = 0
-        self._credit_lot = max(1, plan.credit // 2)
+        self._credit_step = max(1, config.credit // 2)
         self._used_bytes = 0
         """Received and not granted again."""
-        self._bytes_lot = max(1, plan.max_buffered_bytes // 2)
-        self._handed: dict[PartitionProgress, int] = {}
-        self._unsent: dict[PartitionProgress, None] = {}
+        self._bytes_step = max(1, config.max_buffered_bytes // 2)
+        self._handed: dict[TopicPartitionState, int] = {}
+        self._unsent: dict[TopicPartitionState, None] = {}
         self._unsent_since_ms: int | None = None
         self._has_acknowledged = False
         self._commits_handed = False
@@ -82,7 +82,7 @@ class ConsumerState:
         """Records that can be taken."""
         return len(self._buffer)
 
-    def progress(self, tp: TopicPartition) -> PartitionProgress:
+    def progress(self, tp: TopicPartition) -> TopicPartitionState:
         """InvalidRequestError: not assigned to this consumer."""
         found = self._partitions.get(TopicPartition(*tp))
         if found is None:
@@ -129,7 +129,7 @@ class ConsumerState:
     def acknowledge_handed(self, now_ms: int) -> None:
         """All that was handed out is dealt with."""
         if self._handed:
-            if self._plan.can_commit:
+            if self._config.can_commit:
                 for progress, offset in self._handed.items():
                     self._acknowledge(progress, offset, now_ms)
             self._handed.clear()
@@ -137,11 +137,11 @@ class ConsumerState:
     def acknowledge(self, record: ConsumerRecord[Any, Any], now_ms: int) -> None:
         """This record, and all before it in its partition, are dealt with. Nothing if the partition is gone."""
         progress = self._partitions.get(TopicPartition(record.topic, record.partition))
-        if progress is not None and self._plan.can_commit:
+        if progress is not None and self._config.can_commit:
             self._has_acknowledged = True
             self._acknowledge(progress, record.offset + 1, now_ms)
 
-    def _acknowledge(self, progress: PartitionProgress, offset: int, now_ms: int) -> None:
+    def _acknowledge(self, progress: TopicPartitionState, offset: int, now_ms: int) -> None:
         offset = progress.past_gap(offset)
         if progress.acknowledged is not None and offset <= progress.acknowledged:
             return
@@ -154,9 +154,9 @@ class ConsumerState:
         """Commit these offsets, or without any what was acknowledged; where nothing ever was acknowledged one by
         one, all that was handed out. The promise gets None, or CommitFailedError."""
         if offsets is None:
-            self._commits_handed = not self._plan.auto_commit
+            self._commits_handed = not self._config.auto_commit
             wanted = {
-                tp: at for tp, one in self._partitions.items() if (at := self._commit_place(one)) is not None
+                tp: at for tp, one in self._partitions.items() if (at := self._commit_offset(one)) is not None
             }
         else:
             wanted = {
@@ -176,12 +176,12 @@ class ConsumerState:
         if self._is_assigned:
             self._outbox.append(_commit_request(request_id, wanted))
 
-    def _commit_place(self, progress: PartitionProgress) -> int | None:
-        by_hand = self._has_acknowledged or self._plan.auto_commit
-        place = progress.acknowledged if by_hand else self._handed.get(progress)
-        if place is None and progress.gap and progress not in self._handed and progress.seek is None:
+    def _commit_offset(self, progress: TopicPartitionState) -> int | None:
+        by_hand = self._has_acknowledged or self._config.auto_commit
+        offset = progress.acknowledged if by_hand else self._handed.get(progress)
+        if offset is None and progress.gap and progress not in self._handed and progress.seek is None:
             return progress.gap.stop
-        return None if place is None else progress.past_gap(place)
+        return None if offset is None else progress.past_gap(offset)
 
     def seek(self, tp: TopicPartition, position: Position, promise: Future[Any]) -> None:
         """Read on from there. The promise gets the offset. InvalidRequestError: not assigned."""
@@ -194,7 +194,7 @@ class ConsumerState:
         self._seek(progress, position, promise)
 
     def _seek(
-        self, progress: PartitionProgress, position: Position, promise: Future[Any] | None = None
+        self, progress: TopicPartitionState, position: Position, promise: Future[Any] | None = None
     ) -> None:
         self._credit_due += self._buffer.drop(progress)
         request_id = self._next_id()
@@ -231,8 +231,8 @@ class ConsumerState:
 
     def first_request(self) -> pb.ConsumeRequest:
         """Opens a stream, and grants a whole window of credit."""
-        places = {tp: one.place for tp, one in self._partitions.items()}
-        return self._plan.first_request({tp: place for tp, place in places.items() if place is not None})
+        positions = {tp: one.resume_position for tp, one in self._partitions.items()}
+        return self._config.first_request({tp: at for tp, at in positions.items() if at is not None})
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
         """The stream is gone, and with it all that was under way. True: `error` is only that of a transaction."""
@@ -261,7 +261,7 @@ class ConsumerState:
         elif kind == "revoking":
             self._is_revoking = self.owes_release = True
             self._was_told_revoked = True
-            self._events.append(Event("revoked", tuple(self._partitions)))
+            self._events.append(RebalanceEvent("revoked", tuple(self._partitions)))
         elif kind == "committed":
             self._on_committed(response.committed)
         elif kind == "seeked":
@@ -279,8 +279,8 @@ class ConsumerState:
             if progress.acknowledged is not None:
                 self._acknowledge(progress, progress.acknowledged, 0)
             elif (
-                self._plan.auto_commit
-                and self._plan.can_commit
+                self._config.auto_commit
+                and self._config.can_commit
                 and progress.gap
                 and progress not in self._handed
             ):
@@ -295,7 +295,7 @@ class ConsumerState:
         self._is_revoking = self.owes_release = False
         lost = [tp for tp in self._partitions if tp not in starts]
         if lost and not self._was_told_revoked:
-            self._events.append(Event("revoked", tuple(lost)))
+            self._events.append(RebalanceEvent("revoked", tuple(lost)))
         is_news = bool(lost) or self._was_told_revoked or any(tp not in self._partitions for tp in starts)
         for tp in lost:
             self._lose(self._partitions.pop(tp))
@@ -303,24 +303,24 @@ class ConsumerState:
         for tp, offset in starts.items():
             progress = self._partitions.get(tp)
             if progress is None:
-                self._partitions[tp] = PartitionProgress(tp, offset)
+                self._partitions[tp] = TopicPartitionState(tp, offset)
                 if offset != UNKNOWN:
                     fresh[tp] = offset
             elif is_first:
-                self._read_on(progress, offset, is_same_generation)
+                self._resume_reading(progress, offset, is_same_generation)
         paused = [one for one in self._partitions.values() if one.is_paused]
         if paused:
             self._outbox.append(_pause_request(paused))
         if is_first:
             self._repeat_requests()
-        if fresh and self._plan.is_member and self._plan.offset_reset == "latest":
+        if fresh and self._config.is_member and self._config.offset_reset == "latest":
             # Otherwise, if this stream broke before the first commit, the next would begin behind what came meanwhile.
             self._outbox.append(_commit_request(self._next_id(), fresh))
         if is_news or not self._partitions:
-            self._events.append(Event("assigned", tuple(starts)))
+            self._events.append(RebalanceEvent("assigned", tuple(starts)))
         self._was_told_revoked = False
 
-    def _lose(self, progress: PartitionProgress) -> None:
+    def _lose(self, progress: TopicPartitionState) -> None:
         self._credit_due += self._buffer.drop(progress)
         self._handed.pop(progress, None)
         self._unsent.pop(progress, None)
@@ -329,19 +329,19 @@ class ConsumerState:
             if promise is not None and not promise.done():
                 promise.set_exception(_not_assigned(progress.tp))
 
-    def _read_on(self, progress: PartitionProgress, offset: int, is_same_generation: bool) -> None:
+    def _resume_reading(self, progress: TopicPartitionState, offset: int, is_same_generation: bool) -> None:
         """A new stream reads a partition that an earlier one read. `offset` is where it would begin."""
-        if self._plan.can_commit and progress.acknowledged is not None and progress.acknowledged > offset:
+        if self._config.can_commit and progress.acknowledged is not None and progress.acknowledged > offset:
             self._unsent[progress] = None
             self._unsent_since_ms = self._unsent_since_ms or 0
         else:
             self._unsent.pop(progress, None)
         if progress.seek is not None:
             return
-        is_kept = is_same_generation or not self._plan.is_member
+        is_kept = is_same_generation or not self._config.is_member
         is_behind = progress.position < offset and not is_kept
         # A stream that reads given partitions was told where: what it answers is what is left of that.
-        if progress.position in (offset, UNKNOWN) or is_behind or self._plan.partitions is not None:
+        if progress.position in (offset, UNKNOWN) or is_behind or self._config.partitions is not None:
             progress.move_to(offset)
         else:
             self._seek(progress, Position.at(progress.position))
@@ -354,7 +354,7 @@ class ConsumerState:
                 request_id, position = progress.seek
                 self._outbox.append(_seek_request(request_id, progress.tp, position))
         for request_id, (wanted, promise) in list(self._commits.items()):
-            if self._plan.is_member and any(tp not in self._partitions for tp in wanted):
+            if self._config.is_member and any(tp not in self._partitions for tp in wanted):
                 # Somebody else reads there now, and would be set back.
                 del self._commits[request_id]
                 if not promise.done():
@@ -393,17 +393,17 @@ class ConsumerState:
 
     # -- outputs
 
-    def take_events(self) -> list[Event]:
+    def take_events(self) -> list[RebalanceEvent]:
         events, self._events = self._events, []
         return events
 
     @property
-    def has_lot(self) -> bool:
+    def has_requests_due(self) -> bool:
         """There is something to tell the node now."""
         return (
             bool(self._outbox)
-            or self._credit_due >= self._credit_lot
-            or self._used_bytes - self._buffer.size_bytes >= self._bytes_lot
+            or self._credit_due >= self._credit_step
+            or self._used_bytes - self._buffer.size_bytes >= self._bytes_step
             or (self._is_revoking and bool(self._unsent))
         )
 
@@ -420,7 +420,7 @@ class ConsumerState:
         if deadline is not None and (is_last or self._is_revoking or requests or deadline <= now_ms):
             requests.append(self._acknowledge_request())
         bytes_due = self._used_bytes - self._buffer.size_bytes
-        if (self._credit_due >= self._credit_lot or bytes_due >= self._bytes_lot) and not is_last:
+        if (self._credit_due >= self._credit_step or bytes_due >= self._bytes_step) and not is_last:
             if not requests:
                 requests.append(pb.ConsumeRequest())
             requests[-1].credit, requests[-1].credit_bytes = self._credit_due, bytes_due
@@ -471,7 +471,7 @@ def _seek_request(request_id: int, tp: TopicPartition, position: Position) -> pb
     )
 
 
-def _pause_request(paused: Iterable[PartitionProgress]) -> pb.ConsumeRequest:
+def _pause_request(paused: Iterable[TopicPartitionState]) -> pb.ConsumeRequest:
     request = pb.ConsumeRequest()
     for progress in paused:
         request.pause.partitions.add(topic=progress.tp.topic, partition=progress.tp.partition)

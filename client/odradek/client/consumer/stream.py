@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import grpc.aio
 
-from odradek.client.connection import Connection, Method, unavailable
-from odradek.client.consumer.plan import Plan
+from odradek.client.connection import ClusterConnection, Rpc, unavailable
+from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.errors import OdradekError
 from odradek.client.event_loop import steady_ms
@@ -25,14 +25,14 @@ from odradek.v1 import record_service_pb2 as pb
 if TYPE_CHECKING:
     from odradek.client.connection import Stream
 
-CONSUME: Final = Method("RecordService/Consume", pb.ConsumeRequest, pb.ConsumeResponse)
-METADATA: Final = Method("LogService/Metadata", log_pb.MetadataRequest, log_pb.MetadataResponse)
+CONSUME: Final = Rpc("RecordService/Consume", pb.ConsumeRequest, pb.ConsumeResponse)
+METADATA: Final = Rpc("LogService/Metadata", log_pb.MetadataRequest, log_pb.MetadataResponse)
 
 FIRST_CONTACT_MS: Final = 30_000
 """If no node answers for so long after the start, the consumer fails."""
 CLOSE_TIMEOUT_S: Final = 10.0
 """For the node to commit and to leave the group."""
-FEW: Final = 5
+RETRIES_MAX: Final = 5
 CREATION_S: Final = 2.0
 """A topic that does not exist for so long is reported: the producer that creates it often starts a moment later."""
 _LOOK_UP_TIMEOUT_MS: Final = 5_000
@@ -46,19 +46,19 @@ _FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT
 log = logging.getLogger(__name__)
 
 
-class StreamKeeper:
+class ReconnectingStream:
     """Calls `on_change` when records, events or a failure have arrived."""
 
     def __init__(
         self,
-        connection: Connection,
+        connection: ClusterConnection,
         state: ConsumerState,
-        plan: Plan,
+        config: ConsumerConfig,
         on_change: Callable[[], None],
     ) -> None:
         self._connection = connection
         self._state = state
-        self._plan = plan
+        self._config = config
         self._on_change = on_change
         self._awake = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
@@ -73,7 +73,7 @@ class StreamKeeper:
 
     def wake(self) -> None:
         """There may be requests to send, at once or at a deadline."""
-        if self._state.has_lot or self._is_closing:
+        if self._state.has_requests_due or self._is_closing:
             self._awake.set()
         elif self._timer is None and (deadline := self._state.next_deadline()) is not None:
             wait_ms = max(0, deadline - steady_ms()) + 1
@@ -142,7 +142,7 @@ class StreamKeeper:
                 self._expiries += 1
                 return self._expiries > _EXPIRIES_MAX
             return not self._was_answered or self._failures > 0
-        return error.status not in _FEW_TIMES or self._failures >= FEW
+        return error.status not in _FEW_TIMES or self._failures >= RETRIES_MAX
 
     async def _serve(self, address: str) -> OdradekError:
         """One stream, from its first request to its end. Returns why it ended."""
@@ -166,7 +166,9 @@ class StreamKeeper:
             return await self._connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
             # What gRPC raises for a stream that failed before anything could be written to it.
-            ended = _Ended(await stream.code(), await stream.details(), await stream.trailing_metadata())
+            ended = _StreamStatus(
+                await stream.code(), await stream.details(), await stream.trailing_metadata()
+            )
             return await self._connection.on_failure(address, ended)
         finally:
             self._is_answered = False
@@ -200,10 +202,10 @@ class StreamKeeper:
     async def _learn_addresses(self) -> None:
         """Of the nodes; and report topics that do not exist."""
         # Another name than these would be a denial in the audit log. A pattern has none, and gets a listing.
-        named = self._plan.topics or sorted({topic for topic, _ in self._plan.partitions or ()})
+        named = self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
         try:
             missing = await self._find(named)
-            if self._plan.topics and missing:
+            if self._config.topics and missing:
                 await asyncio.sleep(CREATION_S)
                 for name in await self._find(missing):
                     log.warning("topic %s does not exist; the consumer waits until it is created", name)
@@ -218,7 +220,7 @@ class StreamKeeper:
         return [one.name for one in found.topics if one.error.reason == "UNKNOWN_TOPIC_OR_PARTITION"]
 
 
-class _Ended:
+class _StreamStatus:
     """The status of a stream, in the shape of an exception."""
 
     def __init__(self, code: Any, details: str | None, trailing: Any) -> None:

@@ -115,7 +115,7 @@ class Cluster:
 
     def reader(self, **settings: Unpack[ConsumerSettings]) -> AbstractAsyncContextManager[Reader]:
         from odradek.client.consumer import Consumer
-        from odradek.client.consumer.plan import REBALANCE_TIMEOUT_MS
+        from odradek.client.consumer.config import REBALANCE_TIMEOUT_MS
 
         ours, theirs = settings.get("on_revoked"), self._consumer.get("on_revoked")
         if ours is not None and theirs is not None:

@@ -34,7 +34,7 @@ from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.records import ConsumerRecord, TopicPartition
 
 
-class Place(Protocol):
+class RecordLocation(Protocol):
     """Where a record is: a `Committed`, or the metadata of a producer."""
 
     @property
@@ -63,7 +63,7 @@ class ReadModel:
     async def __aexit__(self, *exc: object) -> None:
         await self._follower.__aexit__(*exc)
 
-    async def wait_for(self, place: Place) -> None:
+    async def wait_for(self, place: RecordLocation) -> None:
         """Until the view contains the record at this place. Raises what ended the model."""
         await self._follower.wait_for(TopicPartition(self._topic, place.partition), place.offset + 1)
 

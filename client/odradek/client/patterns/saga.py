@@ -49,7 +49,15 @@ from odradek.client.patterns.clock import Clock, SystemClock, sleep_unless
 from odradek.client.patterns.handlers import HandlerRunner, error_text, from_any_handler
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy
-from odradek.client.patterns.saga_state import Do, End, Entry, Kind, Outcome, SagaState, Undo
+from odradek.client.patterns.saga_state import (
+    CompensateStep,
+    EndSaga,
+    Kind,
+    Outcome,
+    RunStep,
+    SagaEntry,
+    SagaState,
+)
 from odradek.client.patterns.service import first_of
 from odradek.client.records import ConsumerRecord, TopicPartition
 
@@ -93,11 +101,11 @@ class Saga:
 
 async def start_saga(writer: Writer, topic: str, saga_id: str, data: Any = None) -> None:
     """Start a saga from any process: some runner of the topic takes it up. Starting it again does nothing."""
-    await writer.publish(topic, Entry(0, Kind.STARTED, data=data).to_json(), saga_id.encode())
+    await writer.publish(topic, SagaEntry(0, Kind.STARTED, data=data).to_json(), saga_id.encode())
 
 
 @dataclass(slots=True)
-class _Course:
+class _SagaInstance:
     """A saga in a partition of this runner."""
 
     saga_id: str
@@ -135,7 +143,7 @@ class SagaRunner:
         self._attempt_count = 0
         """Attempts whose outcome is not written yet."""
         self._reader: Reader | None = None
-        self._courses: dict[str, _Course] = {}
+        self._instances: dict[str, _SagaInstance] = {}
         self._loading: dict[TopicPartition, int] = {}
         """Partitions whose past is being read, and where it ends."""
         self._assigned: frozenset[TopicPartition] | None = None
@@ -185,8 +193,8 @@ class SagaRunner:
         self._ready.set()
         if self._reading is not None:
             self._reading.cancel()
-        for course in self._courses.values():
-            course.changed.set()
+        for instance in self._instances.values():
+            instance.changed.set()
 
     async def start(self, saga_id: str, data: Any = None) -> None:
         """Returns when it is certain to be carried out, by this runner or another one. OdradekError."""
@@ -194,9 +202,9 @@ class SagaRunner:
 
     async def outcome(self, saga_id: str) -> Outcome:
         """Wait for the end of a saga in one of the partitions of this runner."""
-        course = self._courses.get(saga_id)
-        if course is not None and course.state.outcome is not None:
-            return _outcome(course.state)
+        instance = self._instances.get(saga_id)
+        if instance is not None and instance.state.outcome is not None:
+            return _outcome(instance.state)
         promise: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         self._asked.setdefault(saga_id, []).append(promise)
         return await promise
@@ -204,16 +212,16 @@ class SagaRunner:
     def stuck(self) -> dict[str, str]:
         """Sagas here whose compensation failed, and why."""
         return {
-            saga_id: course.state.error
-            for saga_id, course in self._courses.items()
-            if course.state.outcome is Kind.STUCK
+            saga_id: instance.state.error
+            for saga_id, instance in self._instances.items()
+            if instance.state.outcome is Kind.STUCK
         }
 
     async def retry_stuck(self, saga_id: str) -> None:
         """Continue the compensation of a stuck saga. Raises KeyError for a saga that is not here."""
-        course = self._courses[saga_id]
-        if course.state.outcome is Kind.STUCK:
-            await self._write(course, Entry(course.state.next_number, Kind.RETRIED))
+        instance = self._instances[saga_id]
+        if instance.state.outcome is Kind.STUCK:
+            await self._write(instance, SagaEntry(instance.state.next_number, Kind.RETRIED))
 
     # -- the log
 
@@ -229,10 +237,10 @@ class SagaRunner:
 
     async def _on_assigned(self, partitions: Sequence[TopicPartition]) -> None:
         before, self._assigned = self._assigned or frozenset(), frozenset(partitions)
-        for course in [one for one in self._courses.values() if one.tp not in self._assigned]:
-            del self._courses[course.saga_id]
-            if course.task is not None:
-                course.task.cancel()
+        for instance in [one for one in self._instances.values() if one.tp not in self._assigned]:
+            del self._instances[instance.saga_id]
+            if instance.task is not None:
+                instance.task.cancel()
         self._stable.set()
         bounds = await self._log.bounds(self._topic) if self._assigned else {}
         past = {tp: end for tp, end in self._loading.items() if tp in self._assigned}
@@ -247,31 +255,31 @@ class SagaRunner:
             for tp, end in list(self._loading.items()):
                 if tp in reader.assignment and reader.position(tp) >= end:
                     del self._loading[tp]
-                    for course in [one for one in self._courses.values() if one.tp == tp]:
-                        self._maybe_go(course)
+                    for instance in [one for one in self._instances.values() if one.tp == tp]:
+                        self._maybe_go(instance)
             if self._assigned is not None and not self._loading:
                 self._ready.set()
 
     def _on_record(self, record: ConsumerRecord) -> None:
-        entry = None if record.value is None else Entry.from_json(record.value)
+        entry = None if record.value is None else SagaEntry.from_json(record.value)
         if entry is None or record.key is None:
             return
         saga_id = record.key.decode(errors="replace")
-        course = self._courses.get(saga_id)
-        if course is None:
+        instance = self._instances.get(saga_id)
+        if instance is None:
             state = SagaState(list(self._saga.steps))
-            course = self._courses[saga_id] = _Course(saga_id, record.topic_partition, state)
-        if course.state.apply(entry):
-            course.changed.set()
-            if course.state.outcome is not None:
+            instance = self._instances[saga_id] = _SagaInstance(saga_id, record.topic_partition, state)
+        if instance.state.apply(entry):
+            instance.changed.set()
+            if instance.state.outcome is not None:
                 for promise in self._asked.pop(saga_id, ()):
                     if not promise.done():
-                        promise.set_result(_outcome(course.state))
-            self._maybe_go(course)
+                        promise.set_result(_outcome(instance.state))
+            self._maybe_go(instance)
 
-    async def _write(self, course: _Course, entry: Entry) -> None:
-        key = course.saga_id.encode()
-        await self._open_writer().publish(self._topic, entry.to_json(), key, partition=course.tp.partition)
+    async def _write(self, instance: _SagaInstance, entry: SagaEntry) -> None:
+        key = instance.saga_id.encode()
+        await self._open_writer().publish(self._topic, entry.to_json(), key, partition=instance.tp.partition)
 
     def _open_writer(self) -> Writer:
         if self._writer is None:
@@ -280,75 +288,77 @@ class SagaRunner:
 
     # -- the steps
 
-    def _maybe_go(self, course: _Course) -> None:
-        if course.task is None and course.tp not in self._loading and course.state.next() is not None:
+    def _maybe_go(self, instance: _SagaInstance) -> None:
+        if instance.task is None and instance.tp not in self._loading and instance.state.next() is not None:
             assert self._group is not None
-            course.task = self._group.create_task(self._go(course))
+            instance.task = self._group.create_task(self._go(instance))
 
-    async def _go(self, course: _Course) -> None:
+    async def _go(self, instance: _SagaInstance) -> None:
         """Run step by step, as the log requires, also after entries that another runner wrote first."""
         try:
             async with self._slots:
-                while not self._stopping.is_set() and (what := course.state.next()) is not None:
-                    number = course.state.next_number
-                    await self._carry_out(course, number, what)
-                    while course.state.next_number <= number and not self._stopping.is_set():
-                        course.changed.clear()
-                        await course.changed.wait()
+                while not self._stopping.is_set() and (what := instance.state.next()) is not None:
+                    number = instance.state.next_number
+                    await self._carry_out(instance, number, what)
+                    while instance.state.next_number <= number and not self._stopping.is_set():
+                        instance.changed.clear()
+                        await instance.changed.wait()
         finally:
-            course.task = None
+            instance.task = None
 
-    async def _carry_out(self, course: _Course, number: int, what: Do | Undo | End) -> None:
+    async def _carry_out(
+        self, instance: _SagaInstance, number: int, what: RunStep | CompensateStep | EndSaga
+    ) -> None:
         """Make attempts until the entry with this number is in the log, or until `stop`."""
         for attempt in itertools.count(1):
             while not self._stable.is_set():
                 await self._stable.wait()
-            if self._stopping.is_set() or course.state.next_number != number:
+            if self._stopping.is_set() or instance.state.next_number != number:
                 return
             self._attempt_count += 1
             try:
-                outcome = await self._attempt(course, number, what, attempt)
-                if isinstance(outcome, Entry):
-                    await self._write_outcome(course, outcome)
+                outcome = await self._attempt(instance, number, what, attempt)
+                if isinstance(outcome, SagaEntry):
+                    await self._write_outcome(instance, outcome)
                     return
             finally:
                 self._attempt_count -= 1
                 self._release_if_idle()
             await sleep_unless(self._stopping, self._clock, self._clock.now_ms() + outcome)
 
-    async def _write_outcome(self, course: _Course, entry: Entry) -> None:
+    async def _write_outcome(self, instance: _SagaInstance, entry: SagaEntry) -> None:
         try:
-            await self._write(course, entry)
+            await self._write(instance, entry)
         except (TypeError, ValueError, RecursionError, RecordTooLargeError) as error:
             if entry.kind is not Kind.DONE:
                 raise
             text = f"its result cannot be stored: {error_text(error)}"
-            log.error("step %s/%s failed, and is compensated: %s", course.saga_id, entry.step, text)
-            await self._write(course, entry._replace(kind=Kind.FAILED, data=text, took_effect=True))
+            log.error("step %s/%s failed, and is compensated: %s", instance.saga_id, entry.step, text)
+            await self._write(instance, entry._replace(kind=Kind.FAILED, data=text, took_effect=True))
 
     async def _attempt(
-        self, course: _Course, number: int, what: Do | Undo | End, attempt: int
-    ) -> Entry | int:
+        self, instance: _SagaInstance, number: int, what: RunStep | CompensateStep | EndSaga, attempt: int
+    ) -> SagaEntry | int:
         """The entry to write, or the delay in ms before the next attempt."""
-        if isinstance(what, End):
-            return Entry(number, what.kind)
+        if isinstance(what, EndSaga):
+            return SagaEntry(number, what.kind)
         step = self._saga.steps[what.step]
-        if isinstance(what, Do):
-            key = f"{course.saga_id}/{step.name}"
+        if isinstance(what, RunStep):
+            key = f"{instance.saga_id}/{step.name}"
             action, retry, done, failed = step.action, self._retry, Kind.DONE, Kind.FAILED
         elif step.compensation is None:
-            return Entry(number, Kind.UNDONE, step.name)
+            return SagaEntry(number, Kind.UNDONE, step.name)
         else:
-            key = f"{course.saga_id}/{step.name}/undo"
+            key = f"{instance.saga_id}/{step.name}/undo"
             action, retry = step.compensation, self._compensation_retry
             done, failed = Kind.UNDONE, Kind.STUCK
-        context = StepContext(course.saga_id, key, course.state.data, course.state.results)
+        context = StepContext(instance.saga_id, key, instance.state.data, instance.state.results)
         try:
             result = await self._runner.call(action, context)
         except Exception as error:  # the boundary: whatever a step raises is a failed attempt
             delay_ms = retry.on_failure(f"step {key}", attempt, error, self._random)
-            return Entry(number, failed, step.name, error_text(error)) if delay_ms is None else delay_ms
-        return Entry(number, done, step.name, result if done is Kind.DONE else None)
+            return SagaEntry(number, failed, step.name, error_text(error)) if delay_ms is None else delay_ms
+        return SagaEntry(number, done, step.name, result if done is Kind.DONE else None)
 
 
 def _outcome(state: SagaState) -> Outcome:

@@ -30,7 +30,7 @@ class Kind(Enum):
     COMPENSATED = "compensated"
 
 
-class Entry(NamedTuple):
+class SagaEntry(NamedTuple):
     """`data`: the input of the saga, the result of the step, or the text of the error.
 
     `took_effect`: the step failed after its action had returned, so it is compensated too. Runners of earlier releases
@@ -50,7 +50,7 @@ class Entry(NamedTuple):
         return json.dumps(fields).encode()
 
     @classmethod
-    def from_json(cls, text: bytes) -> Entry | None:
+    def from_json(cls, text: bytes) -> SagaEntry | None:
         """None: no entry."""
         try:
             found = json.loads(text)
@@ -65,25 +65,25 @@ class Entry(NamedTuple):
             return None
 
 
-class Do(NamedTuple):
+class RunStep(NamedTuple):
     """Carry out this step."""
 
     step: str
 
 
-class Undo(NamedTuple):
+class CompensateStep(NamedTuple):
     """Compensate this step, which was carried out."""
 
     step: str
 
 
-class End(NamedTuple):
+class EndSaga(NamedTuple):
     """Nothing is left to do but to say so."""
 
     kind: Kind
 
 
-Next: TypeAlias = Do | Undo | End | None
+Next: TypeAlias = RunStep | CompensateStep | EndSaga | None
 
 
 @dataclass(slots=True)
@@ -99,7 +99,7 @@ class SagaState:
     _to_undo: list[str] = field(default_factory=list)
     _is_going_back: bool = False
 
-    def apply(self, entry: Entry) -> bool:
+    def apply(self, entry: SagaEntry) -> bool:
         """False: the entry is passed over."""
         if entry.number != self.next_number or (entry.number == 0) != (entry.kind is Kind.STARTED):
             return False
@@ -131,9 +131,9 @@ class SagaState:
         if self.next_number == 0 or self.outcome is not None:
             return None
         if self._is_going_back:
-            return Undo(self._to_undo[-1]) if self._to_undo else End(Kind.COMPENSATED)
+            return CompensateStep(self._to_undo[-1]) if self._to_undo else EndSaga(Kind.COMPENSATED)
         left = [step for step in self.steps if step not in self.results]
-        return Do(left[0]) if left else End(Kind.COMPLETED)
+        return RunStep(left[0]) if left else EndSaga(Kind.COMPLETED)
 
 
 class Outcome(NamedTuple):

@@ -19,16 +19,16 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, NamedTuple
 
-from odradek.client.encoding import BATCH_OVERHEAD, Entry, Identity
+from odradek.client.encoding import BATCH_OVERHEAD, BatchIdentity, Entry
 from odradek.client.errors import (
     DeliveryTimeoutError,
     OdradekError,
     TransactionAbortedError,
     UnknownTopicError,
 )
-from odradek.client.producer.batches import Batch, PartitionQueue, Promise
-from odradek.client.producer.cluster import ClusterView
-from odradek.client.producer.outcomes import Action, is_worth_splitting, meaning_of
+from odradek.client.producer.batches import PartitionQueue, ProducerBatch, Promise
+from odradek.client.producer.metadata import ProducerMetadata
+from odradek.client.producer.outcomes import BatchAction, batch_outcome, is_worth_splitting
 from odradek.client.records import check_int
 from odradek.proto.kafka.partitioner import Partitioner
 
@@ -44,7 +44,7 @@ _BACKOFF_MAX_MS: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
-class Limits:
+class BatchLimits:
     """What a batch may be: bytes uncompressed, times in ms."""
 
     batch_bytes: int
@@ -55,7 +55,7 @@ class Limits:
     is_transactional: bool = False
 
 
-class Waiting(NamedTuple):
+class WaitingRecord(NamedTuple):
     """A record whose topic is not known."""
 
     partition: int | None
@@ -65,15 +65,15 @@ class Waiting(NamedTuple):
     since_ms: int
 
 
-class Call(NamedTuple):
+class ProduceCall(NamedTuple):
     """Batches for one node. `timeout_ms`: no batch may wait longer."""
 
     node_id: int
-    batches: list[Batch]
+    batches: list[ProducerBatch]
     timeout_ms: int
 
 
-class _Topic:
+class _TopicQueues:
     """The queues of one topic, and the partition that takes records without a key."""
 
     __slots__ = ("partition_count", "queues", "sticky")
@@ -84,23 +84,23 @@ class _Topic:
         self.sticky: int | None = None
 
 
-class Accumulator:
+class RecordAccumulator:
     """See the module. `freed_bytes` grows with everything that needs no room any more."""
 
     def __init__(
-        self, limits: Limits, cluster: ClusterView, partitioner: Partitioner, random: Random
+        self, limits: BatchLimits, cluster: ProducerMetadata, partitioner: Partitioner, random: Random
     ) -> None:
         self._limits = limits
         self._cluster = cluster
         self._partitioner = partitioner
         self._random = random
-        self._topics: dict[str, _Topic] = {}
-        self._waiting: dict[str, list[Waiting]] = {}
+        self._topics: dict[str, _TopicQueues] = {}
+        self._waiting: dict[str, list[WaitingRecord]] = {}
         self._active: dict[PartitionQueue, None] = {}
         self._calls: dict[int, int] = {}
-        self._identity: Identity | None = None
+        self._identity: BatchIdentity | None = None
         self.freed_bytes = 0
-        self.is_pressed = False
+        self.is_buffer_exhausted = False
         """A caller waits for room: batches do not linger."""
         self.wants_identity = False
         self.has_written = False
@@ -121,7 +121,7 @@ class Accumulator:
         """
         known = self._topics.get(topic)
         if known is None:
-            self._waiting.setdefault(topic, []).append(Waiting(partition, entry, size, promise, now_ms))
+            self._waiting.setdefault(topic, []).append(WaitingRecord(partition, entry, size, promise, now_ms))
             self._cluster.mark_stale(topic)
             return True
         if partition is None:
@@ -140,14 +140,14 @@ class Accumulator:
         batch = queue.open
         limit = self._limits.batch_bytes
         if batch is not None and batch.size + size <= limit:
-            # What `Batch.append` does, without the call: this is the way of nearly every record.
+            # What `ProducerBatch.append` does, without the call: this is the way of nearly every record.
             batch.entries.append(entry)
             batch.promises.append(promise)
             batch.size += size
             return False
         if batch is not None:
             self._close(known, queue)
-        batch = queue.open = Batch(queue, now_ms, now_ms + self._limits.delivery_timeout_ms)
+        batch = queue.open = ProducerBatch(queue, now_ms, now_ms + self._limits.delivery_timeout_ms)
         batch.append(entry, size, promise)
         self._active[queue] = None
         if batch.size >= limit:
@@ -155,7 +155,7 @@ class Accumulator:
         return True
 
     @staticmethod
-    def _close(known: _Topic, queue: PartitionQueue) -> None:
+    def _close(known: _TopicQueues, queue: PartitionQueue) -> None:
         queue.close_open()
         if known.sticky == queue.partition:
             known.sticky = None
@@ -167,7 +167,7 @@ class Accumulator:
                 continue
             found = self._topics.get(topic)
             if found is None:
-                self._topics[topic] = _Topic(partition_count)
+                self._topics[topic] = _TopicQueues(partition_count)
                 for waiting in self._waiting.pop(topic, ()):
                     self._append_waiting(topic, waiting)
             else:
@@ -186,7 +186,7 @@ class Accumulator:
             elif not error.is_retriable:
                 self._fail_waiting(topic, len(waiting_here), error)
 
-    def _append_waiting(self, topic: str, waiting: Waiting) -> None:
+    def _append_waiting(self, topic: str, waiting: WaitingRecord) -> None:
         try:
             self.append(topic, *waiting)
         except Exception as error:  # the boundary of the program's partitioner
@@ -195,7 +195,7 @@ class Accumulator:
             if not waiting.promise.done():
                 waiting.promise.set_exception(error)
 
-    def _fail_missing_partitions(self, known: _Topic, now_ms: int) -> None:
+    def _fail_missing_partitions(self, known: _TopicQueues, now_ms: int) -> None:
         patience_ms = min(UNKNOWN_PARTITION_PATIENCE_MS, self._limits.delivery_timeout_ms // 2)
         for queue in known.queues.values():
             if queue.partition < known.partition_count or queue.in_flight is not None:
@@ -213,12 +213,12 @@ class Accumulator:
             if queue is not None:
                 queue.retry_at_ms = 0
 
-    def on_identity(self, identity: Identity) -> None:
+    def on_identity(self, identity: BatchIdentity) -> None:
         """The identity for partitions that have none."""
         self._identity = identity
         self.wants_identity = False
 
-    def begin_transaction(self, identity: Identity) -> None:
+    def begin_transaction(self, identity: BatchIdentity) -> None:
         """All partitions begin at sequence 0. No record may be left."""
         assert not self._active and not self._waiting
         for known in self._topics.values():
@@ -246,14 +246,14 @@ class Accumulator:
         """Records whose topic is not known yet."""
         return bool(self._waiting)
 
-    def drain(self, now_ms: int) -> list[Call]:
+    def drain(self, now_ms: int) -> list[ProduceCall]:
         """The calls to make now. Each ends with `on_success` or `on_failure` for each batch, and `on_call_ended`."""
         self._expire(now_ms)
         if self.failure is not None:
             self.fail_all(
                 TransactionAbortedError("TRANSACTION_ABORTABLE", f"an earlier record failed: {self.failure}")
             )
-        by_node: dict[int, list[Batch]] = {}
+        by_node: dict[int, list[ProducerBatch]] = {}
         for queue in list(self._active):
             if queue.in_flight is not None or queue.retry_at_ms > now_ms or not self._is_ready(queue, now_ms):
                 continue
@@ -272,8 +272,8 @@ class Accumulator:
             call for node_id, batches in by_node.items() for call in self._calls_of(node_id, batches, now_ms)
         ]
 
-    def _calls_of(self, node_id: int, batches: Sequence[Batch], now_ms: int) -> list[Call]:
-        groups: list[list[Batch]] = []
+    def _calls_of(self, node_id: int, batches: Sequence[ProducerBatch], now_ms: int) -> list[ProduceCall]:
+        groups: list[list[ProducerBatch]] = []
         room = 0
         for batch in batches:
             if batch.size > room or not groups:
@@ -283,14 +283,14 @@ class Accumulator:
             room -= batch.size
         self._calls[node_id] = self._calls.get(node_id, 0) + len(groups)
         return [
-            Call(node_id, group, max(1, min(batch.deadline_ms for batch in group) - now_ms))
+            ProduceCall(node_id, group, max(1, min(batch.deadline_ms for batch in group) - now_ms))
             for group in groups
         ]
 
     def _is_ready(self, queue: PartitionQueue, now_ms: int) -> bool:
         if queue.closed or queue.open is None:
             return bool(queue.closed)
-        return self.is_pressed or queue.open.created_ms + self._limits.linger_ms <= now_ms
+        return self.is_buffer_exhausted or queue.open.created_ms + self._limits.linger_ms <= now_ms
 
     def _has_identity(self, queue: PartitionQueue) -> bool:
         if not self._limits.is_idempotent or queue.identity is not None or self._identity is not None:
@@ -321,7 +321,7 @@ class Accumulator:
         """A call to this node is over, however it ended."""
         self._calls[node_id] -= 1
 
-    def on_success(self, batch: Batch, base_offset: int, log_append_time_ms: int) -> None:
+    def on_success(self, batch: ProducerBatch, base_offset: int, log_append_time_ms: int) -> None:
         """The batch is written. Offset -1: the partition no longer knows where."""
         if batch.queue not in self._active:  # after `fail_all`
             return
@@ -330,45 +330,45 @@ class Accumulator:
         batch.succeed(base_offset, log_append_time_ms)
         self._free(batch)
 
-    def on_failure(self, batch: Batch, error: OdradekError, now_ms: int) -> None:
+    def on_failure(self, batch: ProducerBatch, error: OdradekError, now_ms: int) -> None:
         """The batch failed. `producer_outcomes` decides what follows."""
         queue = batch.queue
         if queue not in self._active:
             return
-        meaning = meaning_of(error)
-        if meaning.action is Action.SUCCEED:
+        outcome = batch_outcome(error)
+        if outcome.action is BatchAction.SUCCEED:
             self.on_success(batch, -1, -1)
             return
         batch.last_error = error
-        batch.is_unknown = batch.is_unknown or meaning.is_unknown
-        if meaning.is_misdirected:
+        batch.is_unknown = batch.is_unknown or outcome.is_unknown
+        if outcome.is_misdirected:
             self._cluster.mark_stale(queue.topic)
         queue.put_back(batch)
         is_certain = not batch.is_unknown
-        if meaning.action is Action.RETRY:
+        if outcome.action is BatchAction.RETRY:
             self._delay(queue, batch, error, now_ms)
         elif (
-            meaning.action is Action.RENUMBER
+            outcome.action is BatchAction.RENUMBER
             and is_certain
             and self._limits.is_idempotent
             and not self._limits.is_transactional
         ):
             self._renumber(queue, batch)
             self._delay(queue, batch, error, now_ms)
-        elif meaning.action is Action.SPLIT and is_certain and is_worth_splitting(batch.entries, error):
+        elif outcome.action is BatchAction.SPLIT and is_certain and is_worth_splitting(batch.entries, error):
             queue.split(batch)
         else:
-            if meaning.action is Action.RENUMBER:
+            if outcome.action is BatchAction.RENUMBER:
                 self._forget_identity(queue)
             self._give_up(batch, error)
 
-    def _delay(self, queue: PartitionQueue, batch: Batch, error: OdradekError, now_ms: int) -> None:
+    def _delay(self, queue: PartitionQueue, batch: ProducerBatch, error: OdradekError, now_ms: int) -> None:
         wait = float(min(_BACKOFF_MAX_MS, _BACKOFF_MS << min(batch.attempts - 1, 10)))
         if error.retry_after_ms is not None:
             wait = max(wait, min(error.retry_after_ms, _BACKOFF_MAX_MS))
         queue.retry_at_ms = now_ms + round(wait * (0.75 + self._random.random() / 2))
 
-    def _renumber(self, queue: PartitionQueue, batch: Batch) -> None:
+    def _renumber(self, queue: PartitionQueue, batch: ProducerBatch) -> None:
         """The partition lost sight of its producer: begin there as one that it never saw."""
         queue.forget_numbers(batch)
         self._forget_identity(queue)
@@ -378,7 +378,7 @@ class Accumulator:
             self._identity = None
         queue.identity = None
 
-    def _give_up(self, batch: Batch, error: OdradekError) -> None:
+    def _give_up(self, batch: ProducerBatch, error: OdradekError) -> None:
         """The oldest batch of its queue, not under way, fails."""
         queue = batch.queue
         if batch.base_sequence >= 0 and batch.is_unknown:
@@ -388,7 +388,7 @@ class Accumulator:
         batch.fail(error)
         self._free(batch)
 
-    def _free(self, batch: Batch) -> None:
+    def _free(self, batch: ProducerBatch) -> None:
         self.freed_bytes += batch.size - BATCH_OVERHEAD
         if batch.queue.is_empty:
             self._active.pop(batch.queue, None)
@@ -411,7 +411,7 @@ class Accumulator:
                 text = f"topic {topic!r} was not found within {self._limits.delivery_timeout_ms} ms{why}"
                 self._fail_waiting(topic, count, DeliveryTimeoutError(text, is_unknown=False))
 
-    def _timeout_of(self, batch: Batch) -> DeliveryTimeoutError:
+    def _timeout_of(self, batch: ProducerBatch) -> DeliveryTimeoutError:
         topic, partition = batch.queue.topic, batch.queue.partition
         partition_count = self._cluster.partition_count(topic)
         if partition >= partition_count:

@@ -15,7 +15,7 @@ from collections import deque
 from itertools import count
 from typing import Final, Protocol
 
-from odradek.client.encoding import ANONYMOUS, BATCH_OVERHEAD, NO_SEQUENCE, Entry, Identity, encode_batch
+from odradek.client.encoding import ANONYMOUS, BATCH_OVERHEAD, NO_SEQUENCE, BatchIdentity, Entry, encode_batch
 from odradek.client.errors import OdradekError
 from odradek.client.records import RecordMetadata
 
@@ -31,7 +31,7 @@ class Promise(Protocol):
     def set_exception(self, exception: BaseException, /) -> None: ...
 
 
-class Batch:
+class ProducerBatch:
     """Records of one partition that are written together, or not at all. Sizes in bytes, times in ms."""
 
     __slots__ = (
@@ -113,11 +113,11 @@ class PartitionQueue:
     def __init__(self, topic: str, partition: int) -> None:
         self.topic = topic
         self.partition = partition
-        self.open: Batch | None = None
-        self.closed: deque[Batch] = deque()
-        self.in_flight: Batch | None = None
+        self.open: ProducerBatch | None = None
+        self.closed: deque[ProducerBatch] = deque()
+        self.in_flight: ProducerBatch | None = None
         self.retry_at_ms = 0
-        self.identity: Identity | None = None
+        self.identity: BatchIdentity | None = None
         self.next_sequence = 0
 
     @property
@@ -130,13 +130,13 @@ class PartitionQueue:
             self.closed.append(self.open)
             self.open = None
 
-    def batches(self) -> list[Batch]:
+    def batches(self) -> list[ProducerBatch]:
         """All of them, in order."""
         first = [] if self.in_flight is None else [self.in_flight]
         last = [] if self.open is None else [self.open]
         return [*first, *self.closed, *last]
 
-    def number(self, batch: Batch, identity: Identity | None) -> None:
+    def number(self, batch: ProducerBatch, identity: BatchIdentity | None) -> None:
         """Give the batch its identity and sequence, once. `identity` is used if the partition has none yet."""
         if batch.base_sequence != NO_SEQUENCE:
             return
@@ -147,7 +147,7 @@ class PartitionQueue:
         batch.base_sequence = self.next_sequence
         self.next_sequence = (self.next_sequence + len(batch.entries)) & _MAX_SEQUENCE
 
-    def take(self) -> Batch:
+    def take(self) -> ProducerBatch:
         """The oldest closed batch, which is under way from now on."""
         assert self.in_flight is None, f"{self.topic}-{self.partition} has a batch under way"
         batch = self.closed.popleft()
@@ -155,19 +155,19 @@ class PartitionQueue:
         self.in_flight = batch
         return batch
 
-    def put_back(self, batch: Batch) -> None:
+    def put_back(self, batch: ProducerBatch) -> None:
         """The batch under way is tried again, before all others."""
         assert self.in_flight is batch, f"batch {batch.id} is not under way"
         self.in_flight = None
         self.closed.appendleft(batch)
 
-    def finish(self, batch: Batch) -> None:
+    def finish(self, batch: ProducerBatch) -> None:
         """The batch under way is written."""
         assert self.in_flight is batch, f"batch {batch.id} is not under way"
         self.in_flight = None
         self.retry_at_ms = 0
 
-    def give_up(self, batch: Batch) -> None:
+    def give_up(self, batch: ProducerBatch) -> None:
         """The oldest batch, which is not under way, will not be tried again."""
         assert self.in_flight is None, f"{self.topic}-{self.partition} has a batch under way"
         if self.closed and self.closed[0] is batch:
@@ -177,7 +177,7 @@ class PartitionQueue:
             self.open = None
         self.forget_numbers(batch)
 
-    def forget_numbers(self, batch: Batch) -> None:
+    def forget_numbers(self, batch: ProducerBatch) -> None:
         """Take back identity and sequence of the newest batch that has any; see the invariants above."""
         if batch.base_sequence == NO_SEQUENCE:
             return
@@ -189,7 +189,7 @@ class PartitionQueue:
         batch.identity = ANONYMOUS
         batch.encoded = None
 
-    def split(self, batch: Batch) -> None:
+    def split(self, batch: ProducerBatch) -> None:
         """Replace the oldest batch, which was certainly not written, by its two halves."""
         assert self.closed and self.closed[0] is batch and not batch.is_unknown
         self.forget_numbers(batch)
@@ -199,7 +199,7 @@ class PartitionQueue:
         content = batch.size - BATCH_OVERHEAD
         first = content * middle // len(batch.entries)
         for part, size in ((slice(middle, None), content - first), (slice(0, middle), first)):
-            half = Batch(self, batch.created_ms, batch.deadline_ms)
+            half = ProducerBatch(self, batch.created_ms, batch.deadline_ms)
             half.id = batch.id
             half.entries = batch.entries[part]
             half.promises = batch.promises[part]

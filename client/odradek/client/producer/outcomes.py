@@ -17,7 +17,7 @@ from odradek.client.encoding import Entry
 from odradek.client.errors import OdradekError
 
 
-class Action(Enum):
+class BatchAction(Enum):
     """What is done with the batch."""
 
     RETRY = auto()
@@ -31,24 +31,24 @@ class Action(Enum):
     FAIL = auto()
 
 
-class Meaning(NamedTuple):
+class BatchOutcome(NamedTuple):
     """`is_unknown`: it may have been written. `is_misdirected`: the leader may be another node now."""
 
-    action: Action
+    action: BatchAction
     is_unknown: bool = False
     is_misdirected: bool = False
 
 
 _YEAR_10000_MS: Final = 253_402_300_800_000
 
-_MISDIRECTED: Final = Meaning(Action.RETRY, is_misdirected=True)
-_UNKNOWN: Final = Meaning(Action.RETRY, is_unknown=True, is_misdirected=True)
-_WAIT: Final = Meaning(Action.RETRY)
-_RENUMBER: Final = Meaning(Action.RENUMBER)
-_SPLIT: Final = Meaning(Action.SPLIT)
-_FAIL: Final = Meaning(Action.FAIL)
+_MISDIRECTED: Final = BatchOutcome(BatchAction.RETRY, is_misdirected=True)
+_UNKNOWN: Final = BatchOutcome(BatchAction.RETRY, is_unknown=True, is_misdirected=True)
+_WAIT: Final = BatchOutcome(BatchAction.RETRY)
+_RENUMBER: Final = BatchOutcome(BatchAction.RENUMBER)
+_SPLIT: Final = BatchOutcome(BatchAction.SPLIT)
+_FAIL: Final = BatchOutcome(BatchAction.FAIL)
 
-_BY_REASON: Final[dict[str, Meaning]] = {
+_BY_REASON: Final[dict[str, BatchOutcome]] = {
     # Also the answer to what was appended already where a leader is replaced.
     "NOT_LEADER_OR_FOLLOWER": _UNKNOWN,
     "LEADER_NOT_AVAILABLE": _MISDIRECTED,
@@ -61,16 +61,16 @@ _BY_REASON: Final[dict[str, Meaning]] = {
     "NOT_ENOUGH_REPLICAS": _WAIT,
     "THROTTLING_QUOTA_EXCEEDED": _WAIT,
     "CORRUPT_MESSAGE": _WAIT,
-    "NOT_ENOUGH_REPLICAS_AFTER_APPEND": Meaning(Action.RETRY, is_unknown=True),
+    "NOT_ENOUGH_REPLICAS_AFTER_APPEND": BatchOutcome(BatchAction.RETRY, is_unknown=True),
     "REQUEST_TIMED_OUT": _UNKNOWN,
     "NETWORK_EXCEPTION": _UNKNOWN,
     "KAFKA_STORAGE_ERROR": _UNKNOWN,
-    "UNKNOWN_SERVER_ERROR": Meaning(Action.FAIL, is_unknown=True),
-    "CLIENT_ERROR": Meaning(Action.FAIL, is_unknown=True),  # ours
+    "UNKNOWN_SERVER_ERROR": BatchOutcome(BatchAction.FAIL, is_unknown=True),
+    "CLIENT_ERROR": BatchOutcome(BatchAction.FAIL, is_unknown=True),  # ours
     "OUT_OF_ORDER_SEQUENCE_NUMBER": _RENUMBER,
     "UNKNOWN_PRODUCER_ID": _RENUMBER,
     "INVALID_PRODUCER_EPOCH": _RENUMBER,
-    "DUPLICATE_SEQUENCE_NUMBER": Meaning(Action.SUCCEED),
+    "DUPLICATE_SEQUENCE_NUMBER": BatchOutcome(BatchAction.SUCCEED),
     "MESSAGE_TOO_LARGE": _SPLIT,
     "RECORD_LIST_TOO_LARGE": _SPLIT,
     # The node rejects a whole batch for one such record.
@@ -91,7 +91,7 @@ _REFUSING_STATUSES: Final = frozenset(
 )
 
 
-def meaning_of(error: OdradekError) -> Meaning:
+def batch_outcome(error: OdradekError) -> BatchOutcome:
     """What `error` means for a batch, whether it is the outcome of that batch or the end of the whole call."""
     if not error.status:
         found = _BY_REASON.get(error.reason)

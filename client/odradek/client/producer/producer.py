@@ -18,15 +18,15 @@ from time import monotonic_ns
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self, TypedDict, Unpack
 
-from odradek.client.connection import DEFAULT_CLIENT_ID, Connection
+from odradek.client.connection import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.encoding import codec_number
 from odradek.client.errors import ClosedError, InvalidRequestError, OdradekError, TransactionAbortedError
 from odradek.client.event_loop import check_loop, check_process, let_others_run
-from odradek.client.producer.accumulator import Accumulator, Limits
+from odradek.client.producer.accumulator import BatchLimits, RecordAccumulator
 from odradek.client.producer.batches import Promise
-from odradek.client.producer.cluster import ClusterView
+from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.producer.sender import Sender
-from odradek.client.producer.transactions import Transactions
+from odradek.client.producer.transactions import ProducerTransactions
 from odradek.client.record_checks import Checked, RecordChecker
 from odradek.client.records import Headers, K, RecordMetadata, V, check_int, check_settings
 from odradek.client.security import Security
@@ -61,7 +61,7 @@ class ProducerSettings(TypedDict, Generic[V, K], total=False):
 
 
 @dataclass(frozen=True, slots=True)
-class _Settings:
+class _ProducerConfig:
     client_id: str = DEFAULT_CLIENT_ID
     security: Security | None = None
     acks: str = "all"
@@ -124,17 +124,17 @@ class Producer(Generic[V, K]):
         own: dict[str, Any] = {
             name: one for name, one in settings.items() if not name.endswith("_serializer")
         }
-        chosen = _Settings(**own)
+        chosen = _ProducerConfig(**own)
         self._check = RecordChecker(settings, chosen.max_buffered_bytes).check
         random = Random()
         self._max_buffered_bytes = chosen.max_buffered_bytes
         self._acks = record_pb2.ACKS_ALL if chosen.acks == "all" else record_pb2.ACKS_LEADER
         self._codec = codec_number(chosen.compression)
-        self._connection = Connection(
+        self._connection = ClusterConnection(
             bootstrap, client_id=chosen.client_id, security=chosen.security, random=random
         )
-        self._cluster = ClusterView(random)
-        limits = Limits(
+        self._cluster = ProducerMetadata(random)
+        limits = BatchLimits(
             batch_bytes=min(chosen.batch_bytes, chosen.max_buffered_bytes),
             linger_ms=chosen.linger_ms,
             delivery_timeout_ms=chosen.delivery_timeout_ms,
@@ -142,9 +142,9 @@ class Producer(Generic[V, K]):
             is_idempotent=chosen.idempotent,
             is_transactional=chosen.transactional_id is not None,
         )
-        self._accumulator = Accumulator(limits, self._cluster, chosen.partitioner, random)
+        self._accumulator = RecordAccumulator(limits, self._cluster, chosen.partitioner, random)
         self._settings = chosen
-        self._transactions: Transactions | None = None
+        self._transactions: ProducerTransactions | None = None
         self._is_in_transaction = False
         self._open: object = None if chosen.transactional_id else True
         """None while no record may be sent. Otherwise another object for each transaction."""
@@ -192,7 +192,7 @@ class Producer(Generic[V, K]):
             )
             if name := self._settings.transactional_id:
                 timeouts = self._settings.transaction_timeout_ms, self._settings.delivery_timeout_ms
-                self._transactions = Transactions(self._connection, name, *timeouts)
+                self._transactions = ProducerTransactions(self._connection, name, *timeouts)
 
     @property
     def buffered_bytes(self) -> int:
@@ -352,7 +352,7 @@ class Producer(Generic[V, K]):
             told = self._transactions.explain(cause) if isinstance(cause, Exception) else cause
             raise told from (told.__cause__ if told is cause else cause)
 
-    async def _commit(self, transactions: Transactions, consumer: Consumer[Any, Any] | None) -> None:
+    async def _commit(self, transactions: ProducerTransactions, consumer: Consumer[Any, Any] | None) -> None:
         await self.flush()
         if self._is_closed or self._is_ended:
             raise self._failure or ClosedError("the producer was closed before the commit")
@@ -421,7 +421,7 @@ class Producer(Generic[V, K]):
         granted: asyncio.Future[None] = self._loop.create_future()
         self._room.append((size, granted))
         transaction = self._open
-        self._accumulator.is_pressed = True
+        self._accumulator.is_buffer_exhausted = True
         self._sender.wake()
         try:
             await granted
@@ -450,7 +450,7 @@ class Producer(Generic[V, K]):
                 self._taken_bytes += size
                 granted.set_result(None)
             self._room.popleft()
-        self._accumulator.is_pressed = bool(self._room)
+        self._accumulator.is_buffer_exhausted = bool(self._room)
         waiting, self._progress = self._progress, []
         for future in waiting:
             if not future.done():

@@ -12,19 +12,19 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Final
 
-from odradek.client.connection import Connection, Method
-from odradek.client.encoding import Identity
+from odradek.client.connection import ClusterConnection, Rpc
+from odradek.client.encoding import BatchIdentity
 from odradek.client.errors import AccessDeniedError, OdradekError, from_proto
 from odradek.client.event_loop import steady_ms
-from odradek.client.producer.accumulator import Accumulator, Call
-from odradek.client.producer.batches import Batch
-from odradek.client.producer.cluster import ClusterView
+from odradek.client.producer.accumulator import ProduceCall, RecordAccumulator
+from odradek.client.producer.batches import ProducerBatch
+from odradek.client.producer.metadata import ProducerMetadata
 from odradek.v1 import log_service_pb2 as pb
 from odradek.v1 import record_pb2
 
-PRODUCE: Final = Method("LogService/Produce", pb.ProduceRequest, pb.ProduceResponse)
-METADATA: Final = Method("LogService/Metadata", pb.MetadataRequest, pb.MetadataResponse)
-INIT_PRODUCER_ID: Final = Method(
+PRODUCE: Final = Rpc("LogService/Produce", pb.ProduceRequest, pb.ProduceResponse)
+METADATA: Final = Rpc("LogService/Metadata", pb.MetadataRequest, pb.MetadataResponse)
+INIT_PRODUCER_ID: Final = Rpc(
     "LogService/InitProducerId", pb.InitProducerIdRequest, pb.InitProducerIdResponse
 )
 
@@ -43,9 +43,9 @@ class Sender:
 
     def __init__(
         self,
-        connection: Connection,
-        accumulator: Accumulator,
-        cluster: ClusterView,
+        connection: ClusterConnection,
+        accumulator: RecordAccumulator,
+        cluster: ProducerMetadata,
         *,
         acks: record_pb2.Acks,
         codec: int,
@@ -141,7 +141,7 @@ class Sender:
         self._loop.call_exception_handler({"message": "the producer failed", "exception": error})
         self._on_progress()
 
-    async def _produce(self, call: Call) -> None:
+    async def _produce(self, call: ProduceCall) -> None:
         batches = call.batches
         outcomes: list[OdradekError | pb.ProducedPartition]
         try:
@@ -178,13 +178,13 @@ class Sender:
             else:
                 self._accumulator.on_success(batch, outcome.base_offset, outcome.log_append_time_ms)
 
-    async def _encode(self, batch: Batch) -> bytes:
+    async def _encode(self, batch: ProducerBatch) -> bytes:
         if self._codec and batch.size > _OFF_LOOP_BYTES and batch.encoded is None:
             with suppress(RuntimeError):  # executors take no work after the main thread has ended
                 return await self._loop.run_in_executor(None, batch.encode, self._codec)
         return batch.encode(self._codec)
 
-    def _refused(self, batch: Batch, outcome: pb.ProducedPartition, now_ms: int) -> None:
+    def _refused(self, batch: ProducerBatch, outcome: pb.ProducedPartition, now_ms: int) -> None:
         self._accumulator.on_failure(batch, from_proto(outcome.error), now_ms)
         if outcome.HasField("leader"):
             where = (batch.queue.topic, batch.queue.partition)
@@ -206,11 +206,11 @@ class Sender:
             self._cluster.on_failed(steady_ms(), error)
             return
         now_ms = steady_ms()
-        learnt = self._cluster.on_metadata(response, now_ms)
+        update = self._cluster.on_metadata(response, now_ms)
         self._connection.learn(self._cluster.addresses.values())
-        self._accumulator.on_topics(learnt.known, learnt.refused, now_ms)
-        self._accumulator.on_moved(learnt.moved)
-        if not learnt.moved:
+        self._accumulator.on_topics(update.known, update.refused, now_ms)
+        self._accumulator.on_moved(update.moved)
+        if not update.moved:
             # This node may have old metadata: ask another one next time.
             self._connection.avoid(self._connection.preferred)
 
@@ -221,7 +221,7 @@ class Sender:
                     answer = await self._connection.call(
                         INIT_PRODUCER_ID, pb.InitProducerIdRequest(), timeout_ms=LOOK_UP_TIMEOUT_MS
                     )
-                    self._accumulator.on_identity(Identity(answer.producer_id, answer.producer_epoch))
+                    self._accumulator.on_identity(BatchIdentity(answer.producer_id, answer.producer_epoch))
                 except AccessDeniedError as error:
                     self._accumulator.on_denied(error)
                     return

@@ -11,8 +11,8 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.connection import CONNECT_TIMEOUT_MS, Connection, Method
-from odradek.client.encoding import Identity
+from odradek.client.connection import CONNECT_TIMEOUT_MS, ClusterConnection, Rpc
+from odradek.client.encoding import BatchIdentity
 from odradek.client.errors import (
     AccessDeniedError,
     CommitUnknownError,
@@ -27,16 +27,16 @@ from odradek.v1 import record_pb2
 from odradek.v1 import transaction_service_pb2 as pb
 
 if TYPE_CHECKING:
-    from odradek.client.consumer.exactly_once import Claim
+    from odradek.client.consumer.exactly_once import OffsetClaim
 
-INIT: Final = Method(
+INIT: Final = Rpc(
     "TransactionService/InitTransactions", pb.InitTransactionsRequest, pb.InitTransactionsResponse
 )
-SEND_OFFSETS: Final = Method("TransactionService/SendOffsets", pb.SendOffsetsRequest, pb.SendOffsetsResponse)
-COMMIT: Final = Method(
+SEND_OFFSETS: Final = Rpc("TransactionService/SendOffsets", pb.SendOffsetsRequest, pb.SendOffsetsResponse)
+COMMIT: Final = Rpc(
     "TransactionService/CommitTransaction", pb.CommitTransactionRequest, pb.CommitTransactionResponse
 )
-ABORT: Final = Method(
+ABORT: Final = Rpc(
     "TransactionService/AbortTransaction", pb.AbortTransactionRequest, pb.AbortTransactionResponse
 )
 
@@ -46,11 +46,11 @@ _TIMED_OUT: Final = ("INVALID_PRODUCER_EPOCH", "PRODUCER_FENCED")
 """Of a write and of a commit. A fenced producer gets them too, but cannot abort."""
 
 
-class Transactions:
+class ProducerTransactions:
     """`patience_ms` limits a call with its retries. Starts to take the id at once, on the running loop."""
 
     def __init__(
-        self, connection: Connection, transactional_id: str, timeout_ms: int, patience_ms: int
+        self, connection: ClusterConnection, transactional_id: str, timeout_ms: int, patience_ms: int
     ) -> None:
         self._connection = connection
         self._init = pb.InitTransactionsRequest(transactional_id=transactional_id, timeout_ms=timeout_ms)
@@ -66,7 +66,7 @@ class Transactions:
         self._starting.cancel()
         await asyncio.gather(self._starting, return_exceptions=True)
 
-    async def begin(self) -> Identity:
+    async def begin(self) -> BatchIdentity:
         """The identity of the batches of the next transaction."""
         if self.fatal is not None:
             raise self.fatal
@@ -79,14 +79,14 @@ class Transactions:
         if self._owes_abort:
             await self._abort(self._patience_ms)
         assert self._current is not None
-        return Identity(self._current.producer_id, self._current.producer_epoch, is_transactional=True)
+        return BatchIdentity(self._current.producer_id, self._current.producer_epoch, is_transactional=True)
 
     async def _take_id(self) -> None:
         self._current = (
             await self._connection.call(INIT, self._init, timeout_ms=self._patience_ms)
         ).transaction
 
-    async def send_offsets(self, claim: Claim) -> None:
+    async def send_offsets(self, claim: OffsetClaim) -> None:
         request = pb.SendOffsetsRequest(
             transaction=self._current,
             group_id=claim.group_id,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from odradek.client import admin
 from odradek.client.connection import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS
 from odradek.client.security import Security
-from odradek.client.sync.background import Blocking, blocking
+from odradek.client.sync.background import BlockingClient, blocking
 
 
-class Admin(Blocking[admin.Admin]):
+class Admin(BlockingClient[admin.Admin]):
     """`odradek.client.Admin` without `await`. Methods that are async iterators there return lists."""
 
     def __init__(

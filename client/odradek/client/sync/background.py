@@ -37,10 +37,10 @@ Reply = SimpleQueue[tuple[Any, BaseException | None]]
 """Takes the result or the error of one call. Ctrl-C can leave the lock of a Future held, which would block the loop."""
 
 
-class Background:
+class BackgroundLoop:
     """An event loop in a daemon thread, which starts with the first call."""
 
-    def __init__(self, inherited: Background | None = None) -> None:
+    def __init__(self, inherited: BackgroundLoop | None = None) -> None:
         # Collecting the clients of the parent process would touch its connections.
         self._inherited = inherited
         self.lock = threading.RLock()
@@ -130,12 +130,12 @@ async def _answer(function: Callable[[], Any], reply: Reply) -> None:
         reply.put((None, error))
 
 
-_background = Background()
+_background = BackgroundLoop()
 
 
 def _after_fork() -> None:
     global _background
-    _background = Background(_background)
+    _background = BackgroundLoop(_background)
 
 
 atexit.register(lambda: _background.close_all())
@@ -143,10 +143,10 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)
 
 
-class Blocking(Generic[C]):
+class BlockingClient(Generic[C]):
     """What the synchronous clients have in common. `make` creates the asyncio client."""
 
-    _background: Background | None = None
+    _background: BackgroundLoop | None = None
     _is_closed = False
 
     def __init__(self, make: Callable[[], C]) -> None:
@@ -179,7 +179,7 @@ class Blocking(Generic[C]):
         if self._background is _background:
             _background.run(partial(_background.close, self._client, how))
 
-    def _started(self) -> Background:
+    def _started(self) -> BackgroundLoop:
         """Once this has returned, `_client` belongs to this process."""
         if self._background is not _background:
             with _background.lock:
@@ -208,10 +208,10 @@ def blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Co
 @overload
 def blocking(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]: ...
 def blocking(method: Callable[..., Any]) -> Callable[..., Any]:
-    """A method of an asyncio client as a method of a `Blocking`, with the same arguments and docstring."""
+    """A method of an asyncio client as a method of a `BlockingClient`, with the same arguments and docstring."""
 
     @wraps(method)
-    def call(self: Blocking[Any], /, *args: Any, **kwargs: Any) -> Any:
+    def call(self: BlockingClient[Any], /, *args: Any, **kwargs: Any) -> Any:
         return self._run(lambda client: method(client, *args, **kwargs))
 
     return call

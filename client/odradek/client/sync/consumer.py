@@ -17,7 +17,7 @@ from odradek.client import consumer
 from odradek.client.errors import ClosedError
 from odradek.client.event_loop import steady_ms
 from odradek.client.records import ConsumerRecord, K, OutputRecord, TopicPartition, V
-from odradek.client.sync.background import Blocking, blocking
+from odradek.client.sync.background import BlockingClient, blocking
 
 _ITERATION_POLL_MS: Final = 60_000
 
@@ -65,7 +65,7 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         self._on_change()
 
 
-class Consumer(Blocking[_PolledConsumer], Generic[V, K]):
+class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     """`odradek.client.Consumer` without `await`: a context manager and an iterator.
 
     Threads that share it get different records. With `auto_commit`, the next call of any of them acknowledges the

@@ -20,7 +20,7 @@ from odradek.client import producer
 from odradek.client.errors import ClosedError
 from odradek.client.record_checks import Checked
 from odradek.client.records import Headers, K, RecordMetadata, V
-from odradek.client.sync.background import Background, Blocking
+from odradek.client.sync.background import BackgroundLoop, BlockingClient
 from odradek.client.sync.consumer import Consumer
 
 QUEUE_BYTES: Final = 128 * 1024
@@ -92,7 +92,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
         self.queued_bytes = 0
         """An estimate, because threads add to it without a lock."""
 
-    def put(self, background: Background, *arguments: Any, is_reported: bool) -> Future[RecordMetadata]:
+    def put(self, background: BackgroundLoop, *arguments: Any, is_reported: bool) -> Future[RecordMetadata]:
         if self._is_ended:
             raise ClosedError("the producer is closed")
         if self._open is None:
@@ -158,7 +158,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
         self._reported = text
 
 
-class Producer(Blocking[_QueueProducer], Generic[V, K]):
+class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
     """`odradek.client.Producer` without `await`. The records of each thread keep their order."""
 
     def __init__(self, bootstrap: str, **settings: Unpack[producer.ProducerSettings[V, K]]) -> None:

@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import grpc
 
-from odradek.client.connection import CHANNEL_OPTIONS, Method
+from odradek.client.connection import CHANNEL_OPTIONS, Rpc
 from odradek.jepsen import logins, payload
 from odradek.jepsen.checkers.access import DENIED, ENDED, REFUSED, SERVED
 from odradek.jepsen.db.odradek import CONTROLLER, GRPC, HTTP
@@ -50,7 +50,7 @@ USERS: Final = (
 _ANSWER_S: Final = 3.0
 _LEARNS_S: Final = 30.0
 """How long a controller with an empty disk may need to learn that a password is old."""
-_GET_TOPIC: Final = Method("TopicService/GetTopic", GetTopicRequest, GetTopicResponse)
+_GET_TOPIC: Final = Rpc("TopicService/GetTopic", GetTopicRequest, GetTopicResponse)
 _OF_GRPC: Final = {grpc.StatusCode.UNAUTHENTICATED: REFUSED, grpc.StatusCode.PERMISSION_DENIED: DENIED}
 _OF_HTTP: Final = {401: REFUSED, 403: DENIED, 200: SERVED}
 _DENIALS: Final = {ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED}

@@ -13,7 +13,7 @@ from random import Random
 from time import monotonic_ns
 from typing import Final
 
-from odradek.client.connection import Connection, Method, parse_addresses
+from odradek.client.connection import ClusterConnection, Rpc, parse_addresses
 from odradek.client.errors import OdradekError
 from odradek.jepsen import payload
 from odradek.jepsen.history import Type, Writer
@@ -27,7 +27,7 @@ from odradek.jepsen.workloads.recorder import Recorder
 from odradek.jepsen.workloads.spec import WorkerSpec, split_key
 from odradek.v1 import record_pb2, record_service_pb2
 
-PUBLISH: Final = Method(
+PUBLISH: Final = Rpc(
     "RecordService/Publish", record_service_pb2.PublishRequest, record_service_pb2.PublishResponse
 )
 _NAMES: Final = 4
@@ -57,7 +57,7 @@ class NamedSender:
         self._name = recorder.process
         self._random = random
         self._addresses = parse_addresses(spec.grpc)
-        self._connection = Connection(
+        self._connection = ClusterConnection(
             spec.grpc, client_id=recorder.process, security=WORKLOAD.of_grpc(spec.ca)
         )
         self._answer_ms = float(spec.options.get("answer_timeout_ms", 300))

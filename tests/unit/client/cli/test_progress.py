@@ -1,7 +1,7 @@
 import io
 import sys
 
-from odradek.client.cli.progress import Progress
+from odradek.client.cli.progress import ProgressBar
 
 
 class _Terminal(io.StringIO):
@@ -13,7 +13,7 @@ def test_a_bar_on_a_terminal(monkeypatch):
     terminal = _Terminal()
     monkeypatch.setattr(sys, "stderr", terminal)
     monkeypatch.setenv("TERM", "xterm")
-    with Progress("writing", 10) as progress:
+    with ProgressBar("writing", 10) as progress:
         progress.update(5, "5 records/s")
     assert "writing" in terminal.getvalue() and "5 records/s" in terminal.getvalue()
 
@@ -21,6 +21,6 @@ def test_a_bar_on_a_terminal(monkeypatch):
 def test_a_hidden_bar(monkeypatch):
     terminal = _Terminal()
     monkeypatch.setattr(sys, "stderr", terminal)
-    with Progress("writing", 10, hidden=True) as progress:
+    with ProgressBar("writing", 10, hidden=True) as progress:
         progress.update(5)
     assert terminal.getvalue() == ""

@@ -173,7 +173,7 @@ async def test_the_place_in_the_group_is_the_same_for_every_stream():
         end.end(grpc.StatusCode.UNAVAILABLE)
         end = await streams.opened()
         assert (await end.hears("subscribe")).subscribe.instance_id == first != ""
-        assert Consumer("127.0.0.1:1", topics=["t"])._plan.instance_id != first
+        assert Consumer("127.0.0.1:1", topics=["t"])._config.instance_id != first
         await end.say(assigned((0, 0)))
         end.end()
         await consumer.close()

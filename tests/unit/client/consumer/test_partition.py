@@ -1,7 +1,7 @@
 from tests.unit.client.responses import assigned, records
 
-from odradek.client.consumer.partition import UNKNOWN, Buffer, PartitionProgress, to_record
-from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.config import ConsumerConfig
+from odradek.client.consumer.partition import UNKNOWN, FetchBuffer, TopicPartitionState, to_record
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
 from odradek.v1 import record_pb2
@@ -22,7 +22,7 @@ def taken(buffer):
 
 
 def test_what_was_there_already_is_dropped():
-    buffer, progress = Buffer(), PartitionProgress(TP, 0)
+    buffer, progress = FetchBuffer(), TopicPartitionState(TP, 0)
     buffer.add(progress, arrived(0, 1, 2))
     assert buffer.add(progress, arrived(1, 2)) == 2
     assert buffer.add(progress, arrived(2, 3)) == 1
@@ -30,17 +30,17 @@ def test_what_was_there_already_is_dropped():
 
 
 def test_an_unknown_position_is_that_of_the_first_record():
-    buffer, progress = Buffer(), PartitionProgress(TP, UNKNOWN)
-    assert progress.place is None
+    buffer, progress = FetchBuffer(), TopicPartitionState(TP, UNKNOWN)
+    assert progress.resume_position is None
     buffer.add(progress, arrived(40))
     assert progress.position == 40
 
 
 def test_where_a_seek_leads_is_where_it_is_read_on():
-    progress = PartitionProgress(TP, 3)
-    assert progress.place == Position.at(3)
+    progress = TopicPartitionState(TP, 3)
+    assert progress.resume_position == Position.at(3)
     progress.seek = 1, Position.latest()
-    assert progress.place == Position.latest()
+    assert progress.resume_position == Position.latest()
 
 
 def test_absent_is_not_empty():
@@ -51,7 +51,7 @@ def test_absent_is_not_empty():
 
 
 def test_a_place_that_is_gone_is_replaced_by_the_nodes_word():
-    state = ConsumerState(Plan(topics=("t",)))
+    state = ConsumerState(ConsumerConfig(topics=("t",)))
     state.on_response(assigned((0, 100)))
     state.on_response(pb.ConsumeResponse(reset=pb.Reset(topic="t", partition=0, offset=7)))
     assert state.progress(TopicPartition("t", 0)).position == 7

@@ -2,7 +2,7 @@ import pytest
 from tests.unit.client.promises import Told
 from tests.unit.client.responses import assigned, committed, records, revoking, seeked
 
-from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.state import ACKNOWLEDGE_DELAY_MS, ConsumerState
 from odradek.client.errors import ClosedError, CommitFailedError, InvalidRequestError
 from odradek.client.records import Position, TopicPartition
@@ -16,7 +16,7 @@ def member(*responses, **settings):
 
 def alone(*responses, **settings):
     """A consumer of topic t that has received these responses."""
-    state = ConsumerState(Plan(topics=("t",), **settings))
+    state = ConsumerState(ConsumerConfig(topics=("t",), **settings))
     for response in responses:
         state.on_response(response)
     return state
@@ -58,9 +58,9 @@ def test_credit_is_granted_in_lots():
     state = alone(assigned((0, 0)), records(0, range(4)), credit=4)
     take(state, 1)
     assert told(state) == []
-    assert not state.has_lot
+    assert not state.has_requests_due
     take(state, 1)
-    assert state.has_lot
+    assert state.has_requests_due
     assert told(state) == ["+2"]
     assert told(state) == []
 
@@ -298,7 +298,7 @@ def test_alone_it_reads_on_behind_the_last_record(offset):
 
 
 def test_given_partitions_are_opened_where_they_were():
-    state = ConsumerState(Plan(partitions={T0: None}))
+    state = ConsumerState(ConsumerConfig(partitions={T0: None}))
     state.on_response(assigned((0, 0), generation=-1))
     state.on_response(records(0, range(5)))
     take(state, 2)
@@ -387,7 +387,7 @@ def test_a_rebalance_hears_of_acknowledgements_at_once():
     take(state)
     state.on_response(revoking())
     state.acknowledge_handed(0)
-    assert state.has_lot
+    assert state.has_requests_due
     assert told(state, 0) == ["acknowledge 0:1"]
 
 

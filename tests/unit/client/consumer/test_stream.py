@@ -7,16 +7,16 @@ from tests.unit.client.fake_node import FakeLog, FakeNode
 from tests.unit.client.fake_stream import Streams
 from tests.unit.client.responses import assigned, records
 
-from odradek.client.connection import Connection
+from odradek.client.connection import ClusterConnection
 from odradek.client.consumer import stream as consumer_stream
-from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.state import ConsumerState
-from odradek.client.consumer.stream import FEW, StreamKeeper
+from odradek.client.consumer.stream import RETRIES_MAX, ReconnectingStream
 from odradek.client.errors import NodeUnavailableError, UnknownTopicError
 from odradek.client.records import TopicPartition
 
 
-class Learning(Connection):
+class Learning(ClusterConnection):
     """Says when it has learnt addresses."""
 
     def __init__(self, bootstrap):
@@ -32,11 +32,11 @@ class Keeping:
     """A keeper at work, and a way to wait for what it brings."""
 
     def __init__(self, address, **settings):
-        plan = Plan(topics=("t",), **settings)
+        plan = ConsumerConfig(topics=("t",), **settings)
         self.state = ConsumerState(plan)
         self.connection = Learning(address)
         self._changed = asyncio.Event()
-        self.keeper = StreamKeeper(self.connection, self.state, plan, self._changed.set)
+        self.keeper = ReconnectingStream(self.connection, self.state, plan, self._changed.set)
 
     async def changed(self):
         await self._changed.wait()
@@ -114,11 +114,11 @@ async def test_nodes_that_were_not_configured_are_learnt():
 
 
 async def test_some_failures_are_given_a_few_chances(monkeypatch):
-    monkeypatch.setattr(Connection, "backoff_ms", lambda *_: 0)
+    monkeypatch.setattr(ClusterConnection, "backoff_ms", lambda *_: 0)
     async with FakeNode() as node:
         streams = Streams(node)
         async with keeping(node) as one:
-            for _ in range(FEW + 1):
+            for _ in range(RETRIES_MAX + 1):
                 (await streams.opened()).end(grpc.StatusCode.NOT_FOUND, "UNKNOWN_TOPIC_OR_PARTITION")
             assert isinstance(await one.failed(), UnknownTopicError)
 

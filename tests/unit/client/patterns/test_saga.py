@@ -6,7 +6,7 @@ from tests.unit.client.patterns.memory_log import JumpingClock, MemoryLog, Stand
 from odradek.client.errors import ClosedError
 from odradek.client.patterns.retry_policy import Reject, RetryPolicy
 from odradek.client.patterns.saga import Saga, SagaRunner, Step, start_saga
-from odradek.client.patterns.saga_state import Entry, Kind
+from odradek.client.patterns.saga_state import Kind, SagaEntry
 from odradek.client.patterns.service import running
 
 
@@ -52,7 +52,7 @@ def runner_of(log, services, clock=None):
 
 
 def kinds(log):
-    entries = [Entry.from_json(value or b"") for value in log.values("trips")]
+    entries = [SagaEntry.from_json(value or b"") for value in log.values("trips")]
     return [f"{entry.kind.value} {entry.step}".strip() for entry in entries if entry is not None]
 
 
@@ -179,7 +179,7 @@ async def test_the_entry_that_is_first_in_the_log_counts():
     async with running(runner):
         await runner.start("s1")
         await log.until(lambda: "s1/flight" in services.keys)
-        log.write("trips", Entry(1, Kind.FAILED, "flight", "by another runner").to_json(), b"s1")
+        log.write("trips", SagaEntry(1, Kind.FAILED, "flight", "by another runner").to_json(), b"s1")
         log.write("trips", b"no entry", b"s1")
         services.gates["flight"].set()
         outcome = await runner.outcome("s1")
@@ -198,10 +198,10 @@ async def test_names_of_steps_are_unique_and_a_runner_has_to_run():
 async def test_nothing_is_done_before_the_whole_past_is_known():
     log = MemoryLog()
     services = Services(log)
-    log.write("trips", Entry(0, Kind.STARTED).to_json(), b"s1")
+    log.write("trips", SagaEntry(0, Kind.STARTED).to_json(), b"s1")
     for _ in range(2_000):  # more than one poll brings
         log.write("trips", b"no entry", b"s1")
-    log.write("trips", Entry(1, Kind.DONE, "flight").to_json(), b"s1")
+    log.write("trips", SagaEntry(1, Kind.DONE, "flight").to_json(), b"s1")
     runner = runner_of(log, services)
     async with running(runner):
         assert (await runner.outcome("s1")).is_completed

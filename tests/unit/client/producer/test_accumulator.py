@@ -3,7 +3,7 @@ from random import Random
 import pytest
 from tests.unit.client.promises import Told
 
-from odradek.client.encoding import Identity
+from odradek.client.encoding import BatchIdentity
 from odradek.client.errors import (
     DeliveryTimeoutError,
     OdradekError,
@@ -16,17 +16,17 @@ from odradek.client.producer.accumulator import (
     MAX_CALL_BYTES,
     MAX_CALLS_PER_NODE,
     UNKNOWN_TOPIC_PATIENCE_MS,
-    Accumulator,
-    Limits,
+    BatchLimits,
+    RecordAccumulator,
 )
-from odradek.client.producer.cluster import ClusterView
+from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.records import RecordMetadata
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.v1 import log_service_pb2 as pb
 
 LINGER_MS = 5
 TIMEOUT_MS = 1_000
-ME = Identity(7, 0)
+ME = BatchIdentity(7, 0)
 BROKEN = OdradekError("UNAVAILABLE", status="UNAVAILABLE", is_retriable=True)
 
 
@@ -36,9 +36,9 @@ class Producing:
     def __init__(self, leaders=(1, 2), *, batch_bytes=1_000, is_idempotent=True):
         self.now_ms = 0
         self.epoch = 0
-        self.cluster = ClusterView(Random(1))
-        limits = Limits(batch_bytes, LINGER_MS, TIMEOUT_MS, is_idempotent=is_idempotent)
-        self.core = Accumulator(limits, self.cluster, partition_for, Random(1))
+        self.cluster = ProducerMetadata(Random(1))
+        limits = BatchLimits(batch_bytes, LINGER_MS, TIMEOUT_MS, is_idempotent=is_idempotent)
+        self.core = RecordAccumulator(limits, self.cluster, partition_for, Random(1))
         self.core.on_identity(ME)
         self.elect(*leaders)
 
@@ -53,9 +53,9 @@ class Producing:
         self.cluster.mark_stale("t")
         self.now_ms = max(self.now_ms, self.cluster.next_deadline() or 0)
         assert self.cluster.due(self.now_ms)
-        learnt = self.cluster.on_metadata(response, self.now_ms)
-        self.core.on_topics(learnt.known, learnt.refused, self.now_ms)
-        self.core.on_moved(learnt.moved)
+        update = self.cluster.on_metadata(response, self.now_ms)
+        self.core.on_topics(update.known, update.refused, self.now_ms)
+        self.core.on_moved(update.moved)
 
     def send(self, partition=0, *, key=None, size=10, topic="t"):
         promise = Told()
@@ -105,7 +105,7 @@ def test_nothing_lingers_while_somebody_waits(how):
     producing.send()
     if how == "flush":
         producing.core.flush()
-    producing.core.is_pressed = how == "pressed"
+    producing.core.is_buffer_exhausted = how == "pressed"
     assert producing.one(0)
 
 
@@ -293,9 +293,9 @@ def test_after_an_unknown_end_comes_a_new_identity():
     producing.send()
     assert producing.drain() == []
     assert producing.core.wants_identity
-    producing.core.on_identity(Identity(8, 0))
+    producing.core.on_identity(BatchIdentity(8, 0))
     following = producing.one(0)
-    assert (following.identity, following.base_sequence) == (Identity(8, 0), 0)
+    assert (following.identity, following.base_sequence) == (BatchIdentity(8, 0), 0)
 
 
 def test_other_partitions_keep_their_identity():
@@ -305,7 +305,7 @@ def test_other_partitions_keep_their_identity():
     producing.send(0)
     producing.fail(producing.one(), BROKEN)
     producing.drain(TIMEOUT_MS)
-    producing.core.on_identity(Identity(8, 0))
+    producing.core.on_identity(BatchIdentity(8, 0))
     producing.send(1)
     batch = producing.one()
     assert (batch.identity, batch.base_sequence) == (ME, 1)
@@ -318,9 +318,9 @@ def test_a_partition_that_lost_sight_gets_the_batch_under_a_new_identity(reason)
     producing.fail(producing.one(), from_reason(reason))
     assert not promise.done()
     assert producing.drain(400) == []
-    producing.core.on_identity(Identity(8, 0))
+    producing.core.on_identity(BatchIdentity(8, 0))
     again = producing.one(0)
-    assert (again.identity, again.base_sequence, again.attempts) == (Identity(8, 0), 0, 2)
+    assert (again.identity, again.base_sequence, again.attempts) == (BatchIdentity(8, 0), 0, 2)
 
 
 def test_it_is_not_sent_under_another_identity_if_it_may_be_written():

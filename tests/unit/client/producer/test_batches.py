@@ -1,18 +1,18 @@
 import pytest
 from tests.unit.client.promises import Told
 
-from odradek.client.encoding import BATCH_OVERHEAD, Identity
+from odradek.client.encoding import BATCH_OVERHEAD, BatchIdentity
 from odradek.client.errors import OdradekError
-from odradek.client.producer.batches import Batch, PartitionQueue
+from odradek.client.producer.batches import PartitionQueue, ProducerBatch
 from odradek.client.records import RecordMetadata
 from odradek.proto.kafka.record_batch import parse_header
 
-ME = Identity(7, 0)
+ME = BatchIdentity(7, 0)
 
 
 def add(queue, count, timestamp_ms=1):
     """A closed batch of so many records of 10 bytes."""
-    batch = queue.open = Batch(queue, 0, 1000)
+    batch = queue.open = ProducerBatch(queue, 0, 1000)
     for number in range(count):
         batch.append((timestamp_ms, None, b"%d" % number, ()), 10, Told())
     queue.close_open()
@@ -47,7 +47,7 @@ def test_a_batch_keeps_its_number_and_bytes_when_it_is_tried_again():
     queue.number(queue.take(), ME)
     encoded = batch.encode(0)
     queue.put_back(batch)
-    queue.number(queue.take(), Identity(8, 0))
+    queue.number(queue.take(), BatchIdentity(8, 0))
     assert batch.encode(0) is encoded
     assert parse_header(encoded).producer_id == 7
     assert (batch.base_sequence, queue.next_sequence) == (0, 3)

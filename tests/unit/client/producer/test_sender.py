@@ -5,10 +5,10 @@ import grpc
 import pytest
 from tests.unit.client.fake_node import FakeLog, FakeNode
 
-from odradek.client.connection import Connection
+from odradek.client.connection import ClusterConnection
 from odradek.client.errors import OdradekError
-from odradek.client.producer.accumulator import Accumulator, Limits
-from odradek.client.producer.cluster import ClusterView
+from odradek.client.producer.accumulator import BatchLimits, RecordAccumulator
+from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.producer.sender import Sender, steady_ms
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.proto.kafka.record_batch import parse_header
@@ -21,9 +21,9 @@ class Sending:
 
     def __init__(self, connection, *, codec=0):
         self.progress = 0
-        cluster = ClusterView(Random(1))
-        limits = Limits(100_000, 0, 20_000, codec=codec)
-        self.core = Accumulator(limits, cluster, partition_for, Random(1))
+        cluster = ProducerMetadata(Random(1))
+        limits = BatchLimits(100_000, 0, 20_000, codec=codec)
+        self.core = RecordAccumulator(limits, cluster, partition_for, Random(1))
         self.sender = Sender(
             connection,
             self.core,
@@ -44,7 +44,7 @@ class Sending:
 
 
 async def test_nothing_is_sent_after_the_end():
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         log = FakeLog()
         log.serve(1, node)
         sending = Sending(connection)
@@ -57,7 +57,7 @@ async def test_nothing_is_sent_after_the_end():
 
 
 async def test_large_batches_are_compressed_in_a_thread_and_written_the_same():
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         log = FakeLog()
         log.serve(1, node)
         sending = Sending(connection, codec=1)
@@ -70,7 +70,7 @@ async def test_large_batches_are_compressed_in_a_thread_and_written_the_same():
 
 
 async def test_an_answer_that_leaves_a_batch_out_is_none():
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         log = FakeLog()
         log.serve(1, node)
         whole = node.unary["LogService/Produce"]
@@ -90,7 +90,7 @@ async def test_an_answer_that_leaves_a_batch_out_is_none():
 
 
 async def test_a_look_up_that_failed_is_repeated(caplog):
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         log = FakeLog()
         log.serve(1, node)
         failures = [True]
@@ -115,7 +115,7 @@ async def test_where_nothing_new_is_heard_another_node_is_asked():
         log.serve(1, node)
         deaf.unary["LogService/Metadata"] = nothing.metadata
         deaf.unary["LogService/InitProducerId"] = nothing.init_producer_id
-        async with Connection(f"{deaf.address},{node.address}") as connection:
+        async with ClusterConnection(f"{deaf.address},{node.address}") as connection:
             if connection.preferred == node.address:
                 connection.avoid(node.address)
             sending = Sending(connection)
@@ -131,7 +131,7 @@ def append_text(core):
 
 
 async def test_a_batch_that_cannot_be_encoded_fails_alone():
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
         FakeLog(leaders=[1, 1]).serve(1, node)
         sending = Sending(connection)
         assert (await sending.send(b"0")).offset == 0
@@ -144,7 +144,7 @@ async def test_a_batch_that_cannot_be_encoded_fails_alone():
 
 
 async def test_a_bug_of_ours_leaves_nobody_waiting(caplog):
-    async with FakeNode() as node, Connection(node.address) as connection:
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
 
         async def metadata(request, context):
             return pb.MetadataResponse()

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from odradek.client import json_deserializer
-from odradek.client.sync.background import Background
+from odradek.client.sync.background import BackgroundLoop
 
 
 @pytest.fixture(autouse=True)
@@ -69,7 +69,7 @@ def test_records_of_an_interrupted_call_are_neither_skipped_nor_committed(broker
     with broker.consumer("t", group_id="g") as consumer:
         for offset in range(2):
             assert next(consumer).offset == offset
-            monkeypatch.setattr(Background, "run", interrupted)
+            monkeypatch.setattr(BackgroundLoop, "run", interrupted)
             with pytest.raises(KeyboardInterrupt):
                 consumer.poll(5)
     with broker.consumer("t", group_id="g") as consumer:

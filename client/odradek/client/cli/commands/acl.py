@@ -6,10 +6,10 @@ import argparse
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli import exits, objections
+from odradek.client.cli import exits, name_checks
 from odradek.client.cli.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.main import CommandParser, Verbs, completes, open_admin, say, show_rows
-from odradek.client.cli.objections import Objection
+from odradek.client.cli.name_checks import NameProblem
 from odradek.client.cli.quantities import counted
 
 if TYPE_CHECKING:
@@ -124,32 +124,32 @@ def _acls(options: argparse.Namespace) -> list[Acl]:
     return list(dict.fromkeys(acls))
 
 
-def _to_operations(acls: list[Acl]) -> Iterator[Objection]:
+def _check_operations(acls: list[Acl]) -> Iterator[NameProblem]:
     """Each --operation goes with each resource. So some pairs without effect are no reason to refuse the others."""
     odd = [acl for acl in acls if acl.operation not in ("all", *_CHECKED[acl.resource_type])]
     for acl in odd:
         known = _CHECKED[acl.resource_type]
         text = f"a {acl.resource_type.replace('_', ' ')} has no operation {acl.operation}, only {', '.join(known)}"
         if not acl.deny and acl.operation in _IMPLY_DESCRIBE and "describe" in known:
-            yield Objection(f"{text}. This ACL allows only describe")
+            yield NameProblem(f"{text}. This ACL allows only describe")
         else:
-            yield Objection(text, len(odd) == len(acls))
+            yield NameProblem(text, len(odd) == len(acls))
 
 
 async def _list(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         acls = [acl async for acl in admin.list_acls(options.principal or "")]
     show_rows(options, [acl._asdict() for acl in acls], _COLUMNS)
-    objections.warn(one for acl in acls for one in objections.to_acl(acl) if one.is_certain)
+    name_checks.warn(one for acl in acls for one in name_checks.check_acl(acl) if one.is_certain)
     if options.principal and not acls:
-        objections.warn([objections.to_principal(options.principal)])
+        name_checks.warn([name_checks.check_principal(options.principal)])
     return exits.OK
 
 
 async def _add(options: argparse.Namespace) -> int:
     acls = _acls(options)
-    objections.refuse_or_warn(
-        [*(one for acl in acls for one in objections.to_acl(acl)), *_to_operations(acls)]
+    name_checks.refuse_or_warn(
+        [*(one for acl in acls for one in name_checks.check_acl(acl)), *_check_operations(acls)]
     )
     async with open_admin(options) as admin:
         await admin.create_acls(acls)
@@ -166,7 +166,7 @@ async def _delete(options: argparse.Namespace) -> int:
         if is_shown(options):
             confirm(options, Table([acl._asdict() for acl in acls], _COLUMNS), "Delete these ACLs?")
         deleted = await admin.delete_acls(acls)
-    objections.warn(one for acl in acls if acl not in deleted for one in objections.to_acl(acl))
+    name_checks.warn(one for acl in acls if acl not in deleted for one in name_checks.check_acl(acl))
     if not deleted:
         raise exits.CommandError(
             f"{options.principal} has no such ACL: see odradek acl list", exits.NOT_FOUND

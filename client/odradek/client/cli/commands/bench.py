@@ -20,7 +20,7 @@ from odradek.client.cli.main import (
     show,
     target_of,
 )
-from odradek.client.cli.progress import Progress
+from odradek.client.cli.progress import ProgressBar
 from odradek.client.cli.quantities import format_size, parse_duration_ms, parse_size_bytes
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ class _Load:
         clock = loop.time
         begun = clock()
         total = self._count or round((self._duration_s or 0) * (self._rate or 0)) or None
-        with Progress("writing", total) as progress:
+        with ProgressBar("writing", total) as progress:
             shown = begun
             sent = 0
             while self.error is None and (self._count is None or sent < self._count):
@@ -176,12 +176,12 @@ def _values(size: int) -> list[bytes]:
 
 async def _consume(options: argparse.Namespace) -> int:
     servers, client_id, security = target_of(options)
-    from odradek.client.cli.resolving import edges, partitions_of
+    from odradek.client.cli.resolving import offset_bounds, partitions_of
     from odradek.client.consumer import Consumer
     from odradek.client.records import Position
 
     async with open_admin(options) as admin:
-        start, end = await edges(admin, await partitions_of(admin, options.topic))
+        start, end = await offset_bounds(admin, await partitions_of(admin, options.topic))
     there = sum(end.values()) - sum(start.values())
     total = there if options.num is None else options.num
     partitions = {tp: Position.at(offset) for tp, offset in start.items() if end[tp] > offset or options.num}
@@ -191,7 +191,7 @@ async def _consume(options: argparse.Namespace) -> int:
     async with Consumer(
         servers, client_id=client_id, security=security, credit=50_000, partitions=partitions
     ) as consumer:
-        with Progress("reading", total) as progress:
+        with ProgressBar("reading", total) as progress:
             while count < total and idle < _IDLE_POLLS:
                 records = await consumer.poll(
                     max_records=min(_POLL_RECORDS, total - count), timeout_ms=_POLL_MS

@@ -197,7 +197,7 @@ async def _partition_list(
 
 
 async def _reassign(options: argparse.Namespace) -> int:
-    from odradek.client.cli.moves import confirm_fewer_replicas, watch
+    from odradek.client.cli.reassignments import confirm_fewer_replicas, watch
 
     changes: dict[TopicPartition, list[int] | None] = {}
     async with open_admin(options) as admin:
@@ -247,7 +247,7 @@ async def _elect_leaders(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         partitions = await _partition_list(admin, options.partitions)
         if options.unclean and is_shown(options):
-            from odradek.client.cli.losses import leaderless
+            from odradek.client.cli.deletion_previews import leaderless
 
             question = "Elect leaders that may lack acknowledged records?"
             confirm(options, await leaderless(admin, partitions), question)

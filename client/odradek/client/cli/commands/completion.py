@@ -94,7 +94,7 @@ def _script(options: argparse.Namespace) -> int:
 
 def _words(options: argparse.Namespace) -> int:
     words = options.words[1:] if options.words[:1] == ["--"] else options.words
-    wanted = wanted_by(options.root, words)
+    wanted = candidates_for(options.root, words)
     typed = words[-1] if words else ""
     possible = words_of(wanted, os.environ)
     # The shell itself compares the names of files with what is typed.
@@ -105,7 +105,7 @@ def _words(options: argparse.Namespace) -> int:
     return exits.OK
 
 
-class Wanted:
+class Candidates:
     """What may come next: words, and the kind of a name that only the cluster, or a file, knows."""
 
     def __init__(
@@ -123,7 +123,7 @@ class Wanted:
         self.prefix = prefix
 
 
-def wanted_by(parser: CommandParser, words: Sequence[str]) -> Wanted:
+def candidates_for(parser: CommandParser, words: Sequence[str]) -> Candidates:
     """What the last word may be, after those before it."""
     *before, last = words or [""]
     flags: dict[str, str] = {}
@@ -154,26 +154,28 @@ def wanted_by(parser: CommandParser, words: Sequence[str]) -> Wanted:
     if found and name in parser._option_string_actions:
         return _wanted(parser._option_string_actions[name], flags, f"{name}=")
     if last.startswith("-"):
-        return Wanted([name for name in parser._option_string_actions if name.startswith("--")], "", flags)
+        return Candidates(
+            [name for name in parser._option_string_actions if name.startswith("--")], "", flags
+        )
     below = _subparsers(parser)
     if below is not None:
-        return Wanted([name for name in below if name != "words"], "", flags)
+        return Candidates([name for name in below if name != "words"], "", flags)
     return _positional(parser, taken, flags)
 
 
-def _positional(parser: CommandParser, taken: int, flags: dict[str, str]) -> Wanted:
+def _positional(parser: CommandParser, taken: int, flags: dict[str, str]) -> Candidates:
     """What the next argument without a flag is, after `taken` of them."""
     for action in parser._get_positional_actions():
         if action.nargs in ("*", "+", argparse.REMAINDER) or taken == 0:
             return _wanted(action, flags)
         taken -= 1
-    return Wanted(options=flags)
+    return Candidates(options=flags)
 
 
-def _wanted(action: argparse.Action, flags: dict[str, str], prefix: str = "") -> Wanted:
+def _wanted(action: argparse.Action, flags: dict[str, str], prefix: str = "") -> Candidates:
     """The values of an argument."""
     is_file = action.metavar in ("FILE", "DIR")
-    return Wanted(
+    return Candidates(
         action.choices or (), "file" if is_file else getattr(action, "completes", ""), flags, prefix
     )
 
@@ -190,7 +192,7 @@ def _note(flags: dict[str, str], action: argparse.Action, value: str) -> None:
         flags[action.dest] = value
 
 
-def words_of(wanted: Wanted, environ: Any) -> list[str]:
+def words_of(wanted: Candidates, environ: Any) -> list[str]:
     """The words themselves. A cluster that does not answer knows none."""
     words = wanted.words
     if wanted.kind == "file":
@@ -210,7 +212,7 @@ def words_of(wanted: Wanted, environ: Any) -> list[str]:
 _LOOK_UPS: Final = ("topic", "group", "transaction", "node", "resource")
 
 
-def _looked_up(wanted: Wanted) -> list[str]:
+def _looked_up(wanted: Candidates) -> list[str]:
     import asyncio
 
     from odradek.client.cli.main import cluster_of, reachable

@@ -18,13 +18,13 @@ from odradek.client.cli.main import (
     with_unit,
 )
 from odradek.client.cli.partitions import parse_numbers
-from odradek.client.cli.positions import Place, parse_place
+from odradek.client.cli.positions import OffsetSpec, parse_offset_spec
 from odradek.client.cli.record_format import RecordPrinter, compile_format, pretty
 from odradek.client.cli.times import ALLOWED as TIMES
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.cli.piping import TrackedOutput
+    from odradek.client.cli.pipe_tracking import TrackedOutput
     from odradek.client.consumer import Consumer
     from odradek.client.records import ConsumerRecord, Position, TopicPartition
 
@@ -101,18 +101,18 @@ def printer_of(template: str) -> RecordPrinter:
     return as_json_line
 
 
-def _place(options: argparse.Namespace) -> Place:
+def _offset_spec(options: argparse.Namespace) -> OffsetSpec:
     import time
 
     try:
-        place = parse_place(with_unit(options.offset), round(time.time() * 1000))
+        spec = parse_offset_spec(with_unit(options.offset), round(time.time() * 1000))
     except ValueError as error:
         raise exits.usage(f"argument -o/--offset: {error}") from None
     if "" in options.topics:
         raise exits.usage("TOPIC is empty")
     if options.group == "":
         complain("the group (-g) is empty: reading without a group")
-    if options.group and (place.kind not in ("start", "end") or place.value):
+    if options.group and (spec.kind not in ("start", "end") or spec.value):
         raise exits.usage(
             "with -g, -o must be start or end; `odradek group seek` changes the offsets of a group"
         )
@@ -120,36 +120,36 @@ def _place(options: argparse.Namespace) -> Place:
         raise exits.usage("-p and -g cannot be used together: the group assigns the partitions")
     if options.num is not None and options.num < 1:
         raise exits.usage("-n must be at least 1")
-    return place
+    return spec
 
 
 async def _consume(options: argparse.Namespace) -> int:
-    place = _place(options)
+    spec = _offset_spec(options)
     servers, client_id, security = target_of(options)
-    from odradek.client.cli.piping import TrackedOutput
+    from odradek.client.cli.pipe_tracking import TrackedOutput
     from odradek.client.consumer import Consumer
 
     reads: dict[str, Any] = {}
     ends: dict[TopicPartition, int] = {}
     async with open_admin(options) as admin:
         if options.group:
-            reads = _membership(options, place)
+            reads = _membership(options, spec)
             if options.exit:
                 ends = await _ends(admin, options, await _partitions(admin, options))
         else:
-            positions = await _positions(admin, options, place)
+            positions = await _positions(admin, options, spec)
             if options.exit:
                 ends = await _ends(admin, options, list(positions))
-                positions = await _not_at_end(admin, positions, ends, place)
+                positions = await _not_at_end(admin, positions, ends, spec)
                 ends = {tp: ends[tp] for tp in positions}
             if not positions:
                 return exits.OK
-            if place.kind == "offset":
-                await _check_starts(admin, list(positions), place.value)
+            if spec.kind == "offset":
+                await _check_starts(admin, list(positions), spec.value)
             # An offset that is named and missing is an error; other places have a next record.
             reads = {
                 "partitions": positions,
-                "offset_reset": "none" if place.kind == "offset" else "earliest",
+                "offset_reset": "none" if spec.kind == "offset" else "earliest",
             }
     consumer: Consumer
     output: TrackedOutput[ConsumerRecord] | None = None
@@ -184,13 +184,13 @@ def _acknowledge(consumer: Consumer, records: list[ConsumerRecord]) -> None:
         consumer.acknowledge(last)
 
 
-def _membership(options: argparse.Namespace, place: Place) -> dict[str, Any]:
+def _membership(options: argparse.Namespace, spec: OffsetSpec) -> dict[str, Any]:
     """The arguments of a consumer in a group."""
     topics = {"topic_pattern": "|".join(options.topics)} if options.regex else {"topics": options.topics}
     return {
         **topics,
         "group_id": options.group,
-        "offset_reset": "earliest" if place.kind == "start" else "latest",
+        "offset_reset": "earliest" if spec.kind == "start" else "latest",
         "auto_commit": False,
     }
 
@@ -208,11 +208,11 @@ async def _partitions(admin: Admin, options: argparse.Namespace) -> list[TopicPa
 
 
 async def _positions(
-    admin: Admin, options: argparse.Namespace, place: Place
+    admin: Admin, options: argparse.Namespace, spec: OffsetSpec
 ) -> dict[TopicPartition, Position]:
     from odradek.client.cli.resolving import positions_of
 
-    return await positions_of(admin, dict.fromkeys(await _partitions(admin, options), place))
+    return await positions_of(admin, dict.fromkeys(await _partitions(admin, options), spec))
 
 
 async def _ends(
@@ -236,7 +236,7 @@ async def _check_starts(admin: Admin, partitions: list[TopicPartition], offset: 
 
 
 async def _not_at_end(
-    admin: Admin, positions: dict[TopicPartition, Position], ends: dict[TopicPartition, int], place: Place
+    admin: Admin, positions: dict[TopicPartition, Position], ends: dict[TopicPartition, int], spec: OffsetSpec
 ) -> dict[TopicPartition, Position]:
     """Those that hold something to read before their end; as offsets, so that they mean the same when they are
     read. Complains of partitions that end before a named offset."""
@@ -245,9 +245,9 @@ async def _not_at_end(
     offsets = {tp: one.value for tp, one in positions.items() if one.kind == "offset"}
     asked = {tp: one for tp, one in positions.items() if tp not in offsets}
     offsets |= await admin.list_offsets(asked) if asked else {}
-    short = [f"{tp.topic}/{tp.partition} ends at {ends[tp]}" for tp in offsets if place.value > ends[tp]]
-    if place.kind == "offset" and short:
-        complain(f"there is no offset {place.value}: {', '.join(short)}")
+    short = [f"{tp.topic}/{tp.partition} ends at {ends[tp]}" for tp in offsets if spec.value > ends[tp]]
+    if spec.kind == "offset" and short:
+        complain(f"there is no offset {spec.value}: {', '.join(short)}")
     return {tp: Position.at(offset) for tp, offset in offsets.items() if 0 <= offset < ends[tp]}
 
 

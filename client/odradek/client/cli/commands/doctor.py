@@ -18,8 +18,8 @@ from odradek.client.cli import exits
 from odradek.client.cli.diagnosis import (
     ClockFact,
     DialedListener,
+    DoctorFinding,
     Facts,
-    Finding,
     GroupSample,
     LogDirFact,
     NodeFact,
@@ -99,7 +99,7 @@ async def _doctor(options: argparse.Namespace) -> int:
     return exit_code(findings)
 
 
-def exit_code(findings: list[Finding]) -> int:
+def exit_code(findings: list[DoctorFinding]) -> int:
     """What the worst finding says."""
     severities = {finding.severity for finding in findings}
     if "critical" in severities:
@@ -107,7 +107,7 @@ def exit_code(findings: list[Finding]) -> int:
     return exits.PARTLY if "warning" in severities else exits.OK
 
 
-def _print(options: argparse.Namespace, facts: Facts, findings: list[Finding]) -> None:
+def _print(options: argparse.Namespace, facts: Facts, findings: list[DoctorFinding]) -> None:
     if options.output != "table":
         data: dict[str, Any] = {
             "worst": findings[0].severity if findings else "ok",
@@ -161,7 +161,7 @@ async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) 
             unknown.append(f"Could not look at {what}: {error.message or error.reason}.")
             return otherwise
 
-    refusals: list[Finding] = []
+    refusals: list[DoctorFinding] = []
     listeners, clocks, partitions, voters, log_dirs, samples = await asyncio.gather(
         _dial_all(cluster),
         _clocks(admin, cluster, refusals),
@@ -220,7 +220,7 @@ async def dial(host: str, port: int) -> str | None:
     return None
 
 
-async def _clocks(admin: Admin, cluster: Cluster, refusals: list[Finding]) -> tuple[ClockFact, ...]:
+async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding]) -> tuple[ClockFact, ...]:
     """The clocks of the nodes that say what theirs is. `refusals` is told of nodes with which TLS fails."""
     from odradek.client.errors import OdradekError
 
@@ -246,12 +246,12 @@ async def _clocks(admin: Admin, cluster: Cluster, refusals: list[Finding]) -> tu
     return tuple(found)
 
 
-async def _security(admin: Admin, node_id: int) -> list[Finding]:
+async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
     """What a node finds unsafe about itself. Only it knows all its listeners and certificates."""
     from odradek.client.descriptions import ConfigResource
 
     return [
-        Finding(
+        DoctorFinding(
             one["severity"], one["check"], f"node {node_id} {one['subject']}", one["problem"], one["advice"]
         )
         async for config in admin.list_configs(ConfigResource.node(node_id), [_SECURITY_FINDINGS])

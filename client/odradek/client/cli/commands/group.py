@@ -26,7 +26,7 @@ from odradek.client.cli.times import ALLOWED as TIMES
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.cli.positions import Place
+    from odradek.client.cli.positions import OffsetSpec
     from odradek.client.records import TopicPartition
 
 STATES = ("empty", "preparing_rebalance", "completing_rebalance", "stable", "dead")
@@ -207,21 +207,21 @@ async def _description(admin: Admin, group_id: str) -> dict[str, Any]:
 async def _seek(options: argparse.Namespace) -> int:
     import time
 
-    from odradek.client.cli.positions import parse_place
-    from odradek.client.cli.resolving import resolve_places
+    from odradek.client.cli.positions import parse_offset_spec
+    from odradek.client.cli.resolving import resolve_offsets
 
     try:
-        place = parse_place(with_unit(options.to), round(time.time() * 1000)) if options.to else None
+        spec = parse_offset_spec(with_unit(options.to), round(time.time() * 1000)) if options.to else None
     except ValueError as error:
         raise exits.usage(str(error)) from None
     async with open_admin(options) as admin:
         before = {
             (one.topic, one.partition): one.offset async for one in admin.list_group_offsets(options.group)
         }
-        if place is None:
+        if spec is None:
             offsets = await _offsets_of_group(admin, options)
         else:
-            offsets = await resolve_places(admin, await _places(admin, options, place))
+            offsets = await resolve_offsets(admin, await _offset_specs(admin, options, spec))
         if options.dry_run:
             await _check_held(admin, offsets)
         else:
@@ -241,9 +241,9 @@ async def _seek(options: argparse.Namespace) -> int:
 
 async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
     """Raises CommandError for an offset that the node would refuse."""
-    from odradek.client.cli.resolving import edges
+    from odradek.client.cli.resolving import offset_bounds
 
-    start, end = await edges(admin, list(offsets))
+    start, end = await offset_bounds(admin, list(offsets))
     for tp, offset in offsets.items():
         if not start[tp] <= offset <= end[tp]:
             raise exits.CommandError(
@@ -251,8 +251,10 @@ async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
             )
 
 
-async def _places(admin: Admin, options: argparse.Namespace, place: Place) -> dict[TopicPartition, Place]:
-    """The partitions that are to be moved, each to `place`."""
+async def _offset_specs(
+    admin: Admin, options: argparse.Namespace, spec: OffsetSpec
+) -> dict[TopicPartition, OffsetSpec]:
+    """The partitions that are to be moved, each to `spec`."""
     chosen = await _chosen(admin, options.topic)
     if not options.topic:
         chosen = await _read_by(admin, options.group)
@@ -261,7 +263,7 @@ async def _places(admin: Admin, options: argparse.Namespace, place: Place) -> di
                 f"group {options.group} has no committed offsets: name the topics with -t",
                 exits.NOT_FOUND,
             )
-    return dict.fromkeys(chosen, place)
+    return dict.fromkeys(chosen, spec)
 
 
 async def _read_by(admin: Admin, group_id: str) -> list[TopicPartition]:
@@ -295,7 +297,7 @@ async def _offsets_of_group(admin: Admin, options: argparse.Namespace) -> dict[T
 async def _delete(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         if is_shown(options):
-            from odradek.client.cli.losses import groups_lost
+            from odradek.client.cli.deletion_previews import groups_lost
 
             confirm(options, await groups_lost(admin, options.groups), "Delete this?")
 
@@ -310,7 +312,7 @@ async def _offset_delete(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         chosen = await _chosen(admin, options.topic)
         if is_shown(options):
-            from odradek.client.cli.losses import offsets_lost
+            from odradek.client.cli.deletion_previews import offsets_lost
 
             lost = await offsets_lost(admin, options.group, chosen)
             confirm(options, lost, f"Delete these offsets of group {options.group}?")

@@ -33,7 +33,7 @@ from odradek.client.cli.record_format import unescape
 from odradek.client.cli.times import ALLOWED as TIMES
 
 if TYPE_CHECKING:
-    from odradek.client.cli.feeding import Cut
+    from odradek.client.cli.input_reader import Splitter
     from odradek.client.producer import Producer
 
 COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
@@ -116,9 +116,9 @@ def input_format(template: str) -> InputFormat | Literal["json"]:
     return "json" if template == "json" else InputFormat(template)
 
 
-def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Cut:
+def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Splitter:
     """How the input becomes records."""
-    from odradek.client.cli.feeding import whole
+    from odradek.client.cli.input_reader import whole
 
     chosen = [options.format is not None, options.key_delimiter is not None, options.whole_files]
     if sum(chosen) > 1:
@@ -143,8 +143,8 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> C
 
 
 async def _produce(options: argparse.Namespace) -> int:
-    from odradek.client.cli.feeding import feed, only
-    from odradek.client.cli.progress import Progress
+    from odradek.client.cli.input_reader import feed, only
+    from odradek.client.cli.progress import ProgressBar
 
     written = _Written(options.verbose)
     cut = _cut(options, written.on_bad)
@@ -163,7 +163,7 @@ async def _produce(options: argparse.Namespace) -> int:
     if is_typed:
         sys.stderr.write("Reading records from the terminal: Ctrl-D ends the input.\n")
     done_bytes = 0
-    with Progress("writing", _size_of(options.files), hidden=is_typed) as progress:
+    with ProgressBar("writing", _size_of(options.files), hidden=is_typed) as progress:
 
         def on_read(count: int) -> None:
             nonlocal done_bytes
@@ -179,7 +179,7 @@ async def _produce(options: argparse.Namespace) -> int:
             compression=options.compression,
             delivery_timeout_ms=options.delivery_timeout,
         ) as producer:
-            await _send_all(options, producer, batches, _Places(options), written)
+            await _send_all(options, producer, batches, _PartitionChecker(options), written)
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
     if written.error is None:
@@ -215,7 +215,7 @@ async def _check_topic(options: argparse.Namespace, topic: str, partition: int |
             return False
 
 
-class _Places:
+class _PartitionChecker:
     """Sends records only to topics and partitions that exist: the producer would wait for others to be created."""
 
     def __init__(self, options: argparse.Namespace) -> None:
@@ -223,7 +223,7 @@ class _Places:
         self._counts: dict[str, int] = {}
         self._moved: set[str] = set()
 
-    async def placed(self, record: InputRecord) -> InputRecord:
+    async def checked(self, record: InputRecord) -> InputRecord:
         """The record with what counts of its place. Raises CommandError for a partition that %p names and the topic
         does not have. A line of JSON only tells where the record was: there the key chooses another partition."""
         options = self._options
@@ -294,7 +294,7 @@ async def _send_all(
     options: argparse.Namespace,
     producer: Producer,
     batches: AsyncIterator[list[InputRecord]],
-    places: _Places,
+    checker: _PartitionChecker,
     written: _Written,
 ) -> None:
     """Send everything, until the input ends or a record is refused."""
@@ -305,7 +305,7 @@ async def _send_all(
     try:
         async for batch in batches:
             for read in batch:
-                record = await places.placed(read)
+                record = await checker.checked(read)
                 if not record.topic and options.topic == "-":
                     raise exits.usage(
                         "TOPIC is -, but the input does not name a topic: use %t or json in -f, or name a topic"

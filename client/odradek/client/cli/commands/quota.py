@@ -6,9 +6,9 @@ import argparse
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli import exits, objections
+from odradek.client.cli import exits, name_checks
 from odradek.client.cli.main import CommandParser, Verbs, argument, open_admin, say, show_rows
-from odradek.client.cli.objections import Objection
+from odradek.client.cli.name_checks import NameProblem
 from odradek.client.cli.quantities import parse_size_bytes
 
 if TYPE_CHECKING:
@@ -63,15 +63,18 @@ async def _list(options: argparse.Namespace) -> int:
         for name, value in sorted(quota.values.items())
     ]
     show_rows(options, rows, (*_KINDS, "name", "value"))
-    objections.warn(
-        one for quota in quotas if _meant(quota.entity) != quota.entity for one in _objections(quota.entity)
+    name_checks.warn(
+        one
+        for quota in quotas
+        if _meant(quota.entity) != quota.entity
+        for one in _name_problems(quota.entity)
     )
     return exits.OK
 
 
 async def _set(options: argparse.Namespace) -> int:
     entity, values = _meant(_entity(options)), dict(options.values)
-    objections.refuse_or_warn(_objections(entity))
+    name_checks.refuse_or_warn(_name_problems(entity))
     async with open_admin(options) as admin:
         await admin.update_quotas(entity, values)
     say(f"{', '.join(values)}: set")
@@ -82,9 +85,11 @@ async def _delete(options: argparse.Namespace) -> int:
     """A quota that is stored under the name as it was typed counts first, because other tools store any name."""
     entity, values = _entity(options), dict.fromkeys(options.names)
     async with open_admin(options) as admin:
-        if any(_objections(entity)) and entity not in [quota.entity async for quota in admin.list_quotas()]:
+        if any(_name_problems(entity)) and entity not in [
+            quota.entity async for quota in admin.list_quotas()
+        ]:
             entity = _meant(entity)
-            objections.refuse_or_warn(_objections(entity))
+            name_checks.refuse_or_warn(_name_problems(entity))
         await admin.update_quotas(entity, values)
     say(f"{', '.join(values)}: deleted")
     return exits.OK
@@ -101,17 +106,17 @@ def _entity(options: argparse.Namespace) -> QuotaEntity:
 
 def _meant(entity: QuotaEntity) -> QuotaEntity:
     """User:alice is alice, as for `odradek acl`."""
-    user = objections.without_type(entity.user or "")
+    user = name_checks.without_type(entity.user or "")
     return entity._replace(user="" if user == _DEFAULT else user) if user else entity
 
 
-def _objections(entity: QuotaEntity) -> Iterator[Objection | None]:
+def _name_problems(entity: QuotaEntity) -> Iterator[NameProblem | None]:
     advice = f". For each one without a quota of its own, give '{_DEFAULT}'"
     if "default" in (entity.user, entity.client_id):
-        yield Objection(f"'default' is only a name{advice}")
+        yield NameProblem(f"'default' is only a name{advice}")
     if entity.user:
-        yield objections.to_user(entity.user, advice)
+        yield name_checks.check_user(entity.user, advice)
     if entity.client_id:
-        yield objections.to_name("client id", entity.client_id, advice=advice)
+        yield name_checks.check_name("client id", entity.client_id, advice=advice)
     if entity.ip:
-        yield objections.to_quota_address(entity.ip)
+        yield name_checks.check_quota_address(entity.ip)

@@ -6,7 +6,7 @@ import argparse
 
 from odradek.client.cli import exits
 from odradek.client.cli.main import CommandParser, completes, leaf, say, target_of
-from odradek.client.cli.progress import Progress
+from odradek.client.cli.progress import ProgressBar
 
 
 def fill(parser: CommandParser) -> None:
@@ -34,7 +34,7 @@ async def _redrive(options: argparse.Namespace) -> int:
         raise exits.usage("the topic of --to is empty")
     servers, _, security = target_of(options)
     cluster = Cluster(servers, security=security)
-    with Progress("sending back", options.limit) as progress:
+    with ProgressBar("sending back", options.limit) as progress:
         try:
             count = await redrive(
                 cluster, options.topic, to=options.to, limit=options.limit, on_progress=progress.update

@@ -210,7 +210,7 @@ async def _create(options: argparse.Namespace) -> int:
 async def _delete(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
         if is_shown(options):
-            from odradek.client.cli.losses import topics_lost
+            from odradek.client.cli.deletion_previews import topics_lost
 
             confirm(options, await topics_lost(admin, options.topics), "Delete this?")
 
@@ -252,7 +252,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
     """A topic with its partitions; where a leader cannot be asked the offsets are None."""
     from base64 import urlsafe_b64encode
 
-    from odradek.client.cli.resolving import edges
+    from odradek.client.cli.resolving import offset_bounds
     from odradek.client.errors import OdradekError
     from odradek.client.records import TopicPartition
 
@@ -263,7 +263,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
     end: dict[TopicPartition, int] = {}
     try:
         if with_offsets and led:
-            start, end = await edges(admin, led)
+            start, end = await offset_bounds(admin, led)
     except OdradekError as error:
         complain(f"cannot read the offsets of topic {name}: {error}")
     return {
@@ -325,19 +325,19 @@ async def _add_partitions(options: argparse.Namespace) -> int:
 async def _trim_prefix(options: argparse.Namespace) -> int:
     import time
 
-    from odradek.client.cli.positions import parse_place
-    from odradek.client.cli.resolving import partitions_of, resolve_places
+    from odradek.client.cli.positions import parse_offset_spec
+    from odradek.client.cli.resolving import partitions_of, resolve_offsets
     from odradek.client.errors import OdradekError
 
     try:
-        place = parse_place(options.offset, round(time.time() * 1000))
+        spec = parse_offset_spec(options.offset, round(time.time() * 1000))
     except ValueError as error:
         raise exits.usage(str(error)) from None
     async with open_admin(options) as admin:
         partitions = await partitions_of(admin, options.topic, options.partitions)
-        before = await resolve_places(admin, dict.fromkeys(partitions, place))
+        before = await resolve_offsets(admin, dict.fromkeys(partitions, spec))
         if is_shown(options):
-            from odradek.client.cli.losses import records_lost
+            from odradek.client.cli.deletion_previews import records_lost
 
             confirm(options, await records_lost(options, admin, before), "Delete these records?")
         try:

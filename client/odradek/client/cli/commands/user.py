@@ -7,7 +7,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Final
 
-from odradek.client.cli import exits, objections
+from odradek.client.cli import exits, name_checks
 from odradek.client.cli.confirming import add_yes, confirm, is_shown
 from odradek.client.cli.credentials import ask_password, secret_in
 from odradek.client.cli.main import (
@@ -52,10 +52,10 @@ async def _list(options: argparse.Namespace) -> int:
 
 async def _set(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
-        objection = objections.to_user(options.name)
-        if objection and options.name not in [one.name async for one in admin.list_users()]:
-            is_principal = objections.without_type(options.name) != options.name
-            objections.refuse_or_warn([objection._replace(is_certain=is_principal)])
+        problem = name_checks.check_user(options.name)
+        if problem and options.name not in [one.name async for one in admin.list_users()]:
+            is_principal = name_checks.without_type(options.name) != options.name
+            name_checks.refuse_or_warn([problem._replace(is_certain=is_principal)])
         await admin.set_user(options.name, _new_password(options.name))
     say(f"{options.name}: password set")
     return exits.OK

@@ -8,7 +8,7 @@ from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client.cli import exits
 from odradek.client.cli.commands.doctor import dial, exit_code
-from odradek.client.cli.diagnosis import Finding
+from odradek.client.cli.diagnosis import DoctorFinding
 
 
 @pytest.mark.parametrize(
@@ -21,7 +21,7 @@ from odradek.client.cli.diagnosis import Finding
     ],
 )
 def test_the_exit_code_is_that_of_the_worst(severities, code):
-    assert exit_code([Finding(severity, "c", "s", "p", "a") for severity in severities]) == code
+    assert exit_code([DoctorFinding(severity, "c", "s", "p", "a") for severity in severities]) == code
 
 
 def test_a_cluster_of_one_is_well(odradek, tmp_path):

@@ -63,7 +63,7 @@ async def topic(broker):
     batch = build_batch([Record(offset, 1, None, b"v") for offset in range(10)])
     data = [ProduceRequest.PartitionProduceData(index=index, records=bytearray(batch)) for index in (0, 1)]
     topics = [ProduceRequest.TopicProduceData(name="t", partition_data=data)]
-    await broker._running_seam().ask(
+    await broker._running_interceptor().ask(
         ApiKey.PRODUCE, ProduceRequest(acks=-1, timeout_ms=9000, topic_data=topics), 9
     )
 

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from odradek.client.cli import piping
-from odradek.client.cli.piping import TrackedOutput
+from odradek.client.cli import pipe_tracking
+from odradek.client.cli.pipe_tracking import TrackedOutput
 
 
 class Pipe:
@@ -30,7 +30,7 @@ class Pipe:
 
 @pytest.fixture
 def pipe(monkeypatch):
-    monkeypatch.setattr(piping, "SETTLE_S", 0)
+    monkeypatch.setattr(pipe_tracking, "SETTLE_S", 0)
     pipe = Pipe()
     yield pipe
     if pipe.reader >= 0:
@@ -69,13 +69,13 @@ def test_a_closed_pipe_leaves_the_first_record_that_was_read(pipe, read, begun):
 
 
 def test_a_reader_may_wait_for_the_end_of_the_command(pipe, monkeypatch):
-    monkeypatch.setattr(piping, "_BEGIN_S", 0)
+    monkeypatch.setattr(pipe_tracking, "_BEGIN_S", 0)
     pipe.output.write(["a"], [b"a\n"])
     assert pipe.rest() == ["a"]
 
 
 def test_a_reader_that_stops_in_the_middle_leaves_the_rest(pipe, monkeypatch):
-    monkeypatch.setattr(piping, "_STALL_S", 0)
+    monkeypatch.setattr(pipe_tracking, "_STALL_S", 0)
     pipe.output.write(["a", "b"], [b"a\n", b"b\n"])
     pipe.read(2)
     with pytest.raises(BrokenPipeError):

@@ -40,7 +40,7 @@ class KnownTopic:
 
 
 @dataclass(frozen=True, slots=True)
-class Learnt:
+class MetadataUpdate:
     """What an answer has changed: topics there are, topics there are not, and partitions with a new leader."""
 
     known: dict[str, int]
@@ -49,7 +49,7 @@ class Learnt:
     moved: list[tuple[str, int]]
 
 
-class ClusterView:
+class ProducerMetadata:
     """Nodes, topics and leaders. See the module."""
 
     def __init__(self, random: Random, *, max_age_ms: int = MAX_AGE_MS) -> None:
@@ -143,23 +143,23 @@ class ClusterView:
         self._asked = None
         self._pause(now_ms)
 
-    def on_metadata(self, response: MetadataResponse, now_ms: int) -> Learnt:
+    def on_metadata(self, response: MetadataResponse, now_ms: int) -> MetadataUpdate:
         """The answer to what was `due`."""
         assert self._asked is not None, "nothing was asked"
         self._asked = self.last_error = None
         self._addresses = {node.node_id: f"{node.host}:{node.port}" for node in response.nodes}
-        learnt = Learnt({}, {}, [])
+        update = MetadataUpdate({}, {}, [])
         for topic in response.topics:
-            self._learn(topic, learnt)
+            self._learn(topic, update)
         self._refreshed_ms = now_ms
-        if learnt.moved:
+        if update.moved:
             self._fruitless = 0
         self._pause(now_ms)
-        return learnt
+        return update
 
-    def _learn(self, topic: TopicMetadata, learnt: Learnt) -> None:
+    def _learn(self, topic: TopicMetadata, update: MetadataUpdate) -> None:
         if topic.HasField("error"):
-            learnt.refused[topic.name] = from_proto(topic.error)
+            update.refused[topic.name] = from_proto(topic.error)
             return
         known = self._topics.get(topic.name)
         if known is None or known.topic_id != topic.topic_id:
@@ -170,10 +170,10 @@ class ClusterView:
                 continue
             # The same leader in a newer epoch is news too: it may have been elected again.
             if known.leaders.get(index) != partition.leader_id or known.epochs.get(index) != epoch:
-                learnt.moved.append((topic.name, index))
+                update.moved.append((topic.name, index))
             known.leaders[index] = partition.leader_id
             known.epochs[index] = epoch
-        learnt.known[topic.name] = known.partition_count
+        update.known[topic.name] = known.partition_count
 
     def _pause(self, now_ms: int) -> None:
         wait = min(_BACKOFF_MAX_MS, _BACKOFF_MS << min(self._fruitless, 6))

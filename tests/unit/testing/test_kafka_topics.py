@@ -9,7 +9,7 @@ from odradek.proto.kafka.messages.offsets import (
     OffsetCommitRequest,
 )
 from odradek.proto.kafka.messages.topics import DeleteTopicsRequest
-from odradek.testing.kafka_answers import TOPICS, only_topic, topics_of, without_topic
+from odradek.testing.kafka_topics import TOPICS, only_topic, topics_of, without_topic
 
 IDS = {b"a" * 16: "orders", b"b" * 16: "clicks"}
 

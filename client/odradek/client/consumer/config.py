@@ -24,7 +24,7 @@ TOPICS_ARE_A_LIST: Final = 'topics must be a list of names, for example ["orders
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ConsumerConfig:
     """Topics or a pattern, in a group or alone; or partitions. ValueError where that is not clear."""
 
     topics: tuple[str, ...] = ()

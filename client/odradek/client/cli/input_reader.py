@@ -16,14 +16,14 @@ from threading import Thread
 from odradek.client.cli.input_format import InputRecord, Read, reason
 
 #: Cuts an input into records.
-Cut = Callable[[Read], Iterator[InputRecord]]
+Splitter = Callable[[Read], Iterator[InputRecord]]
 
 _BATCH_RECORDS = 500
 _BATCHES_WAITING = 4
 
 
 async def feed(
-    files: Sequence[str], cut: Cut, on_read: Callable[[int], None]
+    files: Sequence[str], cut: Splitter, on_read: Callable[[int], None]
 ) -> AsyncIterator[list[InputRecord]]:
     """Records of the files in order, of stdin without any (or for `-`). `on_read` gets the size of each read.
 
@@ -74,7 +74,7 @@ def _check_readable(name: str) -> None:
 
 
 def _read_one(
-    name: str, cut: Cut, on_read: Callable[[int], None], hand_over: Callable[[list[InputRecord]], None]
+    name: str, cut: Splitter, on_read: Callable[[int], None], hand_over: Callable[[list[InputRecord]], None]
 ) -> None:
     batch: list[InputRecord] = []
 

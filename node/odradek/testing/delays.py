@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 
-class Pauses:
+class Delays:
     """Use on one event loop: `sleep`, and `end` when the node stops."""
 
     def __init__(self) -> None:

@@ -18,7 +18,7 @@ class RaftGroupFact(NamedTuple):
     current: Collection[int] = ()
 
 
-class Loss(NamedTuple):
+class StopImpact(NamedTuple):
     """What does not work without a node, by name."""
 
     without_majority: list[str]
@@ -26,21 +26,23 @@ class Loss(NamedTuple):
     under_min_in_sync_partitions: list[str]
 
 
-def loss_without(
+def impact_of_stopping(
     node: int, down: Collection[int], groups: Iterable[RaftGroupFact], partitions: Iterable[PartitionFact]
-) -> Loss:
+) -> StopImpact:
     """What stops working without the node. Partitions without a replica on it do not count, whatever their state.
     A replica or a voter that is catching up does not count as a substitute."""
     gone = {node, *down}
-    loss = Loss([one.name for one in groups if 2 * len(set(one.current) - gone) <= len(one.voters)], [], [])
+    impact = StopImpact(
+        [one.name for one in groups if 2 * len(set(one.current) - gone) <= len(one.voters)], [], []
+    )
     for one in partitions:
         if node in one.replicas:
             left = len(set(one.in_sync_replicas) - gone)
             if not left or one.leader_id < 0:
-                loss.offline_partitions.append(one.name)
+                impact.offline_partitions.append(one.name)
             elif left < (one.min_in_sync or 1):
-                loss.under_min_in_sync_partitions.append(one.name)
-    return loss
+                impact.under_min_in_sync_partitions.append(one.name)
+    return impact
 
 
 def lagging_voters(groups: Sequence[RaftGroupFact], down: Collection[int]) -> list[int]:

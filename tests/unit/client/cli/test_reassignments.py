@@ -1,4 +1,4 @@
-from odradek.client.cli.moves import awaited_nodes
+from odradek.client.cli.reassignments import awaited_nodes
 from odradek.client.descriptions import Reassignment
 
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli.main import target_of
 from odradek.client.cli.rendering import Table
-from odradek.client.cli.resolving import edges
+from odradek.client.cli.resolving import offset_bounds
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -33,7 +33,7 @@ async def topics_lost(admin: Admin, names: Iterable[str]) -> Table:
             records: int | None = None
             if all(one.leader_id >= 0 for one in partitions):
                 with suppress(OdradekError):
-                    start, end = await edges(
+                    start, end = await offset_bounds(
                         admin, [TopicPartition(name, one.partition) for one in partitions]
                     )
                     records = sum(end.values()) - sum(start.values())
@@ -47,7 +47,7 @@ async def records_lost(
     """The records before an offset of each partition. One behind the end is refused by the node: it is left out."""
     from odradek.client.cli.times import format_time_ms
 
-    start, end = await edges(admin, list(before))
+    start, end = await offset_bounds(admin, list(before))
     lost = {tp: offset for tp, offset in before.items() if start[tp] < offset <= end[tp]}
     oldest = await _times(options, {tp: start[tp] for tp in lost}, lost)
     newest = await _times(options, {tp: offset - 1 for tp, offset in lost.items()}, lost)

@@ -10,7 +10,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.unit.client.cli.node_thread import running_node
 
 from odradek.client import Admin
-from odradek.client.cli import exits, objections
+from odradek.client.cli import exits, name_checks
 from odradek.client.descriptions import Acl, QuotaEntity
 
 READ = "acl add alice --operation read"
@@ -110,7 +110,7 @@ def test_a_legal_name_that_looks_like_a_mistake_is_stored_with_a_warning(run, li
     ],
 )
 def test_users_that_look_like_a_mistake(name):
-    assert objections.to_principal(f"User:{name}").is_certain is False
+    assert name_checks.check_principal(f"User:{name}").is_certain is False
 
 
 def test_usual_names_cause_no_word(run):
@@ -122,7 +122,7 @@ def test_usual_names_cause_no_word(run):
         "system:account:a",
         "o'hara",
     ):
-        assert objections.to_principal(f"User:{name}") is None
+        assert name_checks.check_principal(f"User:{name}") is None
     for line in (
         "acl add * --operation all --topic * --group * --transactional-id * --user * --host 0.0.0.0/0",
         "acl add bob --consumer --topic . --group 'my group' --prefixed --host 2001:db8::7",

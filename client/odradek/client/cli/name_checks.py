@@ -28,33 +28,33 @@ _ODD_SUBJECT: Final = re.compile(r"^/\w+=|(?<!\\), +\w+ *=|^\w+ += |^(cn|ou|o|dc
 """As OpenSSL, keytool and LDAP tools write the subject of a certificate."""
 
 
-class Objection(NamedTuple):
+class NameProblem(NamedTuple):
     """`is_certain`: nothing can have this name. Otherwise it is legal, but looks like a mistake."""
 
     text: str
     is_certain: bool = False
 
 
-def refuse_or_warn(objections: Iterable[Objection | None]) -> None:
+def refuse_or_warn(problems: Iterable[NameProblem | None]) -> None:
     """Before something is stored. Raises CommandError for the first objection that is certain."""
-    found = list(filter(None, objections))
+    found = list(filter(None, problems))
     for one in found:
         if one.is_certain:
             raise exits.usage(f"nothing was changed: {one.text}")
     warn(found)
 
 
-def warn(objections: Iterable[Objection | None]) -> None:
-    texts = list(dict.fromkeys(one.text for one in objections if one))
+def warn(problems: Iterable[NameProblem | None]) -> None:
+    texts = list(dict.fromkeys(one.text for one in problems if one))
     for text in texts[:_WARNINGS_MAX]:
         complain(f"warning: {text}")
     if len(texts) > _WARNINGS_MAX:
         complain(f"warning: {len(texts) - _WARNINGS_MAX} more of this kind")
 
 
-def to_acl(acl: Acl) -> Iterator[Objection]:
-    resource = _to_resource(acl.resource_type, acl.resource_name, acl.prefixed)
-    return filter(None, (to_principal(acl.principal), resource, _to_host(acl.host)))
+def check_acl(acl: Acl) -> Iterator[NameProblem]:
+    resource = _check_resource(acl.resource_type, acl.resource_name, acl.prefixed)
+    return filter(None, (check_principal(acl.principal), resource, _check_host(acl.host)))
 
 
 def without_type(name: str) -> str:
@@ -63,39 +63,41 @@ def without_type(name: str) -> str:
     return rest.strip() if colon and kind.strip().lower() == "user" else name
 
 
-def to_principal(principal: str) -> Objection | None:
+def check_principal(principal: str) -> NameProblem | None:
     if principal == f"{USER_TYPE}*":
         return None
     name = principal.removeprefix(USER_TYPE)
     if not name:
-        return Objection(f"the principal {principal!r} has no name", True)
+        return NameProblem(f"the principal {principal!r} has no name", True)
     if name != principal:
-        return to_user(name)
+        return check_user(name)
     if principal.lower().startswith(("group:", "role:")):
-        return Objection(f"no client is {principal!r}: there are no groups or roles, so name each user", True)
+        return NameProblem(
+            f"no client is {principal!r}: there are no groups or roles, so name each user", True
+        )
     meant = shlex.quote(USER_TYPE + without_type(principal.strip(_QUOTES)))
-    return Objection(
+    return NameProblem(
         f"no client is {principal!r}, because each principal begins with User: as in {meant}", True
     )
 
 
-def to_user(name: str, advice: str = "") -> Objection | None:
+def check_user(name: str, advice: str = "") -> NameProblem | None:
     if without_type(name) != name:
-        return Objection(
+        return NameProblem(
             f"the user name {name!r} has the type of a principal in it: is {without_type(name)!r} meant?"
         )
     if name != "ANONYMOUS" and name.upper() == "ANONYMOUS":
-        return Objection(
+        return NameProblem(
             f"{name!r} is only the user of exactly this name: a client without a login is ANONYMOUS"
         )
     if _ODD_SUBJECT.search(name):
-        return Objection(
+        return NameProblem(
             f"no certificate gives the user name {name!r}: a subject is written like CN=alice,O=Example"
         )
-    return to_name("user", name, separators=";" if "=" in name else ",;", advice=advice)
+    return check_name("user", name, separators=";" if "=" in name else ",;", advice=advice)
 
 
-def to_name(what: str, name: str, *, separators: str = ",", advice: str = "") -> Objection | None:
+def check_name(what: str, name: str, *, separators: str = ",", advice: str = "") -> NameProblem | None:
     """For names in which every character is legal. `advice` is for a star."""
     if not name.isprintable() or name != name.strip():
         reason = "the spaces or invisible characters count"
@@ -107,10 +109,10 @@ def to_name(what: str, name: str, *, separators: str = ",", advice: str = "") ->
         reason = "it is not a list"
     else:
         return None
-    return Objection(f"{name!r} is only the {what} of exactly this name: {reason}")
+    return NameProblem(f"{name!r} is only the {what} of exactly this name: {reason}")
 
 
-def _to_resource(kind: str, name: str, is_prefix: bool) -> Objection | None:
+def _check_resource(kind: str, name: str, is_prefix: bool) -> NameProblem | None:
     if name == "*" and not is_prefix:
         return None
     flag = f"--{kind.replace('_', '-')}"
@@ -130,21 +132,21 @@ def _to_resource(kind: str, name: str, is_prefix: bool) -> Objection | None:
                 if "," in name
                 else ". A name has up to 249 ASCII letters, digits, dots, underscores and hyphens"
             )
-        return Objection(
+        return NameProblem(
             f"no topic can {'begin with' if is_prefix else 'be named'} {name!r:.300}{advice}", True
         )
     if kind == "user" and not name.startswith(USER_TYPE) and not (is_prefix and USER_TYPE.startswith(name)):
         meant = shlex.quote(USER_TYPE + without_type(name))
-        return Objection(
+        return NameProblem(
             f"no owner of delegation tokens is {name!r}: {flag} takes a principal, as in {meant}", True
         )
     what = kind.replace("_", " ")
     if "*" not in name and _PATTERN.search(name):
-        return Objection(f"{name!r} is only the {what} of exactly this name: it is not a pattern{advice}")
-    return to_name(what, name, separators=";" if "=" in name else ",;", advice=advice)
+        return NameProblem(f"{name!r} is only the {what} of exactly this name: it is not a pattern{advice}")
+    return check_name(what, name, separators=";" if "=" in name else ",;", advice=advice)
 
 
-def _to_host(host: str) -> Objection | None:
+def _check_host(host: str) -> NameProblem | None:
     if host in ("*", ""):
         return None
     try:
@@ -159,12 +161,12 @@ def _to_host(host: str) -> Objection | None:
             advice = f"write the address as {first.ipv4_mapped}"
         else:
             return None
-    return Objection(f"no client has the address {host!r}: {advice}", True)
+    return NameProblem(f"no client has the address {host!r}: {advice}", True)
 
 
-def to_quota_address(text: str) -> Objection | None:
+def check_quota_address(text: str) -> NameProblem | None:
     """The cluster resolves a host name, or refuses it. But a resolver takes 10.1 for 10.0.0.1."""
-    if _HOST_NAME.fullmatch(text) or ("/" not in text and text != "*" and not _to_host(text.strip("[]"))):
+    if _HOST_NAME.fullmatch(text) or ("/" not in text and text != "*" and not _check_host(text.strip("[]"))):
         return None
     advice = "give one IP address without a port, or '<default>' for each address"
-    return Objection(f"no client has the address {text!r}: {advice}", True)
+    return NameProblem(f"no client has the address {text!r}: {advice}", True)

@@ -1,6 +1,6 @@
 from random import Random
 
-from odradek.client.producer.cluster import MAX_AGE_MS, ClusterView
+from odradek.client.producer.metadata import MAX_AGE_MS, ProducerMetadata
 from odradek.v1 import log_service_pb2 as pb
 
 
@@ -22,7 +22,7 @@ def unknown(topic):
 
 
 def view_of(response, now_ms=0):
-    view = ClusterView(Random(1))
+    view = ProducerMetadata(Random(1))
     view.mark_stale("t")
     assert view.due(now_ms) == ("t",)
     view.on_metadata(response, now_ms)
@@ -30,13 +30,13 @@ def view_of(response, now_ms=0):
 
 
 def test_nothing_is_asked_before_something_is_missing():
-    view = ClusterView(Random(1))
+    view = ProducerMetadata(Random(1))
     assert view.due(0) == ()
     assert view.next_deadline() is None
 
 
 def test_a_missing_topic_is_asked_for_once_at_a_time():
-    view = ClusterView(Random(1))
+    view = ProducerMetadata(Random(1))
     assert view.leader_of("t", 0) is None
     assert view.due(0) == ("t",)
     assert view.leader_of("t", 0) is None
@@ -81,7 +81,7 @@ def test_a_hint_counts_if_it_is_newer_and_the_node_is_known():
 
 
 def test_look_ups_that_do_not_help_come_ever_more_slowly():
-    view = ClusterView(Random(1))
+    view = ProducerMetadata(Random(1))
     now_ms = 0
     pauses = []
     for _ in range(8):

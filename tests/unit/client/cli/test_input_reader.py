@@ -3,8 +3,8 @@ import os
 
 import pytest
 
-from odradek.client.cli.feeding import feed, whole
 from odradek.client.cli.input_format import InputFormat, InputRecord, lines_with_keys
+from odradek.client.cli.input_reader import feed, whole
 
 
 async def _values(files, cut):

@@ -12,7 +12,7 @@ from odradek.client.cli.confirming import confirm, is_shown
 from odradek.client.cli.diagnosis import few
 from odradek.client.cli.main import complain
 from odradek.client.cli.placement import min_in_sync_of
-from odradek.client.cli.progress import Progress
+from odradek.client.cli.progress import ProgressBar
 from odradek.client.cli.rendering import Table
 from odradek.client.descriptions import Reassignment
 from odradek.client.records import TopicPartition
@@ -75,7 +75,7 @@ async def watch(admin: Admin, only: set[TopicPartition], *, wait: bool) -> None:
 
     total = left = await moving()
     if wait:
-        with Progress("moving", total) as progress:
+        with ProgressBar("moving", total) as progress:
             while left:
                 await asyncio.sleep(_POLL_S)
                 left = await moving()

@@ -1,6 +1,6 @@
 import pytest
 
-from odradek.client.consumer.plan import Plan
+from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.records import Position, TopicPartition
 from odradek.v1 import record_service_pb2 as pb
 
@@ -21,11 +21,11 @@ TP = TopicPartition("t", 0)
 )
 def test_what_is_not_clear_is_refused(arguments):
     with pytest.raises(ValueError):
-        Plan(**arguments)
+        ConsumerConfig(**arguments)
 
 
 def test_topics_in_a_group():
-    plan = Plan(
+    plan = ConsumerConfig(
         topics=("a", "b"),
         group_id="g",
         instance_id="i",
@@ -49,7 +49,7 @@ def test_topics_in_a_group():
 
 
 def test_a_pattern_alone():
-    plan = Plan(topic_pattern="t.*", instance_id="i")
+    plan = ConsumerConfig(topic_pattern="t.*", instance_id="i")
     assert plan.first_request({}).subscribe == pb.Subscribe(
         topic_pattern="t.*", offset_reset=pb.OFFSET_RESET_EARLIEST
     )
@@ -58,7 +58,7 @@ def test_a_pattern_alone():
 
 
 def test_partitions_and_where_they_begin():
-    plan = Plan(
+    plan = ConsumerConfig(
         partitions={TP: 5, TopicPartition("t", 1): Position.latest(), TopicPartition("t", 2): None},
         group_id="g",
     )
@@ -73,4 +73,4 @@ def test_partitions_and_where_they_begin():
 @pytest.mark.parametrize("partitions", [{"t": 0}, [TP]])
 def test_partitions_are_a_dict_of_topic_partitions(partitions):
     with pytest.raises(TypeError, match="must be a dict"):
-        Plan(partitions=partitions)
+        ConsumerConfig(partitions=partitions)
