@@ -7,7 +7,6 @@ import gc
 import signal
 import sys
 from collections import Counter
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -22,8 +21,6 @@ from tests.support.places import ROOT
 from odradek.v1 import record_pb2
 from odradek.v1 import record_service_pb2 as pb
 
-OpenWire = Callable[..., GrpcWire]
-NewName = Callable[[], str]
 IDLE_STREAMS = 2_000
 FEW_STREAMS = 500
 CHANNELS = 100

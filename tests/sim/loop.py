@@ -37,10 +37,6 @@ SECOND_US = 1_000_000
 _TURN = struct.Struct(">qHI")
 
 
-class SimulationStuckError(AssertionError):
-    """Nothing can happen any more, or what should come true did not in time."""
-
-
 class Scheduler:
     """Time, and whose turn it is. `trace` digests everything that happened, for comparing two runs."""
 

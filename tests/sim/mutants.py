@@ -154,7 +154,7 @@ MUTANTS = [
     ),
     Mutant(
         transactions.consumer_stays_where_it_was_after_an_abort,
-        scenario="tests/unit/client/test_transactions.py::test_after_an_abort_the_consumer_reads_the_same_records_again",
+        scenario="tests/unit/client/producer/test_transactions.py::test_after_an_abort_the_consumer_reads_the_same_records_again",
         incident="KAFKA-17582",
     ),
 ]

@@ -1,4 +1,4 @@
-"""A process that has no descriptor left, for a moment."""
+"""Uses up the file descriptors of this process for a moment."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What would wait for the garbage collector: bytes that are held by reference cycles alone."""
+"""Counts the bytes that reference cycles alone hold, which only the garbage collector would free."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A cluster of fakes that notes what is done to it."""
+"""Stand-ins for the cluster and the workers of jepsen-lite, which record what a nemesis does to them."""
 
 from __future__ import annotations
 

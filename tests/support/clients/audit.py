@@ -1,7 +1,4 @@
-"""Reading everything back: what a partition holds, compared with what its writers were told.
-
-Decides: what lost, doubled and reordered mean. Reads as any consumer would, from the first record to the end.
-"""
+"""Reads whole partitions as a consumer would, and finds the records of a `Load` that are lost, doubled or reordered."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""A load of numbered records, of each of which it is known what became of it.
-
-Decides: what is sent, how far the sender runs ahead, what is kept. Does not decide: what happens to the servers
-meanwhile, and what a test concludes.
-"""
+"""Produces numbered records in the background, and remembers what became of each."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""Programs of other toolchains that tests run: found or built, or the test is skipped with the reason.
+"""Finds or builds the client programs in Java, Go and Node.js, whose sources are in the folders beside this file.
 
-Decides: where built things go (the cache folder) and how a missing toolchain is told. A toolchain that is there
-but fails is a failure, not a skip.
+What is built goes to the cache folder. A missing toolchain skips the test with the reason; one that fails is a failure.
 """
 
 from __future__ import annotations

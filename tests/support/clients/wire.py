@@ -1,8 +1,7 @@
-"""The few Kafka requests that readiness, the raw wire tests and the benchmark send, written by hand.
+"""The few Kafka requests that readiness checks, the raw wire tests and the benchmarks send, written by hand.
 
-Decides: byte layouts of old non-flexible versions, independent of `odradek.proto.kafka`, so that a fault of
-the product's codec cannot hide in the tests. Does not decide: what the answers should be. Source: the
-protocol guide.
+They have old non-flexible versions, as the protocol guide lays them out. They do not use `odradek.proto.kafka`, so that
+a fault of the product's codec cannot hide in the tests.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A node's data path without sockets, threads or disk: MemoryDisk, a stepped flusher, alarms that a test rings."""
+"""A node's data path without sockets, threads or disk: MemoryDisk, a stepped flusher, timers that a test fires."""
 
 from __future__ import annotations
 

@@ -69,10 +69,6 @@ class ImageWorld:
     def rules_of(self, topic):
         return self.rules
 
-    @property
-    def every_rule(self):
-        return self.rules_of
-
     def commit(self, records):
         if records:
             self.entries.append(list(records))

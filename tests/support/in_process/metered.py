@@ -1,4 +1,4 @@
-"""Connections with quotas, in virtual time. Produce and Fetch have their real lanes and handlers."""
+"""Connections with quotas, in virtual time. Produce and Fetch have their real fast paths and handlers."""
 
 import asyncio
 from dataclasses import replace

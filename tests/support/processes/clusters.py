@@ -1,9 +1,7 @@
-"""Three nodes in processes of their own on loopback: Odradek, or Apache Kafka for comparison.
+"""Starts, kills and pauses several nodes in processes of their own on loopback: Odradek, or Apache Kafka.
 
-Decides: ports, one Kafka-style server.properties per node, start and the wait until every node serves, what is
-killed, paused and started again, and how the state of the cluster is asked for. Does not decide: what is tested or
-measured. Invariants: nodes keep their ports (`servers.quiet_ports`) and folders over restarts; leaving the context
-kills every process, a paused one too.
+Each node has a Kafka-style server.properties, and keeps its ports (`servers.quiet_ports`) and its folder over restarts.
+A start waits until every node serves. Leaving the context kills every process, a paused one too.
 """
 
 from __future__ import annotations

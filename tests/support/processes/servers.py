@@ -1,6 +1,5 @@
 """A broker in a process of its own: Odradek, or Apache Kafka for comparison.
 
-Decides: ports, folder, start, readiness, stop, kill and restart. Does not decide: what is tested or measured.
 Invariants: a server owns its folder and its port over restarts; at most one process at a time; ports lie below the
 range from which the kernel takes the local ports of clients, so that no client can hold (or dial) its own target while
 a node is down. A port is free until its server binds it: two processes of one test run draw from different ones.

@@ -1,4 +1,4 @@
-"""What each API needs, as Kafka 4.4 has it, and the helpers of the tests of permissions."""
+"""The permissions that each Kafka API needs in Kafka 4.4, and functions that grant and revoke them."""
 
 from typing import NamedTuple
 

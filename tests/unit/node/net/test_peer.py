@@ -1,7 +1,6 @@
 """Requests to other nodes over real sockets: order, reuse, broken connections, and a node that says nothing."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from contextlib import asynccontextmanager
 from unittest.mock import Mock
 
@@ -13,8 +12,6 @@ from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.node.security.dialer import Dialer
 from odradek.proto.kafka.headers import decode_request_header, encode_response_frame
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
-
-Respond = Callable[[int], Awaitable[list[bytes] | None]]
 
 
 def heartbeat(epoch):

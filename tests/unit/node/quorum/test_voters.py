@@ -14,7 +14,6 @@ from odradek.raft.core.types import Role
 from odradek.raft.ports import MembershipChangeError, NotLeaderError
 
 KNOWN = frozenset((1, 2, 3))
-Ids = frozenset[int]
 
 
 class Group:

@@ -1,4 +1,4 @@
-"""Transactions on a node in memory. `tests/compat/clients/test_transaction_errors.py` has the errors of wrong
+"""Transactions on a node in memory. `tests/compat/node/test_transaction_errors.py` has the errors of wrong
 requests."""
 
 import asyncio

@@ -1,9 +1,12 @@
 import json
+from contextlib import AsyncExitStack
 
 import pytest
+from tests.support.in_process.handlers import Kafka
 from tests.support.security.kafka_permissions import AUTHORIZER, grant
 
 from odradek.node.security import audit
+from odradek.testing import Broker
 
 ALICE = {"principal": "User:alice"}
 
@@ -14,8 +17,14 @@ def path(tmp_path):
 
 
 @pytest.fixture
-def audited(start, path):
-    return lambda settings=AUTHORIZER: start(settings | {"odradek.audit.log": str(path)})
+async def audited(path):
+    async with AsyncExitStack() as stack:
+
+        async def start(settings=AUTHORIZER):
+            broker = Broker(settings=settings | {"odradek.audit.log": str(path)}, grpc=False)
+            return Kafka(await stack.enter_async_context(broker), 0)
+
+        yield start
 
 
 def events(kafka, path):
