@@ -1,3 +1,5 @@
+"""The settings of replication, for tests that change a few of them."""
+
 from dataclasses import replace
 
 from odradek.node.config import NodeConfig
