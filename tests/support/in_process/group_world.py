@@ -132,7 +132,7 @@ class World:
         self.check()
 
     def would_start_over(self) -> bool:
-        """Refusing what is proposed would cost the live half, and with it every parked request."""
+        """Refusing what is proposed would cost the leader state, and with it every parked request."""
         return any(isinstance(r, GroupTombstone) for _, result in self._proposed for r in result.records)
 
     def restart(self) -> list[Token]:

@@ -1,4 +1,3 @@
-"""The active controller, and the rules that turn requests into metadata records.
-
-Start with `controller`, then the rules of one subject, such as `topics` or `elections`.
+"""Holds the active controller, and the pure rules that turn its requests into metadata records. Start with
+`controller`, then read the rules of one subject, such as `topics` or `elections`.
 """

@@ -1,7 +1,6 @@
-"""Giving leadership back to the preferred replicas, a few partitions at a time.
+"""Moves partition leadership back to the preferred replicas, a few partitions at a time.
 
-Decides which brokers lead too little and which partitions go back to them. Does not decide when to look: the shell
-looks at an interval, and only while the image has partitions that are not led by their preferred replica.
+The controller runs this at an interval, and only while some partition is not led by its preferred replica.
 
 Source: Kafka's `auto.leader.rebalance.enable` and `leader.imbalance.per.broker.percentage`.
 """
@@ -28,10 +27,8 @@ def needs_balance(image: MetadataImage) -> bool:
 def balance_leaders(
     image: MetadataImage, percentage: int, rules_of: RulesOf, limit: int = ELECTIONS_PER_ENTRY_MAX
 ) -> Steps[ControllerResult[bool]]:
-    """Elects preferred leaders of brokers of whose partitions more than `percentage` are led elsewhere.
-
-    At most `limit` partitions; the response says whether there is more to do.
-    """
+    """Elect the preferred leaders of each broker that has lost more than `percentage` percent of its leaderships.
+    Changes at most `limit` partitions. The response says whether more are left."""
     eligible_brokers = EligibleBrokers.of(image)
     wanted: Counter[int] = Counter()
     lost: Counter[int] = Counter()

@@ -1,26 +1,20 @@
-"""Which brokers belong to the cluster, which of them serve, and what their coming and going does to partitions.
+"""Turns broker registrations, heartbeats, fencing and shutdowns into metadata records.
 
-Decides the records that found a cluster, register a broker, fence and unfence it, shut it down in good order, take it
-out, and those for log directories that are lost or take no writes; with each go the changes of the partitions it is in,
-in one entry. Does not decide when a broker counts as gone (`sessions`), nor who leads (`elections`).
+The resulting changes of leaders and ISRs go into the same log entry. `sessions` detects that a broker is gone.
 
-A broker registers fenced: it is out of every ISR that has another member, and leads nothing, until it has caught up
-with the metadata and is unfenced. Because every acknowledged record is on disk, a broker that comes back after a crash
-has all it had acknowledged: unlike Kafka's, it keeps its place where nobody else could take over.
+A broker registers fenced. Until it has caught up with the metadata, it leads nothing and is in no ISR that has another
+member. Acknowledged records are on disk, so after a crash a broker, unlike Kafka's, stays in an ISR where no other
+could take over. Topics that set `flush.messages` are the exception after a power cut: the broker names those of which
+it may lack records, and leaves their ISRs and ELRs, even if the other members are not back yet. If all have lost power,
+the last member stays and leads, and what it lacks is lost.
 
-Topics that set `flush.messages` are the exception after a power cut. The broker names those of which it may lack
-records, and gives its place in their ISRs and ELRs up to the other members, also to members that are not back yet. Only
-the last one stays: where all have lost power, that one leads, and what it lacks is lost.
+A new active controller may not have heard from any member of an ISR, because all may be restarting. Removing them one
+by one would leave only the last as a possible leader, though all hold the same records. So an ISR shrinks only while it
+has another member that this controller has heard from, and that has not come back with a new disk.
+`shrink_deferred_isrs` makes up for the removal later.
 
-A controller that has just become active may not have heard of the brokers that an ISR consists of; they may all be
-restarting. Taking one member after the other out would leave the last one as the only possible leader, though all hold
-the same records. So an ISR is only reduced while it has another member that this controller has heard of; what was left
-in is taken out once one of them is heard of (`shrink_deferred_isrs`).
-A member that is back with a new disk does not count.
-
-A replica in a log directory that takes no writes for now (its disk is full, or hangs) leaves the ISR, and the
-leadership, as long as another member can write. Where none can, everything stays as it is: reads go on, and writes as
-soon as one of them has room.
+A replica whose log directory is full or hangs leaves the ISR and the leadership if another member can write. If none
+can, nothing changes: reads go on, and writes resume as soon as one member has room.
 
 Source: KIP-631, KIP-841, KIP-858, KIP-966; Kafka 4.3 ClusterControlManager, for the outcomes.
 """
@@ -57,16 +51,15 @@ NOBODY: Final[frozenset[int]] = frozenset()
 
 
 class ClusterMismatchError(Exception):
-    """The metadata log belongs to another cluster; the text is a sentence for the operator."""
+    """The metadata log belongs to another cluster. The message is meant for the operator."""
 
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """A starting broker asks to be taken in. `broker`'s epoch and state do not matter.
+    """A starting broker's request to register. The epoch and the fencing state in `broker` are ignored.
 
-    `features`: the lowest and highest level of each feature that it supports; none given, none checked.
-    `shortened`: ids of the topics of which it may lack records that it has acknowledged.
-    """
+    `features` has the lowest and highest supported level of each feature, and is not checked if empty.
+    `shortened`: ids of the topics of which it may lack records that it has acknowledged."""
 
     broker: BrokerImage
     cluster_id: str
@@ -76,7 +69,7 @@ class Registration:
 
 @dataclass(frozen=True, slots=True)
 class RegistrationOutcome:
-    """`coordinator_shards`: how many the controller has; 0 where it does not say."""
+    """The response to a broker's registration. `coordinator_shards` is the controller's count, 0 if not reported."""
 
     error: ErrorCode = ErrorCode.NONE
     broker_epoch: int = -1
@@ -86,8 +79,8 @@ class RegistrationOutcome:
 
 @dataclass(frozen=True, slots=True)
 class BrokerHeartbeat:
-    """A sign of life. `metadata_offset` is the last entry of the metadata log that the broker has applied; for
-    `lease_ms` after it was sent, the broker may act on the answer."""
+    """A broker's heartbeat to the controller. `metadata_offset` is the last metadata entry that it has applied. The
+    broker may act on the response for `lease_ms` after it sent the heartbeat."""
 
     broker_id: int
     broker_epoch: int
@@ -101,6 +94,8 @@ class BrokerHeartbeat:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatOutcome:
+    """The controller's response to a broker heartbeat."""
+
     error: ErrorCode = ErrorCode.NONE
     is_caught_up: bool = False
     is_fenced: bool = True
@@ -109,6 +104,8 @@ class HeartbeatOutcome:
 
 @dataclass(frozen=True, slots=True)
 class UnregisterOutcome:
+    """The controller's response to UnregisterBroker."""
+
     error: ErrorCode = ErrorCode.NONE
     message: str | None = None
 
@@ -116,7 +113,7 @@ class UnregisterOutcome:
 def bootstrap_cluster(
     image: MetadataImage, cluster_id: str, features: Mapping[str, int]
 ) -> ControllerResult[str]:
-    """Names a new cluster, or checks the name of an existing one. Raises `ClusterMismatchError`."""
+    """Write the id and features of a new cluster, or check an existing cluster's id. Raises `ClusterMismatchError`."""
     if image.cluster_id:
         if image.cluster_id != cluster_id:
             raise ClusterMismatchError(
@@ -131,7 +128,7 @@ def bootstrap_cluster(
 
 
 def registration_error(image: MetadataImage, registration: Registration) -> RegistrationOutcome | None:
-    """Why a broker cannot be taken in whatever else is true, or None."""
+    """Return the refusal for a broker with the wrong cluster id or unsupported feature levels, or None."""
     if registration.cluster_id != image.cluster_id:
         message = f"the id of this cluster is {image.cluster_id}, not {registration.cluster_id}"
         return RegistrationOutcome(ErrorCode.INCONSISTENT_CLUSTER_ID, message=message)
@@ -151,10 +148,10 @@ def register_broker(
     heard: Container[int] = NOBODY,
     is_alone: bool = False,
 ) -> Steps[ControllerResult[RegistrationOutcome]]:
-    """Takes a broker in; its epoch becomes the index of the entry, which the response does not know yet.
+    """Register a broker. Its epoch becomes the index of the log entry, so the response does not have it yet.
 
-    The same incarnation again keeps its epoch and its state. `is_alone`: the only node of its cluster serves at once,
-    and its partitions stay as they are.
+    A repeated registration of the same incarnation keeps its epoch and state. With `is_alone`, the broker is the only
+    node of its cluster: it is unfenced at once, and its partitions stay as they are.
     """
     refused = registration_error(image, registration)
     if refused is not None:
@@ -185,7 +182,7 @@ def register_broker(
 def unregister_broker(
     image: MetadataImage, broker_id: int, rules_of: RulesOf
 ) -> Steps[ControllerResult[UnregisterOutcome]]:
-    """Takes a broker out of the cluster; replicas that are placed on it stay there, offline."""
+    """Remove a broker from the cluster. Its replicas stay assigned to it, and are offline."""
     broker = image.brokers.get(broker_id)
     if broker is None:
         message = f"broker {broker_id} is not registered"
@@ -199,7 +196,7 @@ def unregister_broker(
 def fence_broker(
     image: MetadataImage, broker_id: int, epoch: int, rules_of: RulesOf, heard: Container[int]
 ) -> Steps[ControllerResult[bool]]:
-    """The broker is gone: others lead. The response says whether anything had to be done."""
+    """Fence a broker and move its leaderships to others. The response says whether anything changed."""
     broker = image.brokers.get(broker_id)
     if broker is None or broker.epoch != epoch or broker.fenced:
         return ControllerResult([], False)
@@ -217,7 +214,7 @@ def on_heartbeat(
     may_shut_down: bool = True,
     is_alone: bool = False,
 ) -> Steps[ControllerResult[HeartbeatOutcome]]:
-    """What a sign of life comes to: mostly nothing. `may_shut_down`: the others know that this broker leads nothing."""
+    """Process a heartbeat. `may_shut_down` says that the other brokers know that this one leads nothing."""
     outcome = outcome_if_unchanged(image, heartbeat, may_shut_down=may_shut_down, is_alone=is_alone)
     if outcome is not None:
         return ControllerResult([], outcome)
@@ -236,7 +233,7 @@ def on_heartbeat(
 def outcome_if_unchanged(
     image: MetadataImage, heartbeat: BrokerHeartbeat, *, may_shut_down: bool, is_alone: bool
 ) -> HeartbeatOutcome | None:
-    """The answer to a heartbeat that changes nothing; None for another one. Visits no partition."""
+    """Return the response to a heartbeat that changes no metadata, or None if it does. Visits no partition."""
     broker = image.brokers.get(heartbeat.broker_id)
     if broker is None or broker.epoch != heartbeat.broker_epoch:
         return HeartbeatOutcome(ErrorCode.STALE_BROKER_EPOCH)
@@ -254,8 +251,7 @@ def asks_for_fence(broker: BrokerImage, heartbeat: BrokerHeartbeat) -> bool:
 def shrink_deferred_isrs(
     image: MetadataImage, broker_id: int, rules_of: RulesOf
 ) -> Steps[ControllerResult[None]]:
-    """A broker was heard of for the first time: who was left in its ISRs, or in those without a leader, but is not
-    there goes out now."""
+    """Remove inactive members from the ISRs that contain `broker_id`, after its first heartbeat to this controller."""
     eligible_brokers = EligibleBrokers.of(image)
 
     def shrink(before: PartitionImage, rules: TopicRules) -> PartitionImage:
@@ -269,7 +265,7 @@ def shrink_deferred_isrs(
 
 
 def _next_broker(broker: BrokerImage, heartbeat: BrokerHeartbeat, is_caught_up: bool) -> BrokerImage:
-    """The broker after its heartbeat; itself if nothing changes."""
+    """Return the broker's registration after its heartbeat, or the same object if nothing changes."""
     after = broker if heartbeat.lease_ms == broker.lease_ms else replace(broker, lease_ms=heartbeat.lease_ms)
     lost = set(heartbeat.offline_directories).intersection(broker.directories)
     if lost:
@@ -324,7 +320,7 @@ def _leave_isrs(
     heard: Container[int],
     but: Container[bytes] = frozenset(),
 ) -> Steps[list[Record]]:
-    """`gone` is not active any more: it leaves ISRs and leadership, except in the topics `but`."""
+    """Remove the inactive broker `gone` from all ISRs and leaderships, except in the topics `but`."""
     eligible_brokers = EligibleBrokers.of(image, gone)
     broker_id = gone.broker_id
 
@@ -343,7 +339,7 @@ def _leave_isrs(
 def _leave_shortened(
     image: MetadataImage, back: BrokerImage, rules_of: RulesOf, shortened: Container[bytes]
 ) -> Steps[list[Record]]:
-    """`back` may lack committed records of these topics: others of their ISR and ELR lead, if there are any."""
+    """Remove the restarted broker `back` from the ISRs and ELRs of topics of which it may lack committed records."""
     eligible_brokers = EligibleBrokers.of(image, back)
     broker_id = back.broker_id
 
@@ -363,7 +359,7 @@ def _leave_shortened(
 def _elect_where_leaderless(
     image: MetadataImage, back: BrokerImage, rules_of: RulesOf
 ) -> Steps[list[Record]]:
-    """`back` is active: it leads what nobody leads, if it may."""
+    """Elect leaders for the leaderless partitions that have a replica on the newly active broker `back`."""
     if not any(leader == NO_LEADER and back.broker_id in replicas for replicas, leader, _ in image.layouts):
         return []
     eligible_brokers = EligibleBrokers.of(image, back)
@@ -405,7 +401,7 @@ def _has_heard_all(image: MetadataImage, heard: Container[int]) -> bool:
 def leave_if_unwritable(
     image: MetadataImage, full: BrokerImage, rules_of: RulesOf, heard: Container[int]
 ) -> Steps[list[Record]]:
-    """Replicas of `full` in directories that take no writes leave ISRs of which another member can write."""
+    """Remove the broker `full` from the ISRs where its log directory is unwritable and another member can write."""
     if not full.unwritable or not full.is_active or not _has_heard_all(image, heard):
         return []
     eligible_brokers = EligibleBrokers.of(image, full)

@@ -1,10 +1,8 @@
-"""Changing the dynamic configs of topics, brokers, groups and client metrics subscriptions.
+"""Turns AlterConfigs and IncrementalAlterConfigs requests into metadata records.
 
-Decides: what the operations SET, DELETE, APPEND and SUBTRACT do, what replace-all does, which requests are
-refused, and which records make the change. Does not decide what a config name or value means
-(`effective`), nor who may ask.
+The resources are topics, brokers, groups and client metrics subscriptions. The changes of one resource succeed or fail
+together, independently of other resources. `effective_configs` validates the names and values.
 
-Each resource of a request succeeds or fails alone and as a whole.
 Source: KIP-133, KIP-226, KIP-339; Kafka 4.3 ConfigAdminManager and ConfigurationControlManager, observed.
 """
 
@@ -24,7 +22,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 
 class ConfigOperation(IntEnum):
-    """What to do with one config, with the numbers of the wire."""
+    """An operation of IncrementalAlterConfigs, numbered as in Kafka's protocol."""
 
     SET = 0
     DELETE = 1
@@ -34,6 +32,8 @@ class ConfigOperation(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class AlterConfigOp:
+    """One operation on one config. `repr` hides the value, which may be a password."""
+
     name: str
     operation: int
     value: str | None = field(repr=False)
@@ -41,7 +41,7 @@ class AlterConfigOp:
 
 @dataclass(frozen=True, slots=True)
 class ConfigAlteration:
-    """Changes to one resource; `resource_type` as the client sent it."""
+    """The requested config changes of one resource. `resource_type` is not yet validated."""
 
     resource_type: int
     resource_name: str
@@ -50,6 +50,8 @@ class ConfigAlteration:
 
 @dataclass(frozen=True, slots=True)
 class ConfigOutcome:
+    """The result of altering the configs of one resource."""
+
     resource_type: int
     resource_name: str
     error: ErrorCode = ErrorCode.NONE
@@ -59,14 +61,14 @@ class ConfigOutcome:
 def incremental_alter_configs(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
 ) -> Steps[ControllerResult[list[ConfigOutcome]]]:
-    """Applies operations to what is there; one outcome per entry of the request."""
+    """Apply the operations to the current configs, with one outcome per entry of the request."""
     return _alter(image, alterations, rules, replace=False)
 
 
 def replace_configs(
     image: MetadataImage, alterations: Sequence[ConfigAlteration], rules: EffectiveConfigs
 ) -> Steps[ControllerResult[list[ConfigOutcome]]]:
-    """The old AlterConfigs: the SET changes of each entry become all there is."""
+    """Replace all configs of each resource with its SET operations, as the old AlterConfigs does."""
     return _alter(image, alterations, rules, replace=True)
 
 
@@ -121,7 +123,7 @@ def _alter(
 def _changes_of(
     image: MetadataImage, entry: ConfigAlteration, rules: EffectiveConfigs, *, replace: bool
 ) -> dict[str, str | None]:
-    """The changes that one entry comes down to; None removes a config."""
+    """Validate one entry of the request and return its net changes. None removes a config."""
     resource = (entry.resource_type, entry.resource_name)
     _check_shape(entry)
     wrong = resource_error(image, *resource)
@@ -147,7 +149,7 @@ def changed(
     changes: Iterable[AlterConfigOp],
     definition: Callable[[str], ConfigDefinition | None],
 ) -> dict[str, str] | None:
-    """The configs after the changes. None if the controller will refuse one of them."""
+    """Return the configs with these operations applied, or None if the controller would refuse one of them."""
     after, entry = dict(before), ConfigAlteration(0, "", list(changes))
     try:
         _check_shape(entry)

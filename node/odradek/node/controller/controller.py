@@ -1,10 +1,7 @@
-"""The controller: the one writer of the cluster's metadata, on the leader of the metadata group.
+"""The controller is the only writer of the cluster's metadata, and is active on the leader of the metadata Raft group.
 
-Decides nothing itself: what a request comes to is decided by pure operations (`topics`, `configs`, `brokers`, `isr`,
-`elections`, `reassignment`, ...), their order by `operations`, who is alive by `membership`, who may ask by the
-application layer.
-
-Every node has one, for its image; changes are made by the active one, elsewhere they fail with NOT_CONTROLLER.
+Pure rules (`topics`, `configs`, `brokers`, `isr`, ...) turn each request into records, `operations` writes them in
+order, and `membership` tracks which brokers are alive. Callers have authorized the request before.
 """
 
 from __future__ import annotations
@@ -55,9 +52,10 @@ log = logging.getLogger(__name__)
 
 
 class Controller:
-    """`machine` is the state machine to open the metadata group with; `attach` takes the opened group.
+    """Gives every node the metadata image, and on the active controller also changes it.
 
-    Every coroutine raises `ControllerError` where the change was not made, or where its outcome is not known.
+    Open the metadata Raft group with `machine`, and pass it to `attach`. Every coroutine raises `ControllerError` if
+    the change was not made or its outcome is unknown. A controller that is not active gives NOT_CONTROLLER.
     """
 
     def __init__(
@@ -90,19 +88,19 @@ class Controller:
         self._balance_due_ms: int | None = None
         self._balancing: asyncio.Task[None] | None = None
         self.reported_leader_id: int | None = None
-        """On a node that is only a broker: the active controller."""
+        """The active controller as the voters last reported it, on a broker-only node."""
         self.on_leadership_change: Callable[[], None] = lambda: None
 
     # -- reading
 
     @property
     def image(self) -> MetadataImage:
-        """The last agreed and applied metadata."""
+        """The latest committed metadata that this node has applied."""
         return self.machine.image
 
     @property
     def is_active(self) -> bool:
-        """This node leads the metadata group, and its image has all that was agreed on before."""
+        """Whether this node leads the metadata group and has applied everything that was committed before."""
         return self._operations.is_active
 
     @property
@@ -117,14 +115,14 @@ class Controller:
         return self._publisher.is_open
 
     def rules_of(self, image: MetadataImage) -> RulesOf:
-        """The rules of elections by topic, as the configs of `image` have them."""
+        """Return a function that gives each topic's election rules, according to the configs in `image`."""
         return lambda topic: self._policy.topic_rules(image, topic)
 
     def subscribe(self, listener: ImageListener) -> None:
-        """`listener(delta, image)` for what is there, and then on every change; nothing before `open`."""
+        """Call `listener(delta, image)` with the current metadata and then on every change, but not before `open`."""
         self._publisher.subscribe(listener)
 
-    # -- life
+    # -- lifecycle
 
     def attach(self, log: RaftGroup) -> None:
         self._log = log
@@ -132,33 +130,29 @@ class Controller:
         self._operations.attach(log)
 
     def open(self) -> None:
-        """This node has applied what was agreed on before it came: from now on listeners hear, of what is there now
-        and not of how it came about."""
+        """Start to notify listeners, once this node has caught up. They get the current image, not its history."""
         self._publisher.open()
 
     async def bootstrap(self, cluster_id: str, levels: Mapping[str, int] | None = None) -> None:
-        """Names a new cluster, with these feature levels; checks the name of an existing one.
-
-        Raises `ClusterMismatchError`.
-        """
+        """Write the id and features of a new cluster, or check an existing one's id. Raises `ClusterMismatchError`."""
         initial = features.BOOTSTRAP_LEVELS if levels is None else levels
         await self.run(lambda image: brokers.bootstrap_cluster(image, cluster_id, initial))
 
     async def start(self, cluster_id: str, broker: BrokerImage) -> None:
-        """The start of a node that is its whole cluster: listens, founds, registers. Raises `ClusterMismatchError`."""
+        """Start a single-node cluster: open, bootstrap, and register the broker. Raises `ClusterMismatchError`."""
         self.open()
         await self.bootstrap(cluster_id)
         await self.register_broker(brokers.Registration(broker, cluster_id))
 
     def expect_others(self) -> None:
-        """This node is not the whole cluster: brokers have sessions."""
+        """Leave single-node mode: from now on brokers have sessions and can be fenced."""
         if self._settings.is_alone:
             self._settings = self._membership.settings = replace(self._settings, is_alone=False)
             if self.is_active:
                 self._membership.begin()
 
     def on_leadership(self, is_leader: bool, term: int) -> None:
-        """The metadata group is led here from now on, or not any more."""
+        """Start or stop the active controller's work when this node gains or loses the lead of the metadata group."""
         self.on_leadership_change()
         if is_leader:
             self._membership.begin()
@@ -225,8 +219,8 @@ class Controller:
     # -- brokers
 
     async def register_broker(self, registration: brokers.Registration) -> brokers.RegistrationOutcome:
-        """Takes a broker in, fenced; at once where this node is the whole cluster. May wait for half a second to see
-        whether the process that has the number is still alive."""
+        """Register a broker, fenced unless it is the only node. May wait half a second to see whether another process
+        with the same broker id is still alive."""
         return await self._membership.register(registration)
 
     async def heartbeat(self, heartbeat: brokers.BrokerHeartbeat) -> brokers.HeartbeatOutcome:
@@ -236,14 +230,14 @@ class Controller:
         return await self._membership.unregister(broker_id)
 
     def on_broker_lost(self, broker_id: int) -> None:
-        """A hint: a connection from or to the broker broke. Does nothing unless this node is the active controller."""
+        """Check on a broker whose connection broke. Does nothing unless this node is the active controller."""
         if self.is_active:
             self._membership.on_broker_lost(broker_id)
 
     async def allocate_producer_ids_for(
         self, broker_id: int, broker_epoch: int
     ) -> producer_ids.ProducerIdBlock:
-        """For any registered broker: a block of ids that nobody else will ever get."""
+        """Allocate a block of producer ids to a registered broker. No id is ever allocated twice."""
         return await self.run(lambda image: producer_ids.allocate_for(image, broker_id, broker_epoch))
 
     # -- partitions
@@ -263,7 +257,7 @@ class Controller:
         unclean: bool = False,
         timeout_ms: int = TIMEOUT_MS,
     ) -> list[elections.ElectionOutcome]:
-        """`partitions`: (topic, number); None: all that need it."""
+        """Serve ElectLeaders for the given (topic, partition) pairs, or with None for all that need an election."""
         return await self.run(
             lambda image: elections.elect_leaders(image, partitions, self.rules_of(image), unclean=unclean),
             timeout_ms,
@@ -301,10 +295,10 @@ class Controller:
             timeout_ms,
         )
 
-    # -- parts
+    # -- running operations, and balancing leaders
 
     async def run(self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS) -> R:
-        """See `OperationQueue.run`."""
+        """Run an operation and return its response once its records are committed (`OperationQueue.run`)."""
         return await self._operations.run(operation, timeout_ms)
 
     async def _run_or_try(
@@ -320,7 +314,7 @@ class Controller:
     def _with_rules(
         self, image: MetadataImage, change: Steps[ControllerResult[R]]
     ) -> Steps[ControllerResult[R]]:
-        """With what changed configs mean for partitions at once, in the same entry."""
+        """Extend a config change with the elections and ELR changes that it causes, so that they share one entry."""
         result = yield from change
         names = yield from topics_with_new_rules(result.records)
         if names is not None and not names:
@@ -337,7 +331,7 @@ class Controller:
             self._watch_balance()
 
     def _watch_balance(self) -> None:
-        """Looks at the balance of leaders after the interval, if there is anything to look at."""
+        """Schedule a preferred leader election after the check interval, if any partition needs one."""
         if self._settings.is_alone or not self._settings.balances_leaders or not self.is_active:
             return
         if self._balance_due_ms is None and needs_balance(self.image):
@@ -349,7 +343,7 @@ class Controller:
         return None
 
     async def _balance(self) -> None:
-        """A few partitions per entry, so that other changes find their way between them."""
+        """Elect preferred leaders, a few partitions per log entry, so that other changes can run in between."""
         try:
             while await self.run(
                 lambda image: balance_leaders(
@@ -359,7 +353,7 @@ class Controller:
                 pass
         except ControllerError:
             return
-        except Exception:  # the boundary of this task
+        except Exception:  # nobody awaits this task
             log.exception("leaders could not be balanced")
         finally:
             self._balance_due_ms = None

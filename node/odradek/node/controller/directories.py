@@ -1,13 +1,12 @@
-"""In which log directory each replica is (AssignReplicasToDirs).
+"""Records the log directory of each replica, as brokers report it with AssignReplicasToDirs.
 
-Decides which assignments of a broker hold, and what they do to who may lead. A replica that was put into a directory
-which is lost meanwhile leaves the ISR, as if it had been lost after it.
+A replica that is assigned to a directory which has failed in the meantime leaves the ISR.
 
-A broker that says of a replica that it is LOST has nothing of it any more (a disk was replaced): the replica is neither
-in sync nor eligible until it has caught up again. Only then may it say where the new one is. Without eligible leader
-replicas an ISR cannot be empty: the last member stays in it, LOST and unable to lead, until somebody else leads. The
-only replica of a partition goes on, empty: no other will ever have more. A replica that is damaged, and not empty, is
-not taken for LOST when it is the last one in ISR and ELR.
+A broker assigns a replica to LOST when it has none of its data, such as after a disk was replaced. The replica leaves
+the ISR and the ELR until it has caught up, and the broker may name its new directory only once it has left them.
+Without the ELR feature an ISR cannot be empty: its last member stays, LOST and unable to lead, until another replica
+leads. The only replica of a partition goes on empty, because no other has more. A damaged replica that still has data
+is not accepted as LOST while it is the last one in the ISR and the ELR.
 
 Source: KIP-858.
 """
@@ -37,7 +36,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 @dataclass(frozen=True, slots=True)
 class DirectoryAssignment:
-    """One replica of the asking broker is in `directory` (an id)."""
+    """Says that one replica of the requesting broker is in the log directory with the id `directory`."""
 
     directory: bytes
     topic_id: bytes
@@ -46,15 +45,19 @@ class DirectoryAssignment:
 
 @dataclass(frozen=True, slots=True)
 class AssignReplicas:
+    """A broker's AssignReplicasToDirs request."""
+
     broker_id: int
     broker_epoch: int
     assignments: Sequence[DirectoryAssignment]
     are_damaged: bool = False
-    """They still hold a part of their logs."""
+    """Whether the replicas are damaged, so that they still hold a part of their logs."""
 
 
 @dataclass(frozen=True, slots=True)
 class DirectoryOutcome:
+    """The result of assigning one replica to a log directory."""
+
     directory: bytes
     topic_id: bytes
     partition: int
@@ -63,7 +66,7 @@ class DirectoryOutcome:
 
 @dataclass(frozen=True, slots=True)
 class AssignReplicasOutcome:
-    """`error` is for the request as a whole; then there are no `outcomes`."""
+    """The response to AssignReplicasToDirs. If the whole request fails with `error`, `outcomes` is empty."""
 
     error: ErrorCode = ErrorCode.NONE
     outcomes: list[DirectoryOutcome] = field(default_factory=list)
@@ -72,7 +75,7 @@ class AssignReplicasOutcome:
 def assign_replicas(
     image: MetadataImage, request: AssignReplicas, rules_of: RulesOf
 ) -> Steps[ControllerResult[AssignReplicasOutcome]]:
-    """One outcome per assignment, by topic id and partition; the last of several for one replica counts."""
+    """Apply the assignments, with outcomes sorted by topic id and partition. The last one for a replica counts."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
         return ControllerResult([], AssignReplicasOutcome(ErrorCode.STALE_BROKER_EPOCH))
     eligible_brokers = EligibleBrokers.of(image)
@@ -131,7 +134,7 @@ def _known_directory(partition: PartitionImage, broker_id: int) -> bytes | None:
 
 
 def _without(partition: PartitionImage, broker_id: int, eligible_brokers: EligibleBrokers) -> PartitionImage:
-    """The partition if that replica had never been in sync, as far as an ISR allows it."""
+    """Remove a broker from a partition's ISR and ELR, unless it is the only replica or the ISR must not be empty."""
     if len(partition.replicas) == 1:
         return partition
     isr, elr, last_known = (

@@ -1,12 +1,8 @@
-"""Which config counts: dynamic over static over default, for topics, brokers, groups and client metrics.
+"""Resolves the effective value of each config, and validates changes of dynamic configs.
 
-Decides the value behind every config name as the image stands, whether a changed value is acceptable, and
-what new topics get by default. Does not decide how configs change (`configs`), nor what single names mean
-(`odradek.node.config`, `resource_definitions`).
-
-The order for a topic config: the topic's own, this broker's dynamic, all brokers' dynamic, the static file,
-the default. A node's configuration is rebuilt only when a dynamic broker config changed; topics without
-configs of their own share one `LogConfig`, and so do topics with equal ones.
+For a topic config, the precedence is: the topic's own value, this broker's dynamic config, the cluster-wide dynamic
+config, the static file, the default. The node's configuration is rebuilt only when a dynamic broker config changes.
+Topics with equal configs, or with none, share one `LogConfig`.
 """
 
 from __future__ import annotations
@@ -36,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class _ResolvedConfigs(NamedTuple):
-    """What follows from the dynamic configs of this broker and of all brokers."""
+    """Caches the node's configuration and log configs for one pair of per-broker and cluster-wide dynamic configs."""
 
     own: Configs | None
     everyone: Configs | None
@@ -45,16 +41,16 @@ class _ResolvedConfigs(NamedTuple):
 
 
 class EffectiveConfigs:
-    """What this node's settings and the image come to together. `static` is the node as it was started."""
+    """Combines the node's `static` configuration with the dynamic configs of a metadata image."""
 
     def __init__(self, static: NodeConfig) -> None:
         self._static = static
         self._current = self._previous = _ResolvedConfigs(None, None, static, {})
-        """Long work keeps its image while requests use another one, so two images are asked about in turns."""
+        """Two results are cached, because long work keeps its old image while requests use the new one."""
         self._last_configs: object = None
 
     def node(self, image: MetadataImage) -> NodeConfig:
-        """The node's settings with what was changed while running."""
+        """Return the node's configuration with the dynamic broker configs of `image` applied."""
         if image.configs is self._last_configs:
             return self._current.node
         self._last_configs = image.configs
@@ -72,7 +68,7 @@ class EffectiveConfigs:
         try:
             return self._static.with_dynamic(everyone, own)
         except ConfigError as error:
-            # Checked when it was changed, but by another release or against another node's file.
+            # The change was validated, but by another release or against another node's static configuration.
             _log.error(
                 "the broker settings changed at runtime are invalid for this node, which ignores them: %s",
                 error,
@@ -80,7 +76,7 @@ class EffectiveConfigs:
             return self._static
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
-        """What the logs of a topic work with."""
+        """Return the effective log configuration of a topic."""
         node = self.node(image)
         overrides = image.configs.get((ResourceType.TOPIC, topic))
         if overrides is None:
@@ -138,7 +134,7 @@ class EffectiveConfigs:
         configs: Mapping[str, str],
         changed: Iterable[str],
     ) -> str | None:
-        """What is wrong with the configs that a resource would have; `changed` names those in the request."""
+        """Validate a resource's new configs and return the error message, or None. `changed`: those in the request."""
         resource_type, name = resource
         try:
             if resource_type == ResourceType.TOPIC:

@@ -1,14 +1,11 @@
-"""Who leads a partition and who is in sync: the rules, for one partition and for many.
+"""Elects partition leaders and computes each partition's next ISR and eligible leader replicas (ELR).
 
-Decides the next state of a partition from what is wanted (`next_state`), and with it what clients ask for by
-ElectLeaders. Does not decide when a broker counts as gone (`brokers`), nor when the preferred leader takes over by
-itself (`balance`).
+`next_state` does this for one partition, and all other controller rules call it. `elect_leaders` serves ElectLeaders.
 
-The order of an election: the leader stays if it may; else the first replica, in the order of the replicas, that is in
-the ISR and may lead; else the first eligible leader replica (ELR) that may; else, with nobody in either, the last known
-leader; else, only if the topic allows it or somebody asked for an unclean election, any replica that may. A broker may
-lead if it is neither fenced nor shutting down and the directory of its replica is usable. Replicas whose directory
-takes no writes for now (a full disk) come after all others of the ISR and the ELR, the present leader as well.
+The current leader stays if it may lead. Otherwise the first replica in assignment order is chosen from the ISR, then
+from the ELR; if both are empty, the last known leader; and last, only in an unclean election, any replica. A broker may
+lead if it is neither fenced nor shutting down and its replica's log directory is usable. Replicas whose directory takes
+no writes (a full disk) come after all others of the ISR and the ELR, even the current leader.
 
 Members that leave an ISR which is then below `min.insync.replicas` become eligible leader replicas: they hold every
 committed record, because the high watermark does not move below that size. Without that feature (KIP-966) the last
@@ -16,7 +13,7 @@ member of an ISR stays in it instead.
 
 Invariants: the leader is in the ISR, or there is none; ISR and ELR have no member in common, and the ELR is empty when
 the ISR has `min.insync.replicas` members; the leader epoch grows exactly when the leader changes or a replica is
-let go, the partition epoch with every change.
+removed, the partition epoch with every change.
 
 Source: KIP-966, KIP-841, KIP-460; Kafka 4.3 PartitionChangeBuilder and ReplicationControlManager, for the outcomes.
 """
@@ -48,11 +45,11 @@ ELR_FEATURE: Final = "eligible.leader.replicas.version"
 
 _RULE_CONFIGS: Final = frozenset(("min.insync.replicas", "unclean.leader.election.enable"))
 _RESERVED_DIRECTORIES: Final = 100
-"""Ids below this number name no directory."""
+"""Directory ids below this number are reserved, and name no real directory."""
 
 
 class ElectionType(Enum):
-    """Which leader is wanted: any clean one, the preferred one if possible, or any at all."""
+    """The kind of leader election: any in-sync replica, the preferred replica if possible, or any replica at all."""
 
     CLEAN = "clean"
     PREFERRED = "preferred"
@@ -60,7 +57,7 @@ class ElectionType(Enum):
 
 
 class TopicRules(NamedTuple):
-    """The configs of a topic that elections obey."""
+    """The topic configs that elections obey: `min.insync.replicas` and `unclean.leader.election.enable`."""
 
     min_insync_replicas: int = 1
     unclean: bool = False
@@ -71,8 +68,8 @@ RulesOf = Callable[[str], TopicRules]
 
 
 class PartitionTarget(NamedTuple):
-    """What a partition should come to; None is as before. `directories` are ids by broker. `ineligible` may lack
-    committed records."""
+    """The requested new state of a partition; None leaves a field unchanged. `directories` has directory ids by broker.
+    The broker `ineligible` may lack committed records, and is kept out of the ELR."""
 
     isr: Ids | None = None
     replicas: Ids | None = None
@@ -86,7 +83,7 @@ _NO_TARGET: Final = PartitionTarget()
 
 
 class EligibleBrokers:
-    """Who may lead, and by which features, as `brokers` and `features` will stand."""
+    """Tells which brokers may lead or write, given the brokers and feature levels as they will be after a change."""
 
     def __init__(self, brokers: Mapping[int, BrokerImage], features: Mapping[str, int]) -> None:
         self._brokers = brokers
@@ -95,7 +92,7 @@ class EligibleBrokers:
 
     @classmethod
     def of(cls, image: MetadataImage, *changed: BrokerImage) -> EligibleBrokers:
-        """`changed`: brokers that are about to become this."""
+        """Use the brokers of `image`, with the registrations in `changed` replacing their current ones."""
         brokers = image.brokers
         if changed:
             brokers = {**brokers, **{broker.broker_id: broker for broker in changed}}
@@ -108,24 +105,24 @@ class EligibleBrokers:
         return broker_id in self._active and has_directory(self._brokers[broker_id], directory)
 
     def may_lead_partition(self, broker_id: int, partition: PartitionImage) -> bool:
-        """For one of its replicas."""
+        """Whether the broker, which must be a replica of the partition, may lead it."""
         if not partition.directories:
             return self.is_active(broker_id)
         return self.may_lead(broker_id, partition.directories[partition.replicas.index(broker_id)])
 
     def can_write(self, broker_id: int, directory: bytes) -> bool:
-        """Whether it may lead and its disk takes records at present."""
+        """Whether the broker may lead and the log directory currently accepts writes."""
         return self.may_lead(broker_id, directory) and directory not in self._brokers[broker_id].unwritable
 
     def writers(self, partition: PartitionImage, members: Ids) -> Ids:
-        """Those of `members`, which are replicas, that can write."""
+        """Return those of the replicas `members` that may lead and whose log directory accepts writes."""
         if not partition.directories:
             return tuple(one for one in members if self.is_active(one))
         where = dict(zip(partition.replicas, partition.directories))
         return tuple(one for one in members if self.can_write(one, where[one]))
 
     def directory(self, broker_id: int) -> bytes:
-        """Where a new replica goes: the broker's only directory, or 'the broker decides'."""
+        """Return the log directory for a new replica: the broker's only one, or UNASSIGNED so that it chooses."""
         broker = self._brokers.get(broker_id)
         known = () if broker is None else broker.directories
         return known[0] if len(known) == 1 else UNASSIGNED_DIRECTORY
@@ -148,19 +145,19 @@ def next_state(
     target: PartitionTarget = _NO_TARGET,
     election: ElectionType = ElectionType.CLEAN,
 ) -> PartitionImage:
-    """The partition after a change; `before` itself if nothing changes."""
+    """Move a partition to `target`, with an election if needed. Returns `before` itself if nothing changes."""
     replicas = before.replicas if target.replicas is None else target.replicas
     isr = before.isr if target.isr is None else target.isr
     adding = before.adding_replicas if target.adding is None else target.adding
     removing = before.removing_replicas if target.removing is None else target.removing
     if adding or removing:
         wanted = tuple(broker for broker in replicas if broker not in removing)
-        # Nobody is let go while none of those that stay could lead.
+        # A reassignment removes no replica while none of the remaining ones could lead.
         if set(wanted) <= set(isr) and any(eligible_brokers.is_active(broker) for broker in wanted):
             replicas, adding, removing = wanted, (), ()
             isr = tuple(broker for broker in isr if broker in wanted)
     if not isr and not eligible_brokers.uses_elr:
-        last = before.isr or before.eligible_leader_replicas  # the latter while the feature is switched off
+        last = before.isr or before.eligible_leader_replicas  # the ELR: the feature is being switched off
         isr = tuple(broker for broker in last if broker in replicas)
     directories = before.directories
     if replicas != before.replicas or target.directories:
@@ -184,8 +181,9 @@ def next_state(
         if elr and before.leader != NO_LEADER:
             last_known = (before.leader,)
         elif not eligible_brokers.uses_elr:
-            isr = replicas  # an unclean change without anybody to lead: whoever comes back first
-    # Whoever is let go deletes its log, and may be back before its last fetches arrive: the epoch tells them apart.
+            isr = replicas  # no replica can lead: the first one that comes back will
+    # A removed replica deletes its log, and may be added again before its last fetches arrive. The new leader epoch
+    # tells these fetches from new ones.
     is_new_epoch = leader != before.leader or not set(before.replicas) <= set(replicas)
     after = PartitionImage(
         replicas,
@@ -203,7 +201,7 @@ def next_state(
 
 
 class Candidates(NamedTuple):
-    """Who may be elected, where each replica is (`directories` run beside `replicas`), and in what standing."""
+    """The replicas of a partition as an election sees them: their log directories, the ISR, ELR and last known ELR."""
 
     replicas: Ids
     directories: tuple[bytes, ...]
@@ -223,10 +221,8 @@ def change_partitions(
     *,
     member: int | None = None,
 ) -> Steps[list[Record]]:
-    """Applies `change` to all partitions of `topics`, or to those that have `member` in the ISR.
-
-    It must depend on its arguments alone: equal partitions, which mostly are one object, are asked about once.
-    """
+    """Apply `change` to all partitions of `topics`, or only to those that have `member` in the ISR. `change` must
+    depend on its arguments alone, because it is called once for equal partitions that share one object."""
     collected = PartitionChanges()
     answers: dict[TopicRules, dict[int, PartitionImage]] = {}
     for topic in topics:
@@ -249,7 +245,7 @@ def change_partitions(
 def find_partitions(
     image: MetadataImage, is_wanted: Callable[[Ids, int, bool], bool]
 ) -> Steps[list[tuple[str, list[int]]]]:
-    """(topic, numbers) of the partitions with a wanted `Layout`, in the order of the names."""
+    """Return (topic, partition numbers) for the partitions whose `Layout` passes `is_wanted`, sorted by topic."""
     wanted = {layout for layout in image.layouts if is_wanted(*layout)}
     found: dict[str, list[int]] = {}
     for topic in image.topics_by_id.values() if wanted else ():
@@ -263,7 +259,7 @@ def find_partitions(
 
 @dataclass(frozen=True, slots=True)
 class ElectionOutcome:
-    """What became of one partition of an ElectLeaders request."""
+    """The result of ElectLeaders for one partition."""
 
     topic: str
     partition: int
@@ -278,10 +274,10 @@ def elect_leaders(
     *,
     unclean: bool = False,
 ) -> Steps[ControllerResult[list[ElectionOutcome]]]:
-    """Elects the preferred leaders; if `unclean`, leaders at any price for partitions without one.
+    """Elect the preferred leaders or, if `unclean`, any available replica for partitions without a leader.
 
-    `partitions`: (topic, number), each judged once; None for all, of which those that need no election are not in the
-    outcome. Outcomes are by topic as asked, and by number.
+    `partitions` has (topic, partition) pairs, and duplicates count once. None means all that need an election. Outcomes
+    are in the request's order of topics, and then by partition.
     """
     election = ElectionType.UNCLEAN if unclean else ElectionType.PREFERRED
     eligible_brokers = EligibleBrokers.of(image)
@@ -323,7 +319,7 @@ def _elect_one(
         if before.leader == before.replicas[0]:
             return ErrorCode.ELECTION_NOT_NEEDED, before
         after = next_state(before, eligible_brokers, rules, election=election)
-        # Another than the preferred one, where nobody led, is progress too; Kafka counts it as success.
+        # As in Kafka, electing another replica for a leaderless partition counts as success too.
         done = after.leader != before.leader
         return (ErrorCode.NONE, after) if done else (ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE, before)
     if before.leader != NO_LEADER:
@@ -335,7 +331,7 @@ def _elect_one(
 
 
 def _by_topic(partitions: Sequence[tuple[str, int]]) -> Steps[list[tuple[str, list[int]]]]:
-    """Every partition once, those of a topic in ascending order."""
+    """Group the partitions by topic, without duplicates and in ascending order."""
     merged: dict[str, set[int]] = {}
     for name, number in partitions:
         yield
@@ -348,7 +344,7 @@ def _by_topic(partitions: Sequence[tuple[str, int]]) -> Steps[list[tuple[str, li
 
 
 def _elect(current: int, among: Candidates, eligible_brokers: EligibleBrokers, election: ElectionType) -> int:
-    """The leader, or NO_LEADER. One that is neither in the ISR nor eligible may lack committed records."""
+    """Choose the leader, or NO_LEADER. A leader from outside the ISR and the ELR may lack committed records."""
     replicas, directories, isr, elr, last_known = among
     order = [current] if current in isr else []
     if election is ElectionType.PREFERRED and replicas[0] in isr:
@@ -373,7 +369,7 @@ def _elect(current: int, among: Candidates, eligible_brokers: EligibleBrokers, e
 
 
 def _eligible(before: PartitionImage, replicas: Ids, isr: Ids) -> Ids:
-    """Who holds every committed record though it is not in the ISR."""
+    """Return the replicas outside the new ISR that hold every committed record."""
     candidates = dict.fromkeys((*before.eligible_leader_replicas, *before.isr))
     return tuple(broker for broker in candidates if broker not in isr and broker in replicas)
 
@@ -392,7 +388,7 @@ def _directories(
 
 
 def topics_with_new_rules(records: Sequence[Record]) -> Steps[list[str] | None]:
-    """The topics whose rules the records may change; None for all topics."""
+    """Return the topics whose election rules these config records may change, or None for all topics."""
     names: list[str] = []
     for record in records:
         yield
@@ -406,7 +402,12 @@ def topics_with_new_rules(records: Sequence[Record]) -> Steps[list[str] | None]:
 
 
 def apply_rules(image: MetadataImage, names: Iterable[str] | None, rules_of: RulesOf) -> Steps[list[Record]]:
-    """The changes of partitions in `names`, None for all; `image` and `rules_of` are those after the change."""
+    """Apply changed election rules to the topics `names` (None: all). `image` and `rules_of` include the change.
+
+    The records belong in the entry that changes the config. If a lower `min.insync.replicas` makes an ISR large enough,
+    records are committed without its ELR from then on, so the ELR must be cleared. Leaderless partitions get an unclean
+    election if that is now allowed.
+    """
     eligible_brokers = EligibleBrokers.of(image)
     topics = image.topics_by_id.values() if names is None else (image.topics_by_name[name] for name in names)
 

@@ -1,10 +1,8 @@
-"""The features that a cluster has agreed on, and changing their levels (UpdateFeatures).
+"""Lists the features that this release supports, and changes their finalized levels (UpdateFeatures).
 
-Decides which features this release knows, in which levels, what a new cluster begins with, and which changes are
-refused. A request is carried out as a whole or not at all. What is not served here (new group protocols) has no
-levels yet and is not known.
+A request succeeds or fails as a whole. Features that are not implemented (new group protocols) are unknown.
 
-A level is also the cluster's word that every node can read what is written at it: new records and fields depend on one
+A level also guarantees that every node can read what is written at it: new records and fields depend on one
 (CONTRIBUTING.md). So a level is raised only while all nodes answer and support it.
 
 Source: KIP-584, KIP-1022; Kafka 4.3 FeatureControlManager, for the outcomes; the levels are those of 4.3.
@@ -38,12 +36,14 @@ TRANSACTION_VERSION: Final = "transaction.version"
 """From level 2 on, clients that can do so follow KIP-890's second protocol. Lower levels permit transactions too."""
 DATA_VERSION: Final = "odradek.data.version"
 """The data format that nodes may write (`cluster/data_format`). Level 3 has transactions and compacted logs, level 4
-the `tables`. Format 5 needs no level."""
+`metadata/tables`. Format 5 needs no level."""
 ACL_CHANGES_LEVEL: Final = 6
 """From this level of the data format on, a record has only the ACLs that change, not all of their resource."""
 
 
 class FeatureRange(NamedTuple):
+    """The lowest and highest level of a feature that a node supports."""
+
     lowest: int
     highest: int
 
@@ -62,23 +62,23 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
 BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
     {ELR_FEATURE: 1, METADATA_VERSION: 30, TRANSACTION_VERSION: 2, DATA_VERSION: 6}
 )
-"""What a new cluster begins with."""
+"""The feature levels of a new cluster."""
 
 
 def check_levels(levels: Mapping[str, int]) -> None:
-    """Levels that the cluster has agreed on. Raises `LaterReleaseError` for one that this release does not support."""
+    """Raise `LaterReleaseError` if this release does not support one of the cluster's finalized levels."""
     for name, level in levels.items():
         if level and not is_supported(SUPPORTED.get(name), level):
             raise LaterReleaseError(f"level {level} of the feature {name}")
 
 
 def is_supported(levels: tuple[int, int] | None, level: int) -> bool:
-    """`levels`: the lowest and the highest that a node supports, None for a feature that it does not know."""
+    """Whether `level` is in a node's range `levels`, which is None for a feature that the node does not know."""
     return levels is not None and levels[0] <= level <= levels[1]
 
 
 class UpgradeType(IntEnum):
-    """What a client allows, with the numbers of the wire."""
+    """Whether an UpdateFeatures request upgrades or downgrades, numbered as in Kafka's protocol."""
 
     UPGRADE = 1
     SAFE_DOWNGRADE = 2
@@ -86,7 +86,7 @@ class UpgradeType(IntEnum):
 
 
 class FeatureUpdate(NamedTuple):
-    """The level that one feature should have."""
+    """The requested level of one feature in UpdateFeatures."""
 
     name: str
     level: int
@@ -95,7 +95,7 @@ class FeatureUpdate(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class FeaturesOutcome:
-    """For the request as a whole: all levels were changed, or none."""
+    """The response to UpdateFeatures: all levels were changed, or none."""
 
     error: ErrorCode = ErrorCode.NONE
     message: str | None = None
@@ -104,7 +104,7 @@ class FeaturesOutcome:
 def update_features(
     image: MetadataImage, updates: Sequence[FeatureUpdate], rules_of: RulesOf
 ) -> Steps[ControllerResult[FeaturesOutcome]]:
-    """Changes the levels of features. Without eligible leader replicas, those that there are go."""
+    """Change the levels of features. Switching eligible leader replicas off also clears every partition's ELR."""
     records: list[Record] = []
     after = dict(image.features)
     for update in updates:
@@ -121,7 +121,7 @@ def update_features(
 
 
 def _wrong(update: FeatureUpdate, current: int) -> str | None:
-    """In the words that clients of Apache Kafka look for."""
+    """Return why an update is invalid, in the words that clients of Apache Kafka look for, or None."""
     if update.upgrade_type not in list(UpgradeType):
         return "The controller does not support the given upgrade type."
     if update.level < 0:

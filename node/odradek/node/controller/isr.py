@@ -1,11 +1,10 @@
-"""A leader proposes another ISR (AlterPartition): the checks, and what an accepted proposal comes to.
+"""Validates and applies the ISR changes that partition leaders propose with AlterPartition.
 
-Decides which proposals hold. A proposal that rests on epochs newer than the controller's own means that the controller
-is behind; one on older epochs, that the leader is. A replica may only be in sync while it is registered with the epoch
-that the leader heard from it, not fenced and not shutting down, so that a broker cannot be counted on after it is gone
-(KIP-841, KIP-903); and it joins only once the directory of its replica is known to be usable, for it could not lead
-otherwise (KIP-858). While that directory takes no writes, it joins only an ISR of which no member can write. An ISR
-that now has all wanted replicas ends a reassignment in the same entry.
+Epochs newer than the controller's mean that the controller is behind; older ones, that the leader is. A replica may be
+in the ISR only while its broker is registered with the epoch that the leader saw, and is neither fenced nor shutting
+down (KIP-841, KIP-903). It joins only if its log directory is usable, because it could not lead otherwise (KIP-858).
+While that directory takes no writes, it joins only an ISR in which no member can write. An ISR that has all target
+replicas of a reassignment completes the reassignment in the same entry.
 
 Source: protocol notes 4.3; Kafka 4.3 ReplicationControlManager.alterPartition, for the order of the checks.
 """
@@ -35,7 +34,7 @@ RECOVERING: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class IsrChangeMember:
-    """`broker_epoch` is what the leader heard from the replica, -1 if it did not say."""
+    """A member of a proposed ISR. `broker_epoch` is the epoch that the leader saw in its Fetch, or -1."""
 
     broker_id: int
     broker_epoch: int = -1
@@ -43,7 +42,7 @@ class IsrChangeMember:
 
 @dataclass(frozen=True, slots=True)
 class IsrChange:
-    """The ISR that the leader of one partition wants, and the epochs that it knows."""
+    """The new ISR that a leader proposes for one partition, with the epochs that the leader knows."""
 
     topic_id: bytes
     partition: int
@@ -55,7 +54,7 @@ class IsrChange:
 
 @dataclass(frozen=True, slots=True)
 class AlterPartitions:
-    """The proposals of one broker."""
+    """A broker's AlterPartition request."""
 
     broker_id: int
     broker_epoch: int
@@ -64,7 +63,7 @@ class AlterPartitions:
 
 @dataclass(frozen=True, slots=True)
 class IsrChangeOutcome:
-    """`state` is the partition after the request, where `error` is NONE."""
+    """The result of one proposed ISR change. On success, `state` is the partition's new state."""
 
     topic_id: bytes
     partition: int
@@ -74,7 +73,7 @@ class IsrChangeOutcome:
 
 @dataclass(frozen=True, slots=True)
 class AlterPartitionsOutcome:
-    """`error` is for the request as a whole; then there are no `outcomes`."""
+    """The response to AlterPartition. If the whole request fails with `error`, `outcomes` is empty."""
 
     error: ErrorCode = ErrorCode.NONE
     outcomes: list[IsrChangeOutcome] = field(default_factory=list)
@@ -83,8 +82,7 @@ class AlterPartitionsOutcome:
 def alter_partitions(
     image: MetadataImage, request: AlterPartitions, rules_of: RulesOf
 ) -> Steps[ControllerResult[AlterPartitionsOutcome]]:
-    """Judges every proposal alone; one outcome per proposal, by topic id and partition. A second proposal for one
-    partition is refused."""
+    """Apply each valid proposal, with outcomes by topic id and partition. A partition's second proposal is refused."""
     if broker_epoch_error(image, request.broker_id, request.broker_epoch) is not None:
         return ControllerResult([], AlterPartitionsOutcome(ErrorCode.STALE_BROKER_EPOCH))
     eligible_brokers = EligibleBrokers.of(image)
@@ -113,7 +111,7 @@ def alter_partitions(
         target = PartitionTarget(isr=before.isr if set(isr) == set(before.isr) else isr)
         after = next_state(before, eligible_brokers, rules_of(topic.name), target)
         changes.add(*key, before, after)
-        # A reassignment that this proposal ended let replicas go: there is a new epoch, perhaps a new leader.
+        # The proposal completed a reassignment that removed replicas: the epoch is new, and perhaps the leader.
         if after.leader_epoch != before.leader_epoch:
             outcomes.append(IsrChangeOutcome(*key, ErrorCode.NEW_LEADER_ELECTED))
         else:
@@ -122,7 +120,7 @@ def alter_partitions(
 
 
 def broker_epoch_error(image: MetadataImage, broker_id: int, epoch: int) -> str | None:
-    """Why a request of a broker is not of its present registration, or None."""
+    """Return an error message unless the broker is registered with this epoch."""
     broker = image.brokers.get(broker_id)
     if broker is None:
         return f"broker {broker_id} is not registered"

@@ -1,13 +1,12 @@
-"""The shell around `sessions` and `brokers`: who is heard, who is fenced and when, on the active controller.
+"""Handles broker registrations and heartbeats on the active controller, and fences brokers that are gone.
 
-Owns the soft state, its alarm, and the tasks that probe and fence. A heartbeat that changes nothing is answered from
-the image at once; everything else is an urgent operation. Changes of ISRs that a heartbeat only prompts are made in
-tasks, because the lease of the broker depends on the answer. No answer renews a lease while a fence of that broker is
-queued, judged or in flight.
+A heartbeat that changes nothing is answered from the image, and all others are urgent operations. ISR changes that a
+heartbeat only triggers run in tasks, because the broker's lease waits for the response. No response renews a lease
+while an operation that fences the broker is queued, being evaluated or in flight.
 
-Three ways lead to a fence: a session lapses; a connection breaks and the broker's listener refuses a new one (a probe);
-the broker was let go after a controlled shutdown and its connection ends. A controller that has just become active
-probes all brokers once, because a connection that was the former controller's cannot break here.
+A broker is fenced when its session expires, when its connection breaks and its listener refuses a new one (a probe), or
+when its connection ends after a controlled shutdown. A new active controller probes all brokers once, because it cannot
+see their connections to the previous controller break.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ log = logging.getLogger(__name__)
 
 
 class _PendingTakeover(NamedTuple):
-    """A registration that waits to see whether the process that has its number is alive."""
+    """A registration that waits to see whether the registered process with the same broker id is still alive."""
 
     broker_id: int
     until_ms: int
@@ -51,6 +50,8 @@ class _PendingTakeover(NamedTuple):
 
 
 class BrokerMembership:
+    """Owns the broker sessions, their timer, and the tasks that probe and fence. `brokers` makes the records."""
+
     def __init__(
         self,
         node_id: int,
@@ -78,7 +79,7 @@ class BrokerMembership:
     # -- leadership
 
     def begin(self) -> None:
-        """This controller is active: everybody gets a fresh session, and is probed."""
+        """Give every unfenced broker a fresh session and probe it, because this controller has become active."""
         self.end()
         if self.settings.is_alone:
             return
@@ -91,7 +92,7 @@ class BrokerMembership:
                 self._start_probe(broker_id, epoch)
 
     def end(self) -> None:
-        """Not active any more: nothing of the soft state holds."""
+        """Drop all sessions, tasks and waiting registrations, because this controller is no longer active."""
         self._timer.cancel()
         self._sessions.clear()
         self._has_deferred_shrinks = False
@@ -107,7 +108,7 @@ class BrokerMembership:
     # -- what brokers ask
 
     async def register(self, registration: Registration) -> RegistrationOutcome:
-        """Raises `ControllerError`."""
+        """Register a broker and open its session. Raises `ControllerError`."""
         self._operations.require_active()
         refused = brokers.registration_error(self._state.image, registration)
         if refused is not None:
@@ -132,7 +133,7 @@ class BrokerMembership:
             return outcome
         broker = self._state.image.brokers.get(wanted.broker_id)
         if broker is None or broker.incarnation_id != wanted.incarnation_id:
-            return _duplicate(wanted.broker_id)  # another one came right behind
+            return _duplicate(wanted.broker_id)  # another process registered right after it
         session = self._sessions.get(broker.broker_id)
         if not is_alone and (session is None or session.epoch != broker.epoch):
             self._sessions.open(broker.broker_id, broker.epoch, self._timer.monotonic_ms())
@@ -142,7 +143,7 @@ class BrokerMembership:
         )
 
     async def heartbeat(self, heartbeat: BrokerHeartbeat) -> HeartbeatOutcome:
-        """Raises `ControllerError`."""
+        """Extend a broker's session, and fence, unfence or shut it down as it asks. Raises `ControllerError`."""
         self._operations.require_active()
         image = self._state.image
         broker_id = heartbeat.broker_id
@@ -181,7 +182,7 @@ class BrokerMembership:
             session.is_shutdown_granted = session.is_shutdown_granted or outcome.should_shut_down
             if outcome.is_fenced:
                 return outcome
-            # The answer renews a lease, which nobody may give who has been replaced meanwhile.
+            # The response renews a lease, so first confirm that this controller has not been replaced.
             await self._operations.confirm_active()
             after = self._state.image.brokers.get(broker_id)
             if after is None or after.epoch != broker.epoch or after.fenced:
@@ -196,12 +197,12 @@ class BrokerMembership:
     async def _outcome(
         self, broker: BrokerImage, heartbeat: BrokerHeartbeat, session: BrokerSession
     ) -> HeartbeatOutcome:
-        """From the image, unless the heartbeat changes something or must wait for a fence."""
+        """Answer a heartbeat from the image, or through the log if it changes something or a fence is pending."""
         image, broker_id = self._state.image, broker.broker_id
         knows_of_fence = session.fence_index is not None and heartbeat.metadata_offset >= session.fence_index
 
         def asked(image: MetadataImage) -> BrokerHeartbeat:
-            """A broker stays fenced until it has applied its fence. Before, it believes that it still leads."""
+            """Keep a broker fenced until it has applied its fence, because until then it believes that it leads."""
             is_early = image.brokers.get(broker_id, broker).fenced and not knows_of_fence
             return replace(heartbeat, want_fence=True) if is_early else heartbeat
 
@@ -224,7 +225,7 @@ class BrokerMembership:
             await self._outcome(broker, heartbeat, session)
 
     def _warn_of_shared_addresses(self, broker: BrokerImage) -> None:
-        """A file that was copied to another node may still have the first one's advertised.listeners."""
+        """Warn if two brokers advertise one address, as after a config file was copied to another node."""
         for other in self._state.image.brokers.values():
             shared = set(broker.endpoints.values()) & set(other.endpoints.values())
             if shared and not other.fenced and other.broker_id != broker.broker_id:
@@ -236,7 +237,7 @@ class BrokerMembership:
                 )
 
     async def unregister(self, broker_id: int) -> UnregisterOutcome:
-        """Raises `ControllerError`."""
+        """Remove a broker from the cluster and end its session. Raises `ControllerError`."""
         outcome = await self._operations.run(
             lambda image: brokers.unregister_broker(image, broker_id, self._rules_of(image)),
             is_urgent=True,
@@ -247,7 +248,7 @@ class BrokerMembership:
         return outcome
 
     def on_broker_lost(self, broker_id: int) -> None:
-        """A connection from or to the broker broke: a hint, to be looked into at once."""
+        """Probe a broker whose connection broke, or fence it at once if it was allowed to shut down."""
         session = self._sessions.get(broker_id)
         broker = self._state.image.brokers.get(broker_id)
         if session is None or broker is None or session.epoch != broker.epoch:
@@ -261,10 +262,10 @@ class BrokerMembership:
         else:
             self._start_probe(broker_id, broker.epoch)
 
-    # -- parts
+    # -- helpers
 
     def _note_state(self, broker_id: int, session: BrokerSession) -> None:
-        """Notes the entries that brokers must have applied before this one may go, or serve again."""
+        """Note the log indexes that must be applied before this broker may shut down or be unfenced."""
         image = self._state.image
         broker = image.brokers.get(broker_id)
         if broker is None:
@@ -293,7 +294,7 @@ class BrokerMembership:
         )
 
     async def _may_take_over(self, broker_id: int, incarnation_id: bytes) -> bool:
-        """Whether a process may have a number that another one is registered with; waits for a trial to end."""
+        """Whether a new process may register with this broker id. May wait to see if the old process is alive."""
         now_ms = 0
         while True:
             broker = self._state.image.brokers.get(broker_id)
@@ -306,10 +307,10 @@ class BrokerMembership:
             over: asyncio.Future[int] = asyncio.get_running_loop().create_future()
             self._takeovers.append(_PendingTakeover(broker_id, decision.retry_ms, over))
             self._timer.announce(decision.retry_ms)
-            now_ms = await over  # the alarm's time, which may be a little ahead of the clock
+            now_ms = await over  # the timer's time, which may be a little ahead of the clock
 
     def _resume_takeovers(self, broker_id: int | None, now_ms: int | None = None) -> None:
-        """Lets the registrations go on that wait for news of this broker, or, None, until now."""
+        """Wake the registrations that wait for news of `broker_id`, and those whose wait has ended by `now_ms`."""
         waiting: list[_PendingTakeover] = []
         for takeover in self._takeovers:
             is_over = takeover.broker_id == broker_id or (now_ms is not None and takeover.until_ms <= now_ms)
@@ -320,7 +321,7 @@ class BrokerMembership:
         self._takeovers = waiting
 
     def _note_unheard(self, image: MetadataImage) -> None:
-        """ISRs may be left larger than they should be, until everybody was heard of."""
+        """Note that ISR shrinks may be deferred, if this controller has not heard from every active broker yet."""
         heard = self._sessions.heard()
         if any(broker.broker_id not in heard for broker in image.brokers.values() if broker.is_active):
             self._has_deferred_shrinks = True
@@ -337,7 +338,7 @@ class BrokerMembership:
             )
 
     async def _leave_if_unwritable(self, broker_id: int, session: BrokerSession) -> None:
-        """Another member of an ISR may have become able to write."""
+        """Try again to remove the broker's unwritable replicas from ISRs: another member may be able to write now."""
 
         def leave(image: MetadataImage) -> Steps[ControllerResult[None]]:
             full, heard = image.brokers.get(broker_id), self._sessions.heard()
@@ -356,14 +357,15 @@ class BrokerMembership:
         self._resume_takeovers(None, now_ms)
         due_ms = self._sessions.next_deadline_ms()
         if due_ms is not None and now_ms - due_ms > self.settings.heartbeat_interval_ms:
-            # This process did not run when the session lapsed; what was sent meanwhile has not been read yet.
+            # The controller was paused when the session expired, so heartbeats may still wait to be read.
             self._sessions.extend_after_pause(now_ms)
         for broker_id, epoch in self._sessions.pop_lapsed(now_ms):
             broker = self._state.image.brokers.get(broker_id)
             if broker is not None and broker.epoch == epoch and not broker.fenced:
                 self._start(self._fence(broker_id, epoch, None))
             else:
-                # An entry in flight may unfence it. An urgent operation at each lapse would starve long ordinary ones.
+                # Keep watching, because an entry in flight may unfence the broker. An urgent operation at each expiry
+                # would starve long ordinary ones.
                 self._sessions.watch(broker_id, now_ms)
         deadlines = [takeover.until_ms for takeover in self._takeovers]
         session_ms = self._sessions.next_deadline_ms()
@@ -384,11 +386,11 @@ class BrokerMembership:
         session = self._sessions.get(broker_id)
         if is_there or session is None or session.epoch != epoch:
             return
-        if session.is_connection_gone or not session.heard:  # else it was heard of since
+        if session.is_connection_gone or not session.heard:  # else it has sent a heartbeat since
             await self._fence(broker_id, epoch, "its listener refuses connections")
 
     async def _fence(self, broker_id: int, epoch: int, reason: str | None) -> None:
-        """`reason`: why the broker is gone; None if its session has lapsed, unless it is heard of meanwhile."""
+        """Fence a broker for `reason`. None means an expired session: then a heartbeat can still prevent the fence."""
 
         def fence(image: MetadataImage) -> Steps[ControllerResult[bool]]:
             if reason is None and not self._sessions.is_lapsed(broker_id, self._timer.monotonic_ms()):
@@ -406,7 +408,7 @@ class BrokerMembership:
             is_settled = is_fenced or reason is not None
         except ControllerError as error:
             log.debug("broker %d was not fenced: %s", broker_id, error)
-        except Exception:  # the boundary of this task: the session lapses once more
+        except Exception:  # nobody awaits this task; the session will expire again
             log.exception("broker %d could not be fenced", broker_id)
         session = self._sessions.get(broker_id)
         if is_fenced:

@@ -1,15 +1,12 @@
-"""The order of changes: one entry of the metadata log at a time, with everything that was asked meanwhile in it.
+"""Serializes the controller's operations, and writes their records to the metadata log one entry at a time.
 
-Operations that arrive while an entry is in flight wait; then all of them are judged one after the other, each against
-the image that the ones before it will leave behind, and their records travel as one entry: one fsync for all of them,
-and no two of them can create the same topic. Every answer is given after the entry was committed and applied here, so
-whoever got an answer finds the change in the image.
+Operations that arrive while an entry is in flight wait. Then each is evaluated against the image that the earlier ones
+will produce, so no two can create the same topic, and their records share one entry and one fsync. A response leaves
+only after the entry is committed and applied here, so its receiver finds the change in the image.
 
-A long operation is judged in steps. The image stays the same meanwhile, because no entry is in flight. Urgent
-operations (a broker comes or goes) are judged first, and share their entry with no ordinary one. They interrupt an
-ordinary operation, which is pure and starts again on the next image.
-
-Decides the order and the size of entries, not what an operation comes to.
+A long operation is evaluated in steps, while no entry is in flight and the image stays the same. Urgent operations (a
+broker comes or goes) run first, and share no entry with ordinary ones. They interrupt an ordinary operation, which is
+pure and starts again on the next image.
 """
 
 from __future__ import annotations
@@ -33,7 +30,7 @@ from odradek.raft.ports import ProposalQueueFullError, ProposalTooLargeError, Ra
 R = TypeVar("R")
 
 ENTRY_BYTES_ENOUGH: Final = 1024 * 1024
-"""An entry that has so many bytes takes no further operation; one operation is never split."""
+"""An entry of this size takes no further operation. One operation is never split."""
 ENTRY_BYTES_MAX: Final = 4 * 1024 * 1024
 """An entry of several operations has at most so many bytes."""
 _FREED_AT_ONCE_BYTES: Final = 32 * 1024
@@ -47,18 +44,20 @@ Operation = Callable[[MetadataImage], ControllerResult[R] | Steps[ControllerResu
 
 @dataclass(slots=True)
 class _QueuedOperation:
+    """A controller operation that waits for its log entry. `fences` is the broker that it may fence."""
+
     operation: Operation[Any]
     future: asyncio.Future[Any]
     fences: int | None
     is_begun: bool = False
-    """From then on the change is made, even if its caller gives up."""
+    """Whether its evaluation has begun. From then on the change is made, even if the caller gives up."""
 
 
 class ControllerError(Exception):
-    """A change that was not made, or whose outcome is not known: the code for everything that was asked.
+    """A metadata change failed or has an unknown outcome. `error` applies to every item of the request.
 
-    `is_undecided`: it was proposed, and leadership was lost; it may be agreed on yet. Whoever may make it twice can try
-    again as NOT_CONTROLLER says; whoever may not must not.
+    `is_undecided` means that leadership was lost after the change was proposed, so it may still be committed. Only a
+    caller whose change is safe to repeat may then retry, as NOT_CONTROLLER suggests.
     """
 
     def __init__(self, error: ErrorCode, message: str, *, is_undecided: bool = False) -> None:
@@ -68,7 +67,7 @@ class ControllerError(Exception):
 
 
 class OperationQueue:
-    """`machine` is the state machine of the metadata group; `attach` takes the opened group."""
+    """Queues controller operations and batches their records into entries of the Raft group given to `attach`."""
 
     def __init__(self, machine: MetadataState) -> None:
         self._machine = machine
@@ -77,9 +76,9 @@ class OperationQueue:
         self._ordinary: deque[_QueuedOperation] = deque()
         self._building: asyncio.Future[None] | None = None
         self._responses: _Answers = []
-        """For the entry that is being made."""
+        """The responses of the operations in the entry that is being built."""
         self._fenced: set[int | None] = set()
-        """By the entry that is being made or in flight."""
+        """The brokers that the entry being built, or in flight, may fence."""
         self._in_flight = False
 
     def attach(self, log: RaftGroup) -> None:
@@ -99,8 +98,7 @@ class OperationQueue:
             raise not_controller()
 
     async def confirm_active(self) -> None:
-        """Return if a quorum still takes this node for the leader: one that was paused may have been replaced
-        without having heard of it. Raises `ControllerError`."""
+        """Raise `ControllerError` unless a quorum confirms this leader, which may have been replaced during a pause."""
         self.require_active()
         assert self._log is not None
         try:
@@ -110,7 +108,7 @@ class OperationQueue:
         self.require_active()
 
     def is_fencing(self, broker_id: int) -> bool:
-        """An operation that may fence the broker is not applied yet. Its caller may have given up."""
+        """Whether an operation that may fence the broker is not applied yet, even if its caller has given up."""
         return broker_id in self._fenced or any(one.fences == broker_id for one in self._urgent)
 
     async def run(
@@ -121,10 +119,9 @@ class OperationQueue:
         is_urgent: bool = False,
         fences: int | None = None,
     ) -> R:
-        """The operation's response once its records are agreed on and applied. Raises `ControllerError`.
+        """Run an operation and return its response once its records are applied. Raises `ControllerError`.
 
-        After a time-out the change may still be made. `fences`: the broker that an urgent operation may fence.
-        """
+        After a time-out the change may still be made. `fences`: the broker that an urgent operation may fence."""
         self.require_active()
         queue = self._urgent if is_urgent else self._ordinary
         if len(queue) >= WAITING_OPERATIONS_MAX:
@@ -145,7 +142,7 @@ class OperationQueue:
             ) from None
 
     def fail_waiting(self) -> None:
-        """Leadership is lost: what was not proposed never will be."""
+        """Fail all operations that were not proposed yet, because leadership is lost."""
         if self._building is not None:
             self._building.cancel()
         failed, self._responses = self._responses, []
@@ -177,7 +174,7 @@ class OperationQueue:
             self._log.propose(bytes(frame)).add_done_callback(partial(self._on_settled, answers))
 
     def _build_entry(self) -> Steps[bytearray]:
-        """Runs waiting operations, each on the image that the ones before it will leave behind."""
+        """Encode the records of the waiting operations, each run on the image that the earlier ones will produce."""
         image = self._machine.image
         frame = bytearray(EMPTY_FRAME)
         unseen: Sequence[Record] = ()
@@ -194,11 +191,11 @@ class OperationQueue:
                     break
                 except StopIteration as end:
                     image, result, encoded = end.value
-                except Exception as error:  # the boundary of one caller's work: others go on
+                except Exception as error:  # fails only this operation
                     _fail([(queue.popleft().future, None)], error)
                     continue
                 if len(frame) > len(EMPTY_FRAME) and len(frame) + len(encoded) > ENTRY_BYTES_MAX:
-                    break  # large: alone in the next entry, where it can only fail alone
+                    break  # a large operation gets its own entry, so that it fails alone
                 frame += encoded
                 unseen = result.records
                 if unseen:
@@ -216,7 +213,7 @@ class OperationQueue:
     def _evaluate(
         self, operation: Operation[R], image: MetadataImage, unseen: Sequence[Record]
     ) -> Steps[tuple[MetadataImage, ControllerResult[R], bytearray]]:
-        """The image with the `unseen` records, the operation's result on that image, and its encoded records."""
+        """Run an operation on `image` plus the `unseen` records. Return that image, the result, and its bytes."""
         if unseen:
             image = yield from self._machine.preview(image, unseen)
         result = operation(image)

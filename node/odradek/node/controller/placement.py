@@ -1,10 +1,9 @@
-"""Which brokers get the replicas of new partitions.
+"""Chooses the brokers for the replicas of new partitions.
 
-Decides: of each topic every broker holds and leads as many partitions as the others, give or take one, as far as the
-racks allow it. Between brokers that have the same of a topic, the one with less of the cluster is chosen, so that many
-small topics spread too. Replicas are in as many racks as there are. A broker that is fenced or shutting down is chosen
-only when there are not enough live ones, and never as the preferred leader. Does not decide how many replicas there
-should be, nor where on a broker's disks they go.
+Every broker holds and leads the same number of a topic's partitions, give or take one, as far as the racks allow. Ties
+go to the broker with less load in the whole cluster, so that many small topics spread too. Replicas are in as many
+racks as possible. A broker that is fenced or shutting down is chosen only when there are too few active ones, and never
+as the preferred leader.
 
 Brokers without a rack share one rack. Equal placements share one tuple.
 Source: the goals of Kafka's StripedReplicaPlacer (KIP-36, KIP-631).
@@ -22,16 +21,18 @@ from odradek.node.metadata.image import BrokerImage
 
 
 class PlacementError(Exception):
-    """There are not enough brokers; the text is a sentence for the client."""
+    """There are too few brokers to place the replicas. The message is meant for the client."""
 
 
 _STEPS_MIN: Final = 100
 _STEPS_MAX: Final = 500
-"""Partitions of a new topic that are placed one by one: enough to vary, and some racks never come out even."""
+"""Bounds on how many partitions of a new topic are placed one by one before the pattern repeats. The minimum gives
+variety, and the maximum is for racks that never come out even.
+"""
 
 
 class BrokerLoad:
-    """What brokers have, by id: replicas, and partitions that they lead by preference."""
+    """Counts the replicas and the preferred leaderships of each broker."""
 
     def __init__(
         self, replicas: Mapping[int, int] | None = None, preferred: Mapping[int, int] | None = None
@@ -53,10 +54,8 @@ def place_replicas(
     topic: BrokerLoad | None = None,
     cluster: BrokerLoad | None = None,
 ) -> Steps[list[tuple[int, ...]]]:
-    """Replicas of `count` more partitions, the preferred leader first. Raises `PlacementError`.
-
-    `topic`: what brokers have of a topic that grows; `cluster`: what they have of everything.
-    """
+    """Return the replicas of `count` new partitions, the preferred leader first. Raises `PlacementError`. `topic` is
+    the load of the existing partitions of a growing topic, `cluster` that of all topics."""
     known = list(brokers)
     if replication_factor > len(known):
         raise PlacementError(
@@ -73,12 +72,12 @@ def place_replicas(
         placements.append(dealer.next(replication_factor))
         is_long = topic is None and len(placements) >= _STEPS_MIN
         if is_long and (dealer.is_even or len(placements) >= _STEPS_MAX):
-            break  # a large new topic repeats what came out even
+            break  # a large new topic repeats the balanced pattern
     return (placements * (count // len(placements) + 1))[:count]
 
 
 class _ReplicaPlacer:
-    """Gives partition after partition to the brokers that have least."""
+    """Assigns one partition after the other to the least loaded brokers."""
 
     def __init__(
         self, brokers: list[BrokerImage], topic: BrokerLoad, cluster: BrokerLoad, random: Random
@@ -99,7 +98,7 @@ class _ReplicaPlacer:
 
     @property
     def is_even(self) -> bool:
-        """All live brokers lead the same, and those of a rack hold the same."""
+        """Whether all active brokers lead equally many partitions, and those of one rack hold equally many."""
         live = [broker for broker in self._brokers if broker.is_active]
         led = {self._topic.preferred[broker.broker_id] for broker in live}
         held = {(broker.rack, self._topic.replicas[broker.broker_id]) for broker in live}
@@ -107,7 +106,7 @@ class _ReplicaPlacer:
 
     def next(self, replication_factor: int) -> tuple[int, ...]:
         chosen: list[BrokerImage] = []
-        rest = self._random.sample(self._brokers, len(self._brokers))  # of equals the first one is chosen
+        rest = self._random.sample(self._brokers, len(self._brokers))  # ties are broken at random
         while len(chosen) < replication_factor:
             broker = min(rest, key=lambda one: self._order(one, chosen))
             rest.remove(broker)
@@ -122,7 +121,7 @@ class _ReplicaPlacer:
         )
         first = leader.broker_id
         followers = [broker for broker in chosen if broker is not leader]
-        # The first live follower leads when the leader fails: not always the same one.
+        # The first active follower takes over when the leader fails, so vary it among the leader's partitions.
         followers.sort(key=lambda one: (not one.is_active, self._successors[first, one.broker_id]))
         ids = (first, *(broker.broker_id for broker in followers))
         self._successors[ids[:2]] += 1
@@ -130,7 +129,7 @@ class _ReplicaPlacer:
         return self._made.setdefault(ids, ids)
 
     def _order(self, broker: BrokerImage, chosen: list[BrokerImage]) -> tuple[float, ...]:
-        """The least comes first: live ones, other racks, racks and brokers with less."""
+        """Return the sort key that prefers active brokers, then unused racks, then less loaded racks and brokers."""
         rack, number = broker.rack, broker.broker_id
         size = self._sizes.get(rack, 1)
         led, led_in_cluster = self._led(broker)

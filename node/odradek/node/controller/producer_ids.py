@@ -1,9 +1,6 @@
-"""Blocks of producer ids: each id belongs to one broker once, whatever crashes.
+"""Allocates blocks of producer ids to brokers, so that no id is given out twice, even after a crash (KIP-730).
 
-Decides the size of a block and the record that gives it away. A broker hands out single ids of its block from
-memory; the rest of a block is lost with the broker, which costs nothing: there are 2**63.
-
-Source: KIP-730.
+A broker hands out the ids of its block from memory. A restart loses the rest, which is harmless: there are 2**63.
 """
 
 from __future__ import annotations
@@ -29,7 +26,7 @@ def allocate_block(image: MetadataImage, broker_id: int, count: int) -> Controll
 
 @dataclass(frozen=True, slots=True)
 class ProducerIdBlock:
-    """`count` ids from `first` on; both -1 and 0 where there is an error."""
+    """The response to AllocateProducerIds: `count` ids starting at `first`, or an error."""
 
     error: ErrorCode = ErrorCode.NONE
     first: int = -1

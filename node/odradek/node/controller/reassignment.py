@@ -1,11 +1,11 @@
-"""Moving partitions to other brokers (AlterPartitionReassignments, ListPartitionReassignments).
+"""Starts, cancels and lists partition reassignments (AlterPartitionReassignments, ListPartitionReassignments).
 
-Decides how a reassignment begins, what cancels it and what it leaves behind. While it runs, the replicas are the wanted
-ones followed by those to be removed. It ends by itself, in the entry that first finds all wanted replicas in sync
-(`elections.next_state`): mostly a leader's proposal of an ISR, or this very request where nothing has to be copied.
+During a reassignment, the replicas are the target replicas followed by those to be removed. It completes in the first
+entry that finds all target replicas in sync (`elections.next_state`): usually a leader's AlterPartition, or the request
+itself if nothing has to be copied.
 
-A second reassignment of the same partition starts from what was there before the first: replicas that the first had
-added and the second does not want go at once, so that a cancel always leads back to the original ones.
+A second reassignment of a partition starts from the original replicas. Those that the first one added and the second
+does not want are removed at once, so that a cancellation always restores the original replicas.
 
 Source: KIP-455, KIP-860 (replication factor), Kafka 4.3 ReplicationControlManager for the codes.
 """
@@ -36,7 +36,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 
 class NewReassignment(NamedTuple):
-    """Where a partition should be. `replicas`: the wanted ones, the preferred leader first; None cancels."""
+    """The requested replicas of one partition, the preferred leader first. None cancels its reassignment."""
 
     topic: str
     partition: int
@@ -45,6 +45,8 @@ class NewReassignment(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class ReassignmentOutcome:
+    """The result of AlterPartitionReassignments for one partition."""
+
     topic: str
     partition: int
     error: ErrorCode = ErrorCode.NONE
@@ -53,20 +55,13 @@ class ReassignmentOutcome:
 
 @dataclass(frozen=True, slots=True)
 class OngoingReassignment:
-    """One that is under way. `replicas` are all at present, those to be removed among them."""
+    """A reassignment in progress. `replicas` has all current replicas, including those being added or removed."""
 
     topic: str
     partition: int
     replicas: Ids
     adding: Ids
     removing: Ids
-
-
-class _Plan(NamedTuple):
-    replicas: Ids
-    adding: Ids
-    removing: Ids
-    isr: Ids
 
 
 def alter_reassignments(
@@ -76,10 +71,7 @@ def alter_reassignments(
     *,
     allow_replication_factor_change: bool = True,
 ) -> Steps[ControllerResult[list[ReassignmentOutcome]]]:
-    """Judges every partition alone; one outcome per distinct partition, ordered by topic as asked and number.
-
-    A partition that is named twice is refused.
-    """
+    """Start or cancel each reassignment. Outcomes are by topic as requested, then by partition; duplicates fail."""
     eligible_brokers = EligibleBrokers.of(image)
     changes = PartitionChanges()
     outcomes: list[ReassignmentOutcome] = []
@@ -119,7 +111,7 @@ def alter_reassignments(
 def list_reassignments(
     image: MetadataImage, topics: Sequence[tuple[str, Sequence[int]]] | None
 ) -> Steps[list[OngoingReassignment]]:
-    """What is under way: of the (topic, partition numbers) asked for, or, for None, everywhere."""
+    """List the ongoing reassignments of the given (topic, partitions), or with None of all partitions."""
     found: list[OngoingReassignment] = []
     if topics is None:
         topics = yield from find_partitions(image, lambda replicas, leader, is_reassigning: is_reassigning)
@@ -172,7 +164,7 @@ def _begin(
     original = _original(before)
     removing = tuple(broker for broker in original if broker not in wanted)
     staying = {*original, *wanted}
-    # Added by an earlier reassignment and not wanted now: gone at once, unless nobody else has all records.
+    # Replicas that only an earlier reassignment wanted are removed at once, unless no other has all records.
     complete = (*before.isr, *before.eligible_leader_replicas)
     if complete and staying.isdisjoint(complete):
         removing += complete
@@ -200,7 +192,7 @@ def _cancel(before: PartitionImage, eligible_brokers: EligibleBrokers, rules: To
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
                 "none of the original replicas is in sync: going back would need an unclean election",
             )
-        # One of them leads now, alone in sync; if none can, the first that comes back.
+        # An original replica is elected uncleanly now or, if none is active, the first one that comes back.
         isr = () if any(eligible_brokers.is_active(broker) for broker in original) else original
     target = PartitionTarget(isr=isr, replicas=original, adding=(), removing=())
     return next_state(before, eligible_brokers, rules, target, unclean_if_allowed(rules))

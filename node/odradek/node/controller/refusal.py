@@ -1,4 +1,4 @@
-"""The exception with which the controller's rules reject one item of a request."""
+"""Defines the exception with which the controller's rules reject one item of a request."""
 
 from odradek.proto.kafka.errors import ErrorCode
 

@@ -1,6 +1,6 @@
-"""The configs of groups and of client metrics subscriptions: names, types, limits and defaults.
+"""Defines the names, types, limits and defaults of the configs of groups and of client metrics subscriptions.
 
-A group config falls back on the broker setting of the same meaning, which may also bound it. Facts only.
+A group config falls back on the broker setting of the same meaning, and other broker settings may bound it.
 Source: Kafka 4.3.1 GroupConfig and ClientMetricsConfigs, observed.
 """
 
@@ -88,7 +88,7 @@ _DURATION: Final = re.compile(r"by_duration:P(?!$)(\d+D)?(T(?=\d)(\d+H)?(\d+M)?(
 
 
 class GroupConfig(NamedTuple):
-    """One group config, the broker setting of its default, those of its bounds ("" where there is none)."""
+    """The definition of one group config, with the broker settings that give its default and bounds ("" for none)."""
 
     definition: ConfigDefinition
     default_setting: str
@@ -98,7 +98,7 @@ class GroupConfig(NamedTuple):
 
 @cache
 def group_configs() -> Mapping[str, GroupConfig]:
-    """By name, in alphabetical order."""
+    """Return the definitions of all group configs by name, in alphabetical order."""
     return {
         name: GroupConfig(
             ConfigDefinition(name, ConfigType[kind], default, allowed, (setting,) if setting else (), text),
@@ -111,7 +111,7 @@ def group_configs() -> Mapping[str, GroupConfig]:
 
 @cache
 def client_metrics_definitions() -> Mapping[str, ConfigDefinition]:
-    """By name, in alphabetical order."""
+    """Return the definitions of all client metrics configs by name, in alphabetical order."""
     return {
         name: ConfigDefinition(name, ConfigType[kind], default, allowed, (), text)
         for name, kind, default, allowed, text in _CLIENT_METRICS_CONFIGS
@@ -119,7 +119,7 @@ def client_metrics_definitions() -> Mapping[str, ConfigDefinition]:
 
 
 def check_offset_reset(text: str) -> None:
-    """Raises `InvalidValueError` for what is not a start of a share group."""
+    """Raise `InvalidValueError` unless `text` is a valid `share.auto.offset.reset`."""
     if text not in ("earliest", "latest") and not _DURATION.fullmatch(text):
         raise InvalidValueError(
             "share.auto.offset.reset", text, "expected earliest, latest or by_duration:PnDTnHnMnS"
@@ -127,7 +127,7 @@ def check_offset_reset(text: str) -> None:
 
 
 def check_match(text: str) -> None:
-    """Raises `InvalidValueError` for selectors of clients that cannot be used."""
+    """Raise `InvalidValueError` unless `text` is a valid `match` config of a client metrics subscription."""
     for selector in split_list(text):
         name, equals, pattern = selector.partition("=")
         if name.strip() not in _SELECTORS or not equals:

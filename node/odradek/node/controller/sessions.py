@@ -1,22 +1,17 @@
-"""Which brokers the active controller has heard of, and when: soft state that dies with its leadership.
+"""Tracks the heartbeat sessions of brokers in the memory of the active controller. Time is an argument.
 
-Decides when a session has lapsed, whether a registration of another process under a known number may take its place,
-and when a broker that shuts down may go. Pure: time is an argument, `next_deadline_ms` a query over one heap.
+After a confirmed heartbeat, a broker may act as a leader for the length of its lease, which it chooses and reports in
+each heartbeat. Its session lasts for this controller's timeout, and at least as long as that lease. So no other broker
+is elected while this one may still acknowledge writes, whatever the settings of the two nodes are.
 
-A broker acts on a confirmed heartbeat for the length of its lease, which it sets itself and every heartbeat tells. Its
-session lasts as long as this controller's setting says, and never shorter than that lease. So no other broker leads
-while this one may still acknowledge, whatever the settings of the two are.
+A new active controller gives every broker a fresh session. That also covers a lease that the previous controller has
+just renewed: it did so only while a quorum still followed it, so before this election, and only after the lease's
+length was committed to the metadata. A broker of a release that reports no lease gets this controller's timeout.
 
-A controller that has just become active knows nothing: every broker gets a fresh session. That is long enough also for
-a broker to which the controller before it has just confirmed a heartbeat. It was confirmed only because a quorum still
-followed that controller then, so before this one was elected. And it was confirmed only after the length of the lease
-was agreed on, so this one finds it in the metadata. (A broker of a release that does not tell it counts as one with
-this controller's setting.)
-
-A second process with a known number (`claim`) takes the place of the first at once where that one has lapsed, was let
-go, has not been heard of by this controller, or its connection is known to be gone. Otherwise it waits for a trial: if
-the first one sends a heartbeat meanwhile, both are alive, which is a mistake of the operator; if it stays silent for
-two heartbeats, it is dead. So a process that was killed is replaced at once or in half a second, never after a session.
+A new process with a registered broker id takes over at once if the old one's session has expired, it was allowed to
+shut down, this controller has not heard from it, or its connection is gone. Otherwise the new process waits two
+heartbeat intervals. A heartbeat in that time shows that both are alive, which is an operator's mistake. So a killed
+process is replaced within half a second, and not only after its session.
 
 Source: KIP-631 (BrokerHeartbeatManager), KIP-841.
 """
@@ -29,15 +24,14 @@ from dataclasses import dataclass
 from typing import Final
 
 TAKEOVER_HEARTBEATS: Final = 2
-"""A broker that is silent for so many heartbeat intervals while another claims its number is taken for dead."""
+"""A broker counts as dead after so many silent heartbeat intervals while another process asks for its id."""
 GRACE_HEARTBEATS: Final = 2
-"""How long a broker has to be heard of after a time in which this process did not run."""
+"""After the controller's process was paused, brokers have so many heartbeat intervals before a session expires."""
 
 
 @dataclass(slots=True)
 class BrokerSession:
-    """One broker. `heard`: it sent something to this controller.
-    `shutdown_index`: the entry of its controlled shutdown."""
+    """The active controller's state for one broker. `shutdown_index` is the log entry of its controlled shutdown."""
 
     epoch: int
     lapses_ms: int
@@ -46,13 +40,13 @@ class BrokerSession:
     is_connection_gone: bool = False
     shutdown_index: int | None = None
     fence_index: int | None = None
-    """While it is fenced: an entry at or after the one that fenced it."""
+    """While the broker is fenced: a log index at or after the entry that fenced it."""
     unwritable_checked_at: tuple[int, frozenset[int]] | None = None
-    """(entry, brokers heard of) when the controller last looked for replicas to relieve its unwritable directories."""
+    """The log index and the brokers heard from, when its unwritable replicas were last checked for a replacement."""
     is_shutdown_granted: bool = False
     is_being_fenced: bool = False
     takeover: tuple[bytes, int] | None = None
-    """(incarnation that claims the number, since when)"""
+    """The incarnation id of another process that asks for this broker id, and the time when it first asked."""
 
     @property
     def heard(self) -> bool:
@@ -61,14 +55,14 @@ class BrokerSession:
 
 @dataclass(frozen=True, slots=True)
 class TakeoverDecision:
-    """What becomes of a claim. `retry_ms`: not decided before this time, unless something is heard earlier."""
+    """Says whether a new process may take over a broker id. With `retry_ms`, ask again then or after a heartbeat."""
 
     is_granted: bool
     retry_ms: int | None = None
 
 
 class BrokerSessions:
-    """`timeout_ms`: the shortest session. `heartbeat_ms`: how often a broker that is well is heard."""
+    """Holds each broker's session and finds the expired ones. `timeout_ms` is the shortest session."""
 
     def __init__(self, timeout_ms: int, heartbeat_ms: int) -> None:
         self._timeout_ms = timeout_ms
@@ -83,7 +77,7 @@ class BrokerSessions:
         return self._by_broker.get(broker_id)
 
     def begin(self, brokers: Iterable[tuple[int, int, int]], now_ms: int) -> None:
-        """This controller has become active: (broker id, epoch, length of the lease) of all that are not fenced."""
+        """Start fresh sessions for the unfenced `brokers`, given as (broker id, epoch, lease length)."""
         self.clear()
         for broker_id, epoch, lease_ms in brokers:
             self._put(broker_id, BrokerSession(epoch, now_ms + max(self._timeout_ms, lease_ms)))
@@ -93,7 +87,7 @@ class BrokerSessions:
         self._heap.clear()
 
     def open(self, broker_id: int, epoch: int, now_ms: int) -> None:
-        """A broker was registered, which counts as having heard of it. It is fenced, and has no lease."""
+        """Start the session of a newly registered broker. It counts as heard from, is fenced, and has no lease."""
         session = BrokerSession(epoch, now_ms + self._timeout_ms, heard_ms=now_ms)
         self._put(broker_id, session)
 
@@ -103,7 +97,7 @@ class BrokerSessions:
     def touch(
         self, broker_id: int, epoch: int, metadata_offset: int, now_ms: int, lease_ms: int = 0
     ) -> BrokerSession:
-        """A heartbeat with the right epoch came."""
+        """Extend a broker's session after a heartbeat with the current epoch."""
         session = self._by_broker.get(broker_id)
         if session is None or session.epoch != epoch:
             session = BrokerSession(epoch, 0)
@@ -115,7 +109,7 @@ class BrokerSessions:
         return session
 
     def heard(self) -> frozenset[int]:
-        """The brokers that this controller has heard of and not lost since."""
+        """Return the brokers that this controller has heard from, and whose connection has not broken since."""
         return frozenset(
             broker_id
             for broker_id, session in self._by_broker.items()
@@ -136,7 +130,7 @@ class BrokerSessions:
         return None
 
     def pop_lapsed(self, now_ms: int) -> list[tuple[int, int]]:
-        """(broker id, epoch) of the sessions that have lapsed; each is given once, to be fenced."""
+        """Return (broker id, epoch) of the expired sessions. Each is returned once, for the caller to fence."""
         lapsed: list[tuple[int, int]] = []
         while (deadline_ms := self.next_deadline_ms()) is not None and deadline_ms <= now_ms:
             _, broker_id = heapq.heappop(self._heap)
@@ -150,7 +144,7 @@ class BrokerSessions:
         return session is None or session.lapses_ms <= now_ms
 
     def watch(self, broker_id: int, now_ms: int) -> None:
-        """It was not fenced after all: its session goes on, for a heartbeat at least."""
+        """Resume the session of a broker that was not fenced after all, for at least one heartbeat interval."""
         session = self._by_broker.get(broker_id)
         if session is not None and session.is_being_fenced:
             session.is_being_fenced = False
@@ -158,12 +152,12 @@ class BrokerSessions:
             heapq.heappush(self._heap, (session.lapses_ms, broker_id))
 
     def extend_after_pause(self, now_ms: int) -> None:
-        """Nothing could be heard until now: nobody's session lapses within the next heartbeats."""
+        """Extend all sessions by a few heartbeat intervals, because the paused controller could read no heartbeats."""
         for session in self._by_broker.values():
             session.lapses_ms = max(session.lapses_ms, now_ms + GRACE_HEARTBEATS * self._heartbeat_ms)
 
     def decide_takeover(self, broker_id: int, incarnation_id: bytes, now_ms: int) -> TakeoverDecision:
-        """Another process than the registered one, which is not fenced, claims its number."""
+        """Decide whether a new process may take the broker id from the registered one."""
         session = self._by_broker.get(broker_id)
         if (
             session is None
@@ -187,7 +181,7 @@ class BrokerSessions:
         )
 
     def may_shut_down(self, broker_id: int, active: Iterable[int]) -> bool:
-        """Whether the other active brokers know that this one leads nothing any more."""
+        """Whether the other active brokers have applied the entry that moved this broker's leaderships away."""
         session = self._by_broker.get(broker_id)
         if session is None or session.shutdown_index is None:
             return True

@@ -1,4 +1,4 @@
-"""What the controller reads of a node's settings."""
+"""Derives the controller's settings from the node's configuration."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final, Self
 from odradek.node.config import NodeConfig
 
 HEARTBEATS_PER_SESSION: Final = 3
-"""At least: a broker goes on when one heartbeat is late."""
+"""A session spans at least so many heartbeats, so that one late heartbeat does not fence a broker."""
 
 
 def heartbeat_interval_ms(config: NodeConfig) -> int:
@@ -19,10 +19,11 @@ def heartbeat_interval_ms(config: NodeConfig) -> int:
 
 @dataclass(frozen=True, slots=True)
 class ControllerSettings:
-    """`is_alone`: this node is the whole cluster: nobody could take over, so nobody is watched and nothing is fenced.
+    """The settings of broker sessions and leader balancing. Their defaults are in `config/tables`.
 
-    `imbalance_percentage`: how many of the partitions that prefer a broker may be led elsewhere before leadership goes
-    back to it; none, as in Kafka since it has no setting for it (4.0).
+    `is_alone` means that this node is the whole cluster: no other could take over, so no broker is watched or fenced.
+    `imbalance_percentage` is the share of a broker's preferred partitions that others may lead before leadership moves
+    back. It is 0, as in Kafka since 4.0, which has no setting for it.
     """
 
     is_alone: bool

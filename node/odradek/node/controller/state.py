@@ -1,7 +1,6 @@
-"""The metadata state machine: entries of the metadata log in, images out.
+"""Applies the entries of the metadata log to the metadata image, and writes and restores its snapshots.
 
-Decides how a frame becomes an image and what a snapshot is (the records that rebuild the image). Does not
-decide who may write. Every node runs it; only the leader of the metadata group proposes.
+Every node runs this state machine. A snapshot consists of the records that rebuild the image.
 
 Invariants: entries are applied in index order, each once; the image after a snapshot and the entries behind
 it equals the image of those who applied every entry; a snapshot of the same image has the same bytes; a level of a
@@ -36,7 +35,7 @@ from odradek.node.metadata.records import (
 from odradek.node.metadata.tables import NO_SCRAM_USER, TABLES
 
 _PARTITIONS_PER_RECORD: Final = 2_000
-"""In a snapshot. A node of an earlier release replays a record in one turn."""
+"""Limits a topic's records in a snapshot, because a node of an earlier release replays a record without a pause."""
 
 # The cost of replaying the log at a start is counted in bytes of entries. Such a byte takes about 0.4 µs.
 _COST_OF_ENTRY: Final = 100
@@ -50,7 +49,7 @@ OnLeadership = Callable[[bool, int], None]
 
 
 class MetadataState:
-    """A Raft state machine (`apply`, `snapshot`, `restore`, `on_leadership`) whose state is one image."""
+    """The Raft state machine of the metadata group. Its state is one `MetadataImage`."""
 
     def __init__(self, publish: Publish, on_leadership: OnLeadership | None = None) -> None:
         self.image = EMPTY_IMAGE
@@ -62,13 +61,13 @@ class MetadataState:
 
     @property
     def is_snapshot_due(self) -> bool:
-        """A start would spend too long on the entries behind the last snapshot. Raft counts only their bytes."""
+        """Whether replaying the entries since the last snapshot would slow a start. Raft counts only their bytes."""
         return self._replay_cost > max(
             _REPLAY_COST_MAX, _REPLAY_COST_PER_PARTITION * self.image.partition_count
         )
 
     def preview(self, image: MetadataImage, records: Sequence[Record]) -> Steps[MetadataImage]:
-        """`image` as it will be once `records` are agreed on; changes nothing."""
+        """Return `image` as it will be once `records` are committed, without changing any state."""
         delta = MetadataDelta(image, self._interned)
         for record in records:
             yield from delta.replay(record, image.applied_index)
@@ -76,7 +75,7 @@ class MetadataState:
         return (yield from delta.build(image.applied_index))
 
     def apply(self, index: int, data: bytes) -> Steps[None]:
-        """The image changes in the last step."""
+        """Apply a committed entry in steps. The image changes only in the last step."""
         assert index > self.image.applied_index, f"entry {index} applied after {self.image.applied_index}"
         delta = MetadataDelta(self.image, self._interned)
         yield from read_records(data, lambda record: delta.replay(record, index))
@@ -93,7 +92,7 @@ class MetadataState:
         return snapshot_of(self.image)
 
     def restore(self, data: bytes) -> Steps[None]:
-        """The image of a snapshot takes the place of this one after the last step."""
+        """Load a snapshot in steps. Its image replaces the current one in the last step."""
         loaded = MetadataDelta(EMPTY_IMAGE, self._interned)
         yield from read_records(data, lambda record: loaded.replay(record, loaded.snapshot_index))
         assert loaded.snapshot_index >= 0, "a metadata snapshot lacks its SnapshotRecord"
@@ -109,7 +108,7 @@ class MetadataState:
 
 
 def snapshot_of(image: MetadataImage) -> Iterator[bytes]:
-    """What each step has written, which may be nothing."""
+    """Encode an image as a snapshot. Yields the bytes of each step, which may be empty."""
     frame = bytearray(EMPTY_FRAME)
     for _ in _append_image(frame, image):
         yield bytes(frame)

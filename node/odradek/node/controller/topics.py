@@ -1,10 +1,7 @@
-"""Creating, growing and deleting topics: the rules, as pure functions of an image and a request.
+"""Turns CreateTopics, CreatePartitions and DeleteTopics requests into metadata records, as pure functions.
 
-Decides: which names, counts, placements and configs are accepted, and which records make the change. Does not
-decide who may ask (app), nor when the records count (the shell answers after commit and apply).
-
-Every topic of a request is judged alone: one bad topic does not spoil the others. Within a request a topic
-also sees the ones before it, so that two new names cannot collide.
+Each topic of a request succeeds or fails alone. A topic is also checked against the earlier ones of its request, so
+that two new names cannot collide.
 
 Source: Kafka 4.3 ControllerApis and ReplicationControlManager, observed from outside.
 """
@@ -49,7 +46,7 @@ Assignments = Sequence[tuple[int, Sequence[int]]]
 
 @dataclass(frozen=True, slots=True)
 class NewTopic:
-    """A topic to create. -1 means the broker's default; `assignments` excludes both counts."""
+    """A topic to create. A count of -1 means the broker's default, and with `assignments` both counts must be -1."""
 
     name: str
     num_partitions: int = -1
@@ -60,7 +57,7 @@ class NewTopic:
 
 @dataclass(frozen=True, slots=True)
 class TopicOutcome:
-    """What became of one topic of a request. Counts and `configs` (overrides) hold for a created topic."""
+    """The result for one topic of a request. The counts and `configs` (overrides) are set for a created topic."""
 
     name: str | None
     error: ErrorCode = ErrorCode.NONE
@@ -73,7 +70,7 @@ class TopicOutcome:
 
 @dataclass(frozen=True, slots=True)
 class TopicDefaults:
-    """What a request leaves to the broker."""
+    """The broker's defaults for the number of partitions and the replication factor of a new topic."""
 
     num_partitions: int
     replication_factor: int
@@ -81,7 +78,7 @@ class TopicDefaults:
 
 @dataclass(frozen=True, slots=True)
 class NewPartitions:
-    """Grow `name` to `count` partitions. `assignments` places the new ones; None: the controller does."""
+    """A request to grow a topic to `count` partitions. Without `assignments`, the controller places the new ones."""
 
     name: str
     count: int
@@ -89,7 +86,7 @@ class NewPartitions:
 
 
 CheckConfigs = Callable[[Mapping[str, str]], str | None]
-"""The sentence that says what is wrong with a topic's configs, or None."""
+"""Validates a topic's configs, and returns the error message or None."""
 
 
 def create_topics(
@@ -99,7 +96,7 @@ def create_topics(
     check_configs: CheckConfigs,
     random: Random,
 ) -> Steps[ControllerResult[list[TopicOutcome]]]:
-    """Creates what can be created; one outcome per distinct name, in the order of the request."""
+    """Create the valid topics, with one outcome per distinct name in the order of the request."""
     repeated = yield from _repeated(topic.name for topic in topics)
     records: list[Record] = []
     outcomes: list[TopicOutcome] = []
@@ -250,7 +247,7 @@ def _create(
     random: Random,
     load: BrokerLoad,
 ) -> Steps[tuple[list[Record], TopicOutcome]]:
-    """`load` is what brokers have, those topics of the request included that come before."""
+    """Validate and place one topic, and add it to `load`, which includes the earlier topics of the request."""
     configs = _configs(topic, check_configs)
     placements = yield from _placements(image, topic, defaults, random, load)
     for placement, count in Counter(placements).items():
@@ -416,7 +413,7 @@ def _runs(image: MetadataImage, placements: Sequence[tuple[int, ...]]) -> Steps[
 
 
 def _directory(image: MetadataImage, broker_id: int) -> bytes:
-    """The only directory of a broker; with several the broker chooses, and 0 says so."""
+    """Return a broker's only log directory, or the zero id, which lets a broker with several choose."""
     directories = image.brokers[broker_id].directories
     return directories[0] if len(directories) == 1 else bytes(16)
 

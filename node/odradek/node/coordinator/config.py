@@ -1,7 +1,7 @@
-"""The limits of the coordinators: every name and unit as in Kafka's broker configuration.
+"""Holds the settings of the group and transaction coordinators. Their defaults are in `config/tables`.
 
-In Kafka the coordinators run on brokers, so operators give these settings to brokers. A node that is only a broker
-therefore registers them. The voters follow the last such registration, and their own settings where it has none.
+In Kafka the coordinators run on brokers, so operators give these settings to brokers. A broker-only node therefore
+sends them with its registration. The voters use the latest such registration, and their own settings for the rest.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ _FIELDS: Final = {
     "transaction.max.timeout.ms": ("transaction_max_timeout_ms", 1),
     "transactional.id.expiration.ms": ("transactional_id_expiration_ms", 1),
 }
-"""By setting: the field, and the factor to its unit."""
+"""Maps each broker setting to its field of `CoordinatorConfig`, and the factor that converts it to the field's unit."""
 
 
 class CoordinatorConfig:
-    """All shards of a node share one."""
+    """The coordinator settings that all shards of a node share. Call `follow` to fill them before the first use."""
 
     min_session_timeout_ms: int
     max_session_timeout_ms: int
     max_size: int
     initial_rebalance_delay_ms: int
-    new_member_join_timeout_ms: int = 300_000  # internal in Kafka too: a parked first join lives no longer
+    new_member_join_timeout_ms: int = 300_000  # how long a first JoinGroup may wait; no setting, as in Kafka
     offset_metadata_max_bytes: int
     offsets_retention_ms: int
     offsets_retention_check_interval_ms: int
@@ -49,6 +49,6 @@ class CoordinatorConfig:
 
 
 def settings_to_register(config: NodeConfig) -> tuple[str, ...]:
-    """As name=value."""
+    """Return the coordinator settings that a broker-only node sends with its registration, as name=value."""
     names = () if config.is_controller else filter(config.is_set, _FIELDS)
     return tuple(f"{name}={config.value(name)}" for name in names)

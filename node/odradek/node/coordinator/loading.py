@@ -1,7 +1,7 @@
-"""When the shards of a starting node load their groups. They vote and replicate before that.
+"""Chooses when the coordinator shards of a starting node load their state. They vote and replicate before that.
 
 Small shards load at once, so the first client finds its coordinator ready. Large ones wait until the node serves its
-partitions. What the leaders send to a node that returns counts too.
+partitions. The entries and snapshots that a restarted node receives from the leaders count towards the size.
 """
 
 from __future__ import annotations
@@ -14,10 +14,12 @@ from odradek.raft.core.messages import AppendRequest, Message, SnapshotChunk
 from odradek.raft.group import RaftGroup
 
 WAIT_S_MAX: Final = 10.0
-"""For a node that cannot join. Shards that wait take no snapshots, and change no voters if they are led here."""
+"""Shards load after this time even if the node cannot join: until then they take no snapshots and change no voters."""
 
 
 class ShardLoading:
+    """Defers loading the coordinator shards at a node's start if together they hold more than `small_bytes`."""
+
     def __init__(self, shards: Sequence[RaftGroup], small_bytes: int) -> None:
         """Raises ApplyError or LaterReleaseError if a small shard rejects its snapshot."""
         self._shards = {group.group_id: group for group in shards}

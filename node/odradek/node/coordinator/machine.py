@@ -1,12 +1,12 @@
-"""What a state machine implements to run in the coordinator shards. Machines are pure.
+"""Defines the interface of the pure state machines that run in coordinator shards, such as the group coordinator.
 
-A machine has two halves. The stored half is what its committed records add up to, and is equal on every replica.
-The live half exists only on the leader: parked requests, deadlines, and state that is ahead of the log.
+A machine has two kinds of state. The *replicated state* results from its committed records, and is equal on every
+replica. The *leader state* exists only on the leader: parked requests, deadlines, and changes not yet committed.
 
 A command is a further method, `name(command, token, now) -> Result`: see `CoordinatorRuntime.write`. A result may
 hold records of other machines of the shard. They commit in one entry, and the other machine sees its own in `apply`.
-A large command is a generator that returns its result. Other commands run between its steps, so it changes the live
-half only in the last one.
+A large command is a generator that returns its result. Other commands run between its steps, so it changes the leader
+state only in the last one.
 """
 
 from __future__ import annotations
@@ -23,45 +23,43 @@ from odradek.proto.kafka.schema import Message
 
 
 class Machine(ABC):
-    """The `on_` methods are called only between `lead` and `resign`."""
+    """A state machine in a coordinator shard. The runtime calls the `on_` methods only between `lead` and `resign`."""
 
     RECORD_TYPES: ClassVar[Sequence[type[Message]]]
     """The records that this machine applies. The `key` of each is stored, and unique among all machines."""
 
     @abstractmethod
     def apply(self, record: Message) -> Steps[None] | None:
-        """Apply a committed record. The stored half must depend on nothing else, not even on the metadata image.
+        """Apply a committed record. The replicated state must depend on nothing else, not even the metadata image.
 
-        Long work is returned as steps. Commands run between them, and must not see a part of the record.
-        """
+        Long work is returned as steps. Commands run between them, and must not see a part of the record."""
 
     @abstractmethod
     def snapshot(self) -> Iterator[bytes]:
-        """Records that give a new machine the stored half as it is at this call, whatever is applied later.
+        """Return the records that rebuild the replicated state as it is at this call, whatever is applied later.
 
-        The pieces are made by `records.encode_pieces`. The event loop may run between two of them.
-        """
+        The pieces are made by `records.encode_pieces`. The event loop may run between two of them."""
 
     def discard(self) -> Steps[None]:
-        """Free the stored half, after a snapshot has replaced this machine."""
+        """Free the replicated state, after a snapshot has replaced this machine."""
         yield from ()
 
     @abstractmethod
     def lead(self, clock: Callable[[], MachineContext]) -> Steps[Result[None]]:
-        """Build the live half. Everything that earlier leaders committed is applied."""
+        """Build the leader state. Everything that earlier leaders committed is applied."""
 
     @abstractmethod
     def resign(self) -> Iterable[None]:
-        """Drop the live half at once, and return the steps that free it. The runtime answers the parked requests."""
+        """Drop the leader state at once, and return the steps that free it. The runtime answers parked requests."""
 
     @property
     @abstractmethod
     def next_deadline_ms(self) -> int | None:
-        """Monotonic; may be early, never late. None without a live half."""
+        """The monotonic time of the next `on_deadline` call, or None. It may be early, but never late."""
 
     @abstractmethod
     def on_deadline(self, now: MachineContext) -> Result[None]:
-        """`next_deadline_ms` has passed. Do one step: the runtime calls again while it is due."""
+        """Do one step of the work that is due. The runtime calls again while `next_deadline_ms` is in the past."""
 
     def on_image(self, delta: MetadataDelta, now: MachineContext) -> Result[None]:
         """The metadata has changed. `now.image` is the image after `delta`."""

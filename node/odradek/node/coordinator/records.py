@@ -23,14 +23,14 @@ from odradek.raft.ports import LaterReleaseError
 
 LAYOUT: Final = 0
 _STEP_BYTES: Final = 1024
-"""Small records of so many bytes share a step."""
+"""Replay yields after so many bytes of small records."""
 _HEADER: Final = struct.Struct(">hhi")
 
 RecordTypes = Mapping[int, type[Message]]
 
 
 class CorruptEntryError(Exception):
-    """An entry of the shard's log or snapshot that no version of this program wrote: the node must stop."""
+    """An entry or snapshot of a coordinator shard is malformed, so the node must stop."""
 
 
 def record_types(classes: Iterable[type[Message]]) -> RecordTypes:
@@ -58,7 +58,7 @@ def encode_entry_steps(records: Iterable[Message]) -> Steps[bytes]:
 
 
 def encode_pieces(records: Iterable[Message]) -> Iterator[bytes]:
-    """What follows the layout byte: a piece for each record. An empty piece is a step within a large record."""
+    """Encode records for a snapshot, one piece each, without the layout byte. Large ones yield empty pieces too."""
     for record in records:
         steps = encode_entry_steps((record,))
         try:

@@ -1,14 +1,7 @@
-"""What an operation of a coordinator returns: records to agree on, answers that may leave once they are
-agreed, and what to tell the machine at that moment.
+"""Defines what a coordinator's state machine receives with a command, and what it returns.
 
-Decides nothing; it is the type that makes durability visible. The order is: propose `records`, wait until
-they are committed and applied, hand `then` back to the machine, send `replies`. Without records all of it
-happens at once.
-
-A request that waits (a join barrier, a sync barrier) is a `Token` that the machine keeps; the answer appears
-in the `replies` of whatever operation or deadline ends the wait.
-
-Source: the idea of Kafka's `CoordinatorResult`.
+A request that has to wait, such as a JoinGroup during a rebalance, is a `Token` that the machine keeps. Its response
+appears in the `replies` of the command or deadline that ends the wait.
 """
 
 from __future__ import annotations
@@ -23,29 +16,33 @@ from odradek.proto.kafka.schema import Message
 R_co = TypeVar("R_co", covariant=True)
 
 Token = int
-"""Names one request of this shard whose answer is still due; answered exactly once."""
+"""Identifies a request to a shard that still needs its response. Each is answered exactly once."""
 
 
 class MachineContext(NamedTuple):
-    """What a machine knows of the world. Timers follow the monotonic clock, records carry the wall clock."""
+    """The clocks and the metadata that a state machine is given. Timers use the monotonic clock, records wall time."""
 
     monotonic_ms: int
     wall_ms: int
     image: MetadataImage
-    """Empty until the node has caught up with the metadata log after its start. A shard may lead before that."""
+    """The metadata. It is empty until a starting node has caught up with the log, and a shard may lead before that."""
     deleted_topics: Mapping[bytes, str] = MappingProxyType({})
     """Names by id of the latest topics that this node saw deleted. Unlike `image`, it stays current during a pause.
     A topic that is merely missing in `image` may be newer than the image."""
 
 
 class TokenReply(NamedTuple):
+    """The response to the request that `token` identifies."""
+
     token: Token
     value: object
 
 
 class Result(Generic[R_co]):
-    """The outcome of one operation whose own answer, now or later, is an R_co. A machine appends to it as it
-    works.
+    """The records and responses that one command produces, like Kafka's `CoordinatorResult`. R_co is the response type.
+
+    The runtime proposes `records`, waits until they are committed and applied, passes each value of `then` to the
+    machine's `on_committed`, and sends `replies`. Without records, all of this happens at once.
     """
 
     __slots__ = ("records", "replies", "then")

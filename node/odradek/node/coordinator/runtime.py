@@ -1,17 +1,15 @@
-"""The shell around the coordinator shards: operation -> records -> log -> committed -> answer, and one timer.
+"""Runs the coordinator shards: passes commands to their state machines, commits the records, and sends the responses.
 
-Decides which shard owns a key, such as a group id, and whether this node may answer for it. Each shard has one
-`Machine` of each kind, and gives a record to the machine that declares its type. A shard that is not led here answers
-NOT_COORDINATOR. A leader that has not applied everything committed before answers COORDINATOR_LOAD_IN_PROGRESS.
+The hash of a key, such as a group id, selects its shard. A shard that is not led here answers NOT_COORDINATOR, and a
+leader that has not applied all earlier commits answers COORDINATOR_LOAD_IN_PROGRESS.
 
 Invariants:
- 1. An answer leaves only after the records made with it are committed and applied here.
- 2. Every `Deferred` given out is resolved exactly once; losing leadership resolves what is left with
-    NOT_COORDINATOR. Their records may still commit, which is why clients repeat them, and why they are
-    harmless twice.
- 3. Live state that has run ahead of a log that failed is dropped, and made anew from what is committed. An
-    entry that was merely refused fails only those who wait for it.
- 4. Entries are proposed in the order in which their results were made, also if one is encoded in slices.
+1. A response leaves only after the records made with it are committed and applied here.
+2. Every `Deferred` is resolved exactly once, with NOT_COORDINATOR when leadership is lost. Its records may still
+    commit, so the client's retry must be harmless.
+3. If the log fails, the leader state is dropped and rebuilt from the committed records. An entry that the log merely
+    refuses fails only the requests that wait for it.
+4. Entries are proposed in the order in which their results were made, even if one is encoded in slices.
 
 Source: Kafka's `CoordinatorRuntime`, for the idea.
 """
@@ -48,21 +46,21 @@ M = TypeVar("M", bound=Machine)
 R = TypeVar("R")
 
 Operation = Callable[[M, C, Token, MachineContext], Result[R] | Steps[Result[R]]]
-"""A command method of a machine, unbound."""
+"""An unbound command method of a state machine, such as `GroupShard.join`."""
 
 _CACHED_KEY_LENGTH_MAX: Final = 255
 _ANSWERS_AT_ONCE: Final = 8
-"""More answers than these leave in slices: each is encoded and written to a socket."""
+"""A larger number of responses is sent in slices, because each is encoded and written to a socket."""
 _READS_AFTER_RESIGNING_MS: Final = 1_000
 """A former leader confirms reads for so long. librdkafka does not repeat the OffsetFetch for a new assignment after
 NOT_COORDINATOR, and then never reads these partitions (confluentinc/librdkafka#5586)."""
 _READ_RETRY_S: Final = 0.02
 _DELETED_TOPICS_KEPT: Final = 20_000
-"""Beside those of the last deletion. They take about 4 MB."""
+"""How many deleted topics are remembered, besides those of the latest deletion. They take about 4 MB."""
 
 
 def java_hash(text: str) -> int:
-    """`String.hashCode`: what assigns keys to shards in Kafka too. Signed 32 bits, over UTF-16 units."""
+    """Compute Java's `String.hashCode`, with which Kafka assigns keys to shards: signed 32 bits, over UTF-16 units."""
     value = 0
     units = text.encode("utf-16-be", "surrogatepass")
     for at in range(0, len(units), 2):
@@ -71,11 +69,11 @@ def java_hash(text: str) -> int:
 
 
 _cached_hash = lru_cache(maxsize=4096)(java_hash)
-"""Every Heartbeat needs the hash of its key."""
+"""Caches the hashes of keys, because every Heartbeat needs that of its group id."""
 
 
 def shard_of(key: str, shards: int) -> int:
-    """As Kafka's `Utils.abs(hash) % n`, where the one hash without an absolute value counts as 0."""
+    """Return the shard of a key, as Kafka's `Utils.abs(hash) % n` does: the lowest 32-bit hash counts as 0."""
     value = _cached_hash(key) if len(key) <= _CACHED_KEY_LENGTH_MAX else java_hash(key)
     return (0 if value == -(1 << 31) else abs(value)) % shards
 
@@ -88,7 +86,7 @@ def _replayer(machines: Sequence[Machine]) -> Callable[[bytes], Steps[None]]:
 
 
 class Shard:
-    """One shard: its log's state machine, and the answers that are due."""
+    """One coordinator shard: the Raft state machine that holds one `Machine` of each kind, and its pending requests."""
 
     def __init__(self, index: int, runtime: CoordinatorRuntime) -> None:
         self.index = index
@@ -99,13 +97,13 @@ class Shard:
         self._replay = _replayer(self._machines)
         self._next_token: Token = 0
         self._due: dict[Token, Deferred[Any]] = {}
-        self._load_epoch = 0  # counts how often the live half was made or dropped: what is older is void
+        self._load_epoch = 0  # grows when the leader state is built or dropped, which voids older work
         self._unproposed: deque[tuple[Machine, Result[object]]] = deque()
         self._is_on_deadline = False
         self._reads_until_ms = 0
 
     def machine(self, kind: type[M]) -> M:
-        """Also on a follower. Do not keep it: a snapshot replaces the machines."""
+        """Return the machine of this kind, also on a follower. Do not keep it: a snapshot replaces the machines."""
         for machine in self._machines:
             if isinstance(machine, kind):
                 return machine
@@ -140,7 +138,7 @@ class Shard:
 
     @property
     def error(self) -> ErrorCode:
-        """What the shard answers; NONE: it works."""
+        """The error with which the shard refuses requests now, or NONE if it serves them."""
         if self.is_leading:
             return ErrorCode.NONE
         is_elected = (
@@ -159,7 +157,7 @@ class Shard:
 
     @property
     def is_loading(self) -> bool:
-        """The stored half is older than it was before this node started. Also on a follower."""
+        """Whether the shard has not yet applied all that was committed before this node started, also on a follower."""
         return self.log is None or self.log.applied_index < self.log.commit_at_start
 
     def attach(self, log: RaftGroup) -> None:
@@ -193,9 +191,9 @@ class Shard:
                 self._execute(machine, machine.on_image(delta, self._runtime.now()))
 
     async def confirm(self) -> ErrorCode:
-        """NONE when the stored half has all that any coordinator acknowledged before; otherwise the error of `read`.
+        """Confirm a read: return NONE if the replicated state has every acknowledged write, or else the shard's error.
 
-        A node that was paused may have been replaced without having heard of it, so the leader asks a quorum too.
+        A paused node may have been replaced without knowing it, so even the leader asks a quorum.
         """
         while self.is_leading or self._runtime.monotonic_ms() < self._reads_until_ms:
             assert self.log is not None
@@ -223,7 +221,7 @@ class Shard:
         return earliest_ms
 
     def on_deadline(self, now_ms: int) -> None:
-        """`now_ms` is the alarm's: it may be ahead of the clock by the fraction that a timer fires early."""
+        """Run the due deadlines. `now_ms` is the timer's time, which is ahead of the clock if the timer fires early."""
         if self.is_leading and not self._is_on_deadline:
             self._begin(self._run_deadlines(now_ms))
 
@@ -231,7 +229,7 @@ class Shard:
         self._drop()
 
     def _begin(self, steps: Steps[None]) -> None:
-        """Work on the live half, which ends with it. Most work has one step, and needs no future."""
+        """Run steps until they end or the leader state is dropped. Most work has one step, and needs no future."""
         epoch = self._load_epoch
         for _ in steps:
             spawn(self._while_loaded(steps, epoch))
@@ -253,7 +251,7 @@ class Shard:
                 while (deadline_ms := machine.next_deadline_ms) is not None and deadline_ms <= now_ms:
                     now = self._runtime.now()
                     if now.monotonic_ms - now_ms > LATE_MS:
-                        return  # the process was stopped: the alarm lets the members be heard first
+                        return  # the process was paused: the timer lets waiting heartbeats be read first
                     now_ms = max(now_ms, now.monotonic_ms)
                     self._execute(machine, machine.on_deadline(now._replace(monotonic_ms=now_ms)))
                     yield
@@ -290,7 +288,7 @@ class Shard:
     ) -> None:
         error = None if future.cancelled() else future.exception()
         if epoch != self._load_epoch:
-            return  # everything due then has been answered
+            return  # the requests of that epoch have all been answered
         if error is None and not future.cancelled():
             self._settle(machine, result)
             self._runtime.schedule(self)
@@ -304,9 +302,8 @@ class Shard:
             self._lead()
 
     def _undo_refused(self, machine: Machine, result: Result[object], error: BaseException) -> bool:
-        """The log refused an entry while this node leads it: too large, or too much under way. Nothing was
-        written, so only what depended on this entry fails.
-        """
+        """Fail only the requests of an entry that the log refused, because it was too large or the queue was full.
+        Returns False if the machine cannot undo the result."""
         code = ErrorCode.COORDINATOR_NOT_AVAILABLE
         if isinstance(error, ProposalTooLargeError):
             code = ErrorCode.UNKNOWN_SERVER_ERROR
@@ -361,10 +358,10 @@ class Shard:
 
 
 class CoordinatorRuntime:
-    """All shards of this node, and the one timer they share.
+    """Owns all coordinator shards of this node and their shared timer, and routes each command to its shard.
 
-    `new_machines` makes the machines of one shard, without state.
-    The composer opens one log per shard with `state_machines()[i]` and then calls `attach(i, log)`.
+    `new_machines` creates the empty machines of one shard. The server opens one Raft group per shard with
+    `state_machines()[i]`, and then calls `attach(i, log)`.
     """
 
     def __init__(
@@ -385,7 +382,7 @@ class CoordinatorRuntime:
         self._timer = DeadlineTimer(loop, self._on_due)
         self.is_stopped = False
         self.reported_leaders: list[int | None] | None = None
-        """By shard, on a node that is only a broker. Its shards have no logs and stay empty."""
+        """Each shard's leader as the voters reported it, on a broker-only node, whose own shards stay empty."""
         self.on_leadership_change: Callable[[], None] = lambda: None
 
     # Composition
@@ -397,9 +394,7 @@ class CoordinatorRuntime:
         self._shards[index].attach(log)
 
     def stop(self) -> None:
-        """Answer what is parked with NOT_COORDINATOR and let no timer fire again. The logs are the caller's
-        to close.
-        """
+        """Answer all parked requests with NOT_COORDINATOR and cancel the timer. The caller closes the logs."""
         self.is_stopped = True
         for shard in self._shards:
             shard.stop()
@@ -410,13 +405,11 @@ class CoordinatorRuntime:
     def write(
         self, kind: type[M], key: str, operation: Operation[M, C, R], command: C
     ) -> Deferred[R | ErrorCode]:
-        """Carry out a command on the shard of `key`. The answer is the operation's own, or, from a shard
-        that is not led here, an ErrorCode: NOT_COORDINATOR or COORDINATOR_LOAD_IN_PROGRESS.
-        """
+        """Run a command on the shard of `key`. Resolves to its response, or to an ErrorCode such as NOT_COORDINATOR."""
         return self.shard(key).write(kind, operation, command)
 
     def read(self, kind: type[M], key: str) -> M | ErrorCode:
-        """The machine that owns the key, to be asked at once and not kept; or why it cannot be asked."""
+        """Return the machine that owns the key, to be read at once and not kept, or the shard's error."""
         shard = self._shards[shard_of(key, len(self._shards))]
         return shard.machine(kind) if shard.is_leading else shard.error
 
@@ -456,7 +449,7 @@ class CoordinatorRuntime:
         return self._timer.monotonic_ms()
 
     def schedule(self, shard: Shard) -> None:
-        """Look at the shard's next deadline again."""
+        """Update the shared timer with the shard's next deadline."""
         deadline_ms = shard.next_deadline_ms
         if deadline_ms is None:
             self._deadlines.cancel(shard.index)

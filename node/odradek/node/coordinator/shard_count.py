@@ -1,7 +1,6 @@
-"""How many coordinator shards the cluster has: a small file beside the Raft log.
+"""Stores the cluster's number of coordinator shards in a file beside the Raft log, and checks the setting against it.
 
-The number decides which shard has a consumer group. With another one, a node does not find what the group committed,
-and its consumers would begin anew.
+The number determines each group's shard. With a different one, consumers would not find their committed offsets.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ FILE_NAME: Final = "coordinator-shards"
 
 
 def other_count(count: int, stored: int | str) -> str:
-    """The sentence for an operator whose setting is `count`."""
+    """Return the error message for a configured shard `count` that differs from the `stored` one."""
     return (
         f"odradek.coordinator.shards is {count}, but the consumer groups of this cluster are spread over {stored}"
         f" shards: set it to {stored}, or their committed offsets are not found"
@@ -24,14 +23,14 @@ def other_count(count: int, stored: int | str) -> str:
 
 
 def check_shard_count(disk: Disk, folder: str, count: int) -> None:
-    """`folder` has the Raft log. Raises ConfigError where the cluster has another number, DiskError."""
+    """Raise ConfigError if the count stored in the Raft log's `folder` differs from `count`. May raise DiskError."""
     stored = _read(disk, folder)
     if stored not in ("", str(count)):
         raise ConfigError(other_count(count, stored))
 
 
 def note_shard_count(disk: Disk, folder: str, count: int) -> None:
-    """The cluster has this number: another node says so, or there is none. Raises DiskError."""
+    """Store the count if none is stored, once another node has confirmed it or there is no other. Raises DiskError."""
     if not _read(disk, folder):
         with contextlib.suppress(DiskFullError):  # the next start notes it
             replace_file(disk, f"{folder}/{FILE_NAME}", str(count).encode("ascii"))

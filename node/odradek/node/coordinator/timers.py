@@ -1,11 +1,9 @@
-"""Deadlines by key, made for deadlines that are pushed back far more often than they are met.
+"""Keeps deadlines by key, optimized for session timeouts, which each heartbeat postpones and which rarely expire.
 
-A session deadline moves with every heartbeat. Moving one later is a dictionary write: its place in the heap
-stays, and when that place comes up the key goes back in at its true deadline. Only a deadline that moves
-earlier costs a push.
+Postponing a deadline is a dictionary write. Its heap entry stays, and when that entry comes up, the key is pushed again
+with its true deadline. Only a deadline that moves earlier costs a push at once.
 
-Pure: time is an argument. Invariant: every key in `_deadline_of` has a heap entry no later than its deadline,
-so `next_deadline_ms` may be early (a wake-up that finds nothing due) and is never late.
+Invariant: every key has a heap entry no later than its deadline, so `next_deadline_ms` may be early but never late.
 """
 
 from __future__ import annotations
@@ -19,11 +17,11 @@ from odradek.common.slices import Steps, release
 K = TypeVar("K", bound=Hashable)
 
 _STALE_MAX: Final = 200
-"""Heap entries of cancelled or moved deadlines that one call passes."""
+"""The most heap entries of cancelled or moved deadlines that one call skips."""
 
 
 class Timers(Generic[K]):
-    """At most one deadline per key, in ms of the monotonic clock."""
+    """Holds at most one deadline per key, in monotonic milliseconds. The caller passes the time in."""
 
     __slots__ = ("_deadline_of", "_heap", "_sequence", "_slot_of")
 
@@ -59,7 +57,7 @@ class Timers(Generic[K]):
 
     @property
     def next_deadline_ms(self) -> int | None:
-        """When to look again; None when nothing is set. Drops what was cancelled from the front."""
+        """When to call `pop_due` next, or None without deadlines. Drops cancelled entries from the top of the heap."""
         heap, stale = self._heap, 0
         while heap and stale < _STALE_MAX:
             slot_ms, _, key = heap[0]

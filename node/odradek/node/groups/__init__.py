@@ -1,4 +1,3 @@
-"""The group coordinator as a pure state machine: groups and their committed offsets.
-
-Start with `shard`; the classic rebalance protocol is in `classic`.
+"""Implements the group coordinator as a pure state machine: consumer groups and their committed offsets. Start with
+`shard`. The classic rebalance protocol is in `classic`.
 """

@@ -1,4 +1,4 @@
-"""Removes committed offsets that have expired, and all offsets whose topic was deleted. Pure.
+"""Removes committed offsets that have expired, and all offsets whose topic was deleted.
 
 The work grows with the offsets of the shard, so `step` does a part of it. Groups change between two steps. Each
 tombstone is therefore decided in the step that returns it, and a later commit follows it in the log.
@@ -24,14 +24,16 @@ from odradek.node.groups.stored import STEP_ITEMS, StoredGroups, offset_tombston
 from odradek.proto.kafka.schema import ZERO_UUID
 
 _RECORD_ITEMS: Final = 10
-"""The cost of a record or a group, in offsets."""
+"""Writing a record or visiting a group counts as much work as visiting so many offsets."""
 
 _Job = Iterator[int]
-"""Yields what it has done since the last yield, in offsets. A step may end there."""
+"""A cleanup job. It yields the work done since its last yield, counted in offsets, and may be paused there."""
 
 
 class OffsetCleanup:
-    # Those of the current step.
+    """Queues the jobs that expire a shard's offsets and delete those of deleted topics, and runs them in steps."""
+
+    # Set only during `step`.
     _now: MachineContext
     _out: Result[None]
 
@@ -50,7 +52,7 @@ class OffsetCleanup:
         self._deleted: list[Mapping[str, bytes]] = []
 
     def expire(self, group: ClassicGroup) -> None:
-        """Drop what has outlived its retention, and the group once it is Empty and has no offsets."""
+        """Queue a job that removes the group's expired offsets, and the group once it is Empty and has no offsets."""
         self.jobs.append(self._expire(group))
 
     def delete_topics(self, topics: Mapping[str, bytes]) -> None:
@@ -60,7 +62,7 @@ class OffsetCleanup:
         self._deleted.append(topics)
 
     def resume_deletions(self, names: Mapping[bytes, str]) -> None:
-        """Drop what the previous leader has left of these topics, given as names by id."""
+        """Queue a job that removes the offsets of these deleted topics, which the previous leader may have left."""
         topics = zip(list(names.values()), list(names), strict=True)
         self.jobs.append(self._delete_topics(topics, may_be_in_flight=False))
 
@@ -86,7 +88,7 @@ class OffsetCleanup:
             yield from topics.items()
 
     def _delete_topics(self, topics: Iterable[tuple[str, bytes]], *, may_be_in_flight: bool) -> _Job:
-        """`may_be_in_flight`: this leader may have proposed commits to these topics."""
+        """Remove the offsets of these topics. `may_be_in_flight`: this leader may have proposed commits to them."""
         ids: dict[str, set[bytes]] = {}
         for topic, topic_id in topics:
             ids.setdefault(topic, {ZERO_UUID}).add(topic_id)
@@ -179,7 +181,7 @@ class OffsetCleanup:
         yield _RECORD_ITEMS + seen
 
     def _offsets(self, group: ClassicGroup) -> Iterator[tuple[str, int, CommittedOffset]]:
-        """Each offset as it is when it is asked for."""
+        """Iterate over a group's offsets, reading each only when it is reached, because they may change in between."""
         offsets_of, group_id = self._stored.offsets_of, group.group_id
         for topic in list(offsets_of(group_id)):
             for partition in list(offsets_of(group_id).get(topic, ())):
@@ -193,7 +195,7 @@ class OffsetCleanup:
             self._out.records.append(offset_tombstone(group.group_id, partitions))
 
     def _due_ms(self, group: ClassicGroup, topic: str, committed: CommittedOffset) -> int | None:
-        """When this offset expires as things are, or None while the group is using it."""
+        """Return the wall time at which an offset expires in the group's current state, or None while it is in use."""
         if group.protocol_type is None:
             base_ms = committed.commit_timestamp_ms
         elif group.state is EMPTY:

@@ -1,9 +1,6 @@
-"""What can be asked of a group, and what is answered: values shared by the application layer and the
-machines.
+"""Defines the commands that request handlers send to the group coordinator, and their results.
 
-No behaviour. A result that carries only an error is made by its `failed` where that is common. Assignments
-and protocol metadata are the clients' own bytes and are never looked into, with one exception
-(`subscription.py`).
+Assignments and protocol metadata are opaque bytes. Only subscribed topics are read (`classic/consumer_protocol`).
 """
 
 from __future__ import annotations
@@ -19,17 +16,16 @@ NO_OFFSET = -1
 
 
 class GroupProtocol(NamedTuple):
-    """A way of assigning that a member can follow, with what it would tell the leader about itself."""
+    """An assignment protocol that a member supports, with the member's metadata for the group leader."""
 
     name: str
     metadata: bytes
 
 
 class JoinGroup(NamedTuple):
-    """`member_id` is "" for a new member. `known_member_id_required`: a new dynamic member is given an id
-    first and must come back with it (JoinGroup 4+). `can_skip_assignment`: a replaced static leader may be
-    told so (9+).
-    """
+    """A JoinGroup request. `member_id` is "" for a new member. With `known_member_id_required` (version 4+), a new
+    dynamic member first gets an id and must join again with it. With `can_skip_assignment` (9+), a returning static
+    leader can be told to skip the assignment."""
 
     group_id: str
     member_id: str
@@ -45,13 +41,15 @@ class JoinGroup(NamedTuple):
 
 
 class JoinedMember(NamedTuple):
+    """A member and its metadata, as the JoinGroup response lists it for the group leader."""
+
     member_id: str
     instance_id: str | None
     metadata: bytes
 
 
 class JoinResult(NamedTuple):
-    """`members` is filled for the leader only."""
+    """The response to JoinGroup. Only the group leader gets `members`."""
 
     error: ErrorCode
     member_id: str
@@ -64,7 +62,7 @@ class JoinResult(NamedTuple):
 
 
 class SyncGroup(NamedTuple):
-    """`protocol_type` and `protocol_name` None: not checked. `assignments` is the leader's, by member id."""
+    """A SyncGroup request. A protocol type or name of None is not checked. Only the leader has `assignments`."""
 
     group_id: str
     generation: int
@@ -76,6 +74,8 @@ class SyncGroup(NamedTuple):
 
 
 class SyncResult(NamedTuple):
+    """The response to SyncGroup, with the member's assignment."""
+
     error: ErrorCode
     assignment: bytes = b""
     protocol_type: str | None = None
@@ -83,6 +83,8 @@ class SyncResult(NamedTuple):
 
 
 class MemberHeartbeat(NamedTuple):
+    """A Heartbeat request of a group member."""
+
     group_id: str
     generation: int
     member_id: str
@@ -90,7 +92,7 @@ class MemberHeartbeat(NamedTuple):
 
 
 class LeavingMember(NamedTuple):
-    """By member id, or with "" by instance id: an administrator's way."""
+    """A member to remove from a group. An administrator names a static member by instance id, with member id ""."""
 
     member_id: str
     instance_id: str | None
@@ -98,22 +100,30 @@ class LeavingMember(NamedTuple):
 
 
 class LeaveGroup(NamedTuple):
+    """A LeaveGroup request."""
+
     group_id: str
     members: tuple[LeavingMember, ...]
 
 
 class LeftMember(NamedTuple):
+    """The result of LeaveGroup for one member."""
+
     member_id: str
     instance_id: str | None
     error: ErrorCode
 
 
 class LeaveResult(NamedTuple):
+    """The response to LeaveGroup."""
+
     error: ErrorCode
     members: tuple[LeftMember, ...] = ()
 
 
 class MemberDescription(NamedTuple):
+    """One member in a DescribeGroups response."""
+
     member_id: str
     instance_id: str | None
     client_id: str
@@ -123,8 +133,7 @@ class MemberDescription(NamedTuple):
 
 
 class GroupDescription(NamedTuple):
-    """`error` is GROUP_ID_NOT_FOUND with state "Dead" for a group that does not exist. `generation` counts the
-    rebalances."""
+    """One group in a DescribeGroups response. An unknown group has GROUP_ID_NOT_FOUND and the state "Dead"."""
 
     error: ErrorCode
     group_id: str
@@ -136,6 +145,8 @@ class GroupDescription(NamedTuple):
 
 
 class GroupListing(NamedTuple):
+    """One group in a ListGroups response."""
+
     group_id: str
     protocol_type: str
     state: str
@@ -143,10 +154,14 @@ class GroupListing(NamedTuple):
 
 
 class DeleteGroup(NamedTuple):
+    """A request to delete one empty group and its offsets."""
+
     group_id: str
 
 
 class OffsetToCommit(NamedTuple):
+    """The offset of one partition in an OffsetCommit request."""
+
     topic: str
     topic_id: bytes
     partition: int
@@ -156,7 +171,8 @@ class OffsetToCommit(NamedTuple):
 
 
 class CommitOffsets(NamedTuple):
-    """`retention_ms` -1: the broker's. `transaction`: producer id and number, for a TxnOffsetCommit."""
+    """An OffsetCommit request, or a TxnOffsetCommit if `transaction` has the producer id and transaction number. A
+    `retention_ms` of -1 means the broker's retention."""
 
     group_id: str
     generation: int
@@ -166,19 +182,17 @@ class CommitOffsets(NamedTuple):
     offsets: tuple[OffsetToCommit, ...]
     transaction: tuple[int, int] | None = None
     admit: Callable[[], bool] | None = None
-    """Asked in the last step. False: a later request of the client may have overtaken this one."""
+    """Called just before the write. False refuses the commit, because a later request may have overtaken it."""
 
 
 class CommitResult(NamedTuple):
-    """One error per offset of the command, in its order."""
+    """The response to an offset commit: one error code per offset, in the order of the request."""
 
     errors: tuple[ErrorCode, ...]
 
 
 class CommittedOffset(NamedTuple):
-    """What is kept per partition. Timestamps are wall clock ms; `expire_timestamp_ms` -1 for the broker's
-    retention.
-    """
+    """The stored offset of one partition. Times are wall clock ms; an expiry of -1 means the broker's retention."""
 
     offset: int
     leader_epoch: int
@@ -189,14 +203,16 @@ class CommittedOffset(NamedTuple):
 
 
 class DeleteOffsets(NamedTuple):
+    """An OffsetDelete request."""
+
     group_id: str
     partitions: tuple[tuple[str, int], ...]
     admit: Callable[[], bool] | None = None
-    """As in `CommitOffsets`."""
+    """Called just before the write. False refuses the deletion, because a later request may have overtaken it."""
 
 
 class DeleteOffsetsResult(NamedTuple):
-    """`errors` is one per partition asked, in order; empty when the whole request failed with `error`."""
+    """The response to OffsetDelete: one of `errors` per partition, or none if the whole request fails with `error`."""
 
     error: ErrorCode
     errors: tuple[ErrorCode, ...] = ()

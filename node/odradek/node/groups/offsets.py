@@ -1,12 +1,10 @@
-"""Committed offsets of one shard: who may commit or delete them. `cleanup` decides what expires.
+"""Validates offset commits and deletions for the groups of one shard, and makes their records.
 
-A large command builds its record in steps, and checks the group in the last one. Reads see
-committed offsets only (`stored.py`); a commit that is proposed and not yet committed is merely counted on its
-group, which keeps the group and its offsets from expiring underneath it. Does not decide whether topics exist
-(`handlers/offsets`).
+A large command builds its record in steps, and checks the group in the last one. Reads see only committed offsets
+(`stored`). A proposed commit is only counted on its group, which keeps the group and its offsets from expiring
+meanwhile. `api/kafka/handlers/offsets` checks that the topics exist, and `cleanup` expires offsets.
 
-Invariants: an offset leaves by a later record only: a commit, a tombstone, the group's tombstone. A committed
-offset is never replaced by an older one, because the log orders them.
+Invariant: only a later record (a commit or a tombstone) replaces an offset, so an older commit never wins.
 
 Source: KIP-211 (retention), KIP-496 (deletion), KIP-848 (errors of version 9); Kafka 4.3's
 `OffsetMetadataManager`.
@@ -46,21 +44,21 @@ from odradek.proto.kafka.errors import ErrorCode
 
 
 class OffsetsStored(NamedTuple):
-    """A commit of this group is in the log now. `pending`: its topics, if it belongs to a transaction."""
+    """Tells the shard that an offset commit is in the log. `pending` has its topics if it is transactional."""
 
     group: ClassicGroup
     pending: Sequence[OffsetCommitRecord.Topic] = ()
 
 
 class PreparedCommit(NamedTuple):
-    """The record and the answer of a commit, if its group accepts it."""
+    """The record and the response of an offset commit, built before the group has accepted it."""
 
     record: OffsetCommitRecord
     result: CommitResult
 
 
 class GroupOffsets:
-    """Works on the live groups of a shard."""
+    """Commits and deletes offsets, and deletes groups, on the leader of a shard."""
 
     def __init__(self, groups: dict[str, ClassicGroup], rebalances: Rebalances) -> None:
         self._groups = groups
@@ -104,7 +102,7 @@ class GroupOffsets:
         now: MachineContext,
         out: Result[ErrorCode],
     ) -> None:
-        """`group_ids`: the groups for which the producer has pending offsets."""
+        """Write a transaction's marker. `group_ids` are the groups in which the producer has pending offsets."""
         out.records.append(marker)
         for group_id in group_ids:
             _note_in_flight(self._groups.get(group_id) or self._rebalances.create_group(group_id, now), out)
@@ -125,8 +123,8 @@ class GroupOffsets:
             return error
         if command.generation != group.generation:
             return ErrorCode.ILLEGAL_GENERATION
-        # It knows the generation and not yet its assignment: what it would commit belongs to the one before.
-        # A transactional producer does not expect that error, and the next owner waits for its offsets.
+        # The member knows the new generation but not its assignment, so its offsets are of the old one. A transactional
+        # producer does not expect that error, and the partitions' next owner waits for its offsets.
         is_early = group.is_in(COMPLETING) and command.transaction is None
         return ErrorCode.REBALANCE_IN_PROGRESS if is_early else ErrorCode.NONE
 
@@ -139,7 +137,7 @@ class GroupOffsets:
     def delete(
         self, command: DeleteOffsets, pending: PendingOffsets, now: MachineContext, out: Result[object]
     ) -> Steps[DeleteOffsetsResult]:
-        """Begins again if the subscriptions of the group change between two steps."""
+        """Serve OffsetDelete. Begins again if the group's subscriptions change between two steps."""
         while (group := self._groups.get(command.group_id)) is not None:
             yield from group.read_subscriptions()
             before = group.protocol_type, group.subscribed_topics

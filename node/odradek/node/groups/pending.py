@@ -1,8 +1,8 @@
-"""Offsets that transactions have sent and not yet ended: a part of the stored half of a group shard. Pure.
+"""Keeps the offsets of TxnOffsetCommit pending until their transaction ends. They are replicated state of the shard.
 
-The shard takes part in a transaction as a partition does. It gets a marker, and knows late markers and late offsets by
-the transaction's number (`transaction/states`). Of two commits for one partition the later in the log counts, whichever
-transaction ends first.
+The shard takes part in a transaction as a partition does. It gets a marker, and recognizes late markers and late
+offsets by the transaction's number (`transactions/states`). Of two commits for one partition, the later one in the log
+wins, whichever transaction ends first.
 """
 
 from __future__ import annotations
@@ -26,26 +26,30 @@ Key = tuple[str, int]
 """Topic and partition."""
 
 ENDED_MAX: Final = 10_000
-"""The last marker of so many producers is known. The number is part of the format: all replicas must agree."""
+"""The shard remembers the last marker of so many producers. This is part of the format: all replicas must agree."""
 _STEP_ITEMS: Final = 250
 _NO_TOPIC_ID: Final = b"\xff" * 16
-"""Not the zero id, which stands for any topic of that name."""
+"""A topic id that matches no topic. The zero id would match any topic of the same name."""
 
 
 class _Pending(NamedTuple):
+    """One partition's offset in an open transaction, with its producer id and transaction number."""
+
     producer_id: int
     number: int
     offset: CommittedOffset
 
 
 class PendingOffsets:
+    """Holds the offsets of open transactions by group and by producer, and each producer's last marker."""
+
     def __init__(self) -> None:
         self._by_group: dict[str, dict[Key, tuple[_Pending, ...]]] = {}  # in the order of the log
         self._by_producer: dict[int, tuple[int, dict[str, dict[Key, None]]]] = {}  # number; keys by group
         self._ended: dict[int, int] = {}  # the number of the last marker, least recent first
 
     def partitions(self, group_id: str) -> Collection[Key]:
-        """Those with a pending offset. Later records change the result."""
+        """Return a live view of the group's partitions that have a pending offset."""
         return self._by_group.get(group_id, ())
 
     def topic_ids(self, group_id: str, key: Key) -> set[bytes]:
@@ -63,7 +67,7 @@ class PendingOffsets:
         return is_followed or number <= self._ended.get(producer_id, -1)
 
     def add(self, record: PendingOffsetsRecord) -> Steps[None]:
-        """Adds the offsets in steps. A reader between two of them is not misled: the producer has no answer yet."""
+        """Add pending offsets in steps. A reader may see only some, which is safe: the producer has no response yet."""
         producer_id, number = record.producer_id, record.number
         if self.has_ended(producer_id, number):
             return
@@ -79,7 +83,7 @@ class PendingOffsets:
                 yield
 
     def offsets(self, producer_id: int, group_id: str) -> Steps[dict[str, dict[int, CommittedOffset]]]:
-        """What a commit of this producer's transaction makes visible."""
+        """Return the group's offsets that become visible if this producer's transaction commits."""
         found: dict[str, dict[int, CommittedOffset]] = {}
         of_group = self._by_group.get(group_id, {})
         for count, (topic, partition) in enumerate(self._by_producer[producer_id][1][group_id], 1):
@@ -109,7 +113,7 @@ class PendingOffsets:
             del self._ended[next(iter(self._ended))]
 
     def replace(self, record: OffsetCommitRecord) -> Steps[None]:
-        """A commit outside a transaction follows the pending offsets in the log."""
+        """Drop the pending offsets that a later, non-transactional commit replaces."""
         if record.group_id in self._by_group:
             for count, (topic, one) in enumerate(_each(record.topics), 1):
                 self._set(record.group_id, (topic.topic, one.partition), ())
@@ -127,7 +131,7 @@ class PendingOffsets:
             del self._by_group[group_id]
 
     def records(self) -> Iterator[Record]:
-        """What makes this state from nothing, whatever is applied later."""
+        """Return the snapshot records that rebuild the current state, whatever is applied later."""
         ended = (
             OffsetMarkerRecord(producer_id=one, number=number) for one, number in self._ended.copy().items()
         )
@@ -136,10 +140,10 @@ class PendingOffsets:
 
 
 def clearing_record(tombstone: OffsetTombstone) -> Steps[OffsetCommitRecord]:
-    """The record that makes `tombstone` remove pending offsets too, if it precedes it in the same entry.
+    """Build the record that must precede `tombstone` in its entry to remove pending offsets too.
 
-    A tombstone alone leaves them, as expiry needs it. A commit replaces them. This one has no offsets and names no
-    topic's id, so that a reader between the two records finds what it will find after them.
+    A tombstone alone keeps pending offsets, as expiry requires, but a commit replaces them. This commit has offset -1
+    and an id of no topic, so that a reader between the two records already finds the offsets deleted.
     """
     record = OffsetCommitRecord(group_id=tombstone.group_id)
     for topic in tombstone.topics:

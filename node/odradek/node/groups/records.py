@@ -1,4 +1,4 @@
-"""The records of groups and committed offsets in the log of a shard. `stored` decides what they do.
+"""Defines the records of groups and committed offsets in a coordinator shard's log. `stored` applies them.
 
 Source: Kafka's `GroupMetadataValue` and `OffsetCommitValue` for what must survive; the layout is ours.
 """
@@ -16,7 +16,7 @@ MAX_TIMESTAMP: Final = (1 << 63) - 1
 
 
 class GroupMetadataRecord(Message, key=1, versions="0", flexible="0+"):
-    """A group as it stands after a completed rebalance, or after a static member got a new member id."""
+    """Stores a group's members and assignments after a rebalance, or after a static member got a new member id."""
 
     class Protocol(Struct):
         name: str = string("0+")
@@ -42,13 +42,13 @@ class GroupMetadataRecord(Message, key=1, versions="0", flexible="0+"):
 
 
 class GroupTombstone(Message, key=2, versions="0", flexible="0+"):
-    """The group is gone, with every offset it had."""
+    """Deletes a group and all its offsets."""
 
     group_id: str = string("0+")
 
 
 class OffsetCommitRecord(Message, key=3, versions="0", flexible="0+"):
-    """Offsets committed together. `expire_timestamp_ms` -1: the broker's retention applies."""
+    """Stores the offsets of one commit. An `expire_timestamp_ms` of -1 means the broker's retention."""
 
     class Partition(Struct):
         partition: int = int32("0+")
@@ -68,7 +68,7 @@ class OffsetCommitRecord(Message, key=3, versions="0", flexible="0+"):
 
 
 class OffsetTombstone(Message, key=4, versions="0", flexible="0+"):
-    """These offsets are gone. A topic without partitions names all of its partitions."""
+    """Deletes committed offsets of a group. A topic without partitions stands for all of its partitions."""
 
     class Topic(Struct):
         topic: str = string("0+")
@@ -79,7 +79,7 @@ class OffsetTombstone(Message, key=4, versions="0", flexible="0+"):
 
 
 class PendingOffsetsRecord(Message, key=7, versions="0", flexible="0+"):
-    """Offsets that count as committed if the transaction with this number commits."""
+    """Stores the offsets of a TxnOffsetCommit, which take effect if the transaction with this number commits."""
 
     group_id: str = string("0+")
     producer_id: int = int64("0+")
@@ -89,7 +89,7 @@ class PendingOffsetsRecord(Message, key=7, versions="0", flexible="0+"):
 
 
 class OffsetMarkerRecord(Message, key=8, versions="0", flexible="0+"):
-    """A transaction has ended, for all groups of the shard."""
+    """Commits or aborts the pending offsets of one transaction, in all groups of the shard."""
 
     producer_id: int = int64("0+")
     number: int = int32("0+")

@@ -1,12 +1,7 @@
-"""The groups of one coordinator shard: the pure machine that the runtime drives.
+"""Implements the group coordinator of one shard, as a pure state machine that the coordinator runtime drives.
 
-Glue only: it owns the stored half (every replica) and the live half (the leader), hands commands to the
-protocol and the offsets, and deadlines to whoever set them. All methods below `lead` may be called on a
-leading shard only.
-
-Invariant: the live half is derived from the stored half at `lead` and thrown away at `resign`; members keep
-their ids and generation over a change of coordinator and start with a full session, so that nobody has to
-rejoin.
+`lead` builds the leader state from the replicated state, and `resign` drops it. Members keep their ids and generation
+when the coordinator moves, and start with a full session, so that none has to rejoin.
 """
 
 from __future__ import annotations
@@ -64,7 +59,10 @@ def member_ids(random: Random) -> Callable[[str], str]:
 
 
 class GroupShard(Machine):
-    """One shard's groups. `new_member_id(prefix)` must never repeat itself."""
+    """Owns the groups of one shard, and passes commands and deadlines to the classic protocol, offsets and cleanup.
+
+    Only a leading shard may call the methods below `lead`. `new_member_id(prefix)` must never repeat an id.
+    """
 
     RECORD_TYPES = (
         GroupMetadataRecord,
@@ -91,7 +89,7 @@ class GroupShard(Machine):
         self._offsets = GroupOffsets(self.groups, self._rebalances)
         self._cleanup = OffsetCleanup(config, self.groups, self.stored, self._rebalances)
 
-    # The stored half, on every replica
+    # The replicated state, on every replica
 
     def apply(self, record: Record) -> Steps[None] | None:
         return self.stored.apply(record)
@@ -185,7 +183,7 @@ class GroupShard(Machine):
         self, result: Result[object], error: ErrorCode, now: MachineContext
     ) -> Result[None] | None:
         if any(isinstance(record, GroupTombstone) for record in result.records):
-            return None  # the group is gone from the live half, and is not gone
+            return None  # the leader state has already dropped the group, so it must be rebuilt
         out: Result[None] = Result()
         for stored in result.then:
             match stored:
@@ -263,10 +261,10 @@ class GroupShard(Machine):
         self._cleanup.step(now, out)
         return out
 
-    # Questions and heartbeats: nothing is written
+    # Reads and heartbeats, which write no records
 
     def heartbeat(self, command: MemberHeartbeat, now_ms: int) -> ErrorCode:
-        """`now_ms` is monotonic."""
+        """Extend a member's session and return the Heartbeat's error code. `now_ms` is monotonic."""
         return self._protocol.heartbeat(command, now_ms)
 
     def committed_offsets(self, group_id: str) -> TopicOffsets:
@@ -274,7 +272,7 @@ class GroupShard(Machine):
         return self.stored.frozen_offsets(group_id)
 
     def unstable_partitions(self, group_id: str) -> frozenset[tuple[str, int]]:
-        """Those for which an open transaction has an offset."""
+        """Return the group's partitions for which an open transaction has a pending offset."""
         return frozenset(self.stored.pending.partitions(group_id))
 
     def describe(self, group_id: str) -> GroupDescription:
@@ -284,7 +282,7 @@ class GroupShard(Machine):
         return group.describe()
 
     def list_groups(self) -> Iterator[GroupListing]:
-        """The caller may pause between two groups."""
+        """List the groups of the shard. The caller may pause between two groups."""
         return (
             GroupListing(group.group_id, group.protocol_type or "", group.state.value, CLASSIC)
             for group in list(self.groups.values())

@@ -1,8 +1,7 @@
-"""The replicated half of a group shard: what the records committed so far add up to.
+"""Holds the replicated state of a group shard: group metadata and committed offsets.
 
-Changed only by `apply`, on every replica in the same order, so that it is equal on all of them and always
-ready to lead from. The live groups (`classic.py`), with their parked requests and deadlines, exist only on
-the leader and are made from this when leadership is gained; nothing here is undone when it is lost.
+Only `apply` changes it, in the same order on every replica, so any replica can become the leader. The leader builds its
+`ClassicGroup`s, with their parked requests and deadlines, from it. Losing the leadership undoes nothing here.
 
 Invariants: a group is here if it has metadata or at least one offset; no group has an empty topic; nothing
 here depends on time, configuration or iteration order of sets.
@@ -36,7 +35,7 @@ TopicOffsets = dict[str, dict[int, CommittedOffset]]
 """Committed offsets by topic, then partition."""
 
 STEP_ITEMS: Final = 250
-"""Offsets in one step of long work."""
+"""How many offsets long work handles between two yields."""
 _UNPAUSED_OFFSETS_MAX: Final = 1_000
 """Up to this size a record is applied in one step, because a pause costs a copy of the group's topics."""
 _FROZEN: Final = -1
@@ -44,8 +43,8 @@ _FROZEN: Final = -1
 
 @dataclass(slots=True)
 class StoredGroup:
-    """`snapshots`: how many snapshots had begun when this object was made. A later one may still read it. It is
-    `_FROZEN` if another reader may."""
+    """The committed metadata and offsets of one group, which are copied on write while a snapshot may read them.
+    `snapshots` is how many snapshots had begun when this object was made, or `_FROZEN` if another reader holds it."""
 
     metadata: GroupMetadataRecord | None = None
     offsets: TopicOffsets = field(default_factory=dict)
@@ -54,7 +53,7 @@ class StoredGroup:
     """Topics whose offsets a snapshot may still read."""
 
     def to_change(self, topic: str) -> dict[int, CommittedOffset]:
-        """The offsets of a topic, made if missing; a copy takes their place if a snapshot may still read them."""
+        """Return a topic's offsets for writing: created if missing, and copied first if a snapshot may read them."""
         partitions = self.offsets.get(topic)
         if partitions is None or topic in self.shared:
             partitions = self.offsets[topic] = partitions.copy() if partitions else {}
@@ -63,7 +62,7 @@ class StoredGroup:
 
 
 class StoredGroups:
-    """The groups of one shard by id."""
+    """Holds the committed groups and the pending transactional offsets of one shard, and applies records to them."""
 
     def __init__(self) -> None:
         self.groups: dict[str, StoredGroup] = {}
@@ -71,7 +70,7 @@ class StoredGroups:
         self._snapshots = 0
 
     def apply(self, record: Record) -> Steps[None] | None:
-        """See `Machine.apply`."""
+        """Apply a committed record. For a large one, return the steps that apply it."""
         match record:
             case OffsetCommitRecord() | OffsetTombstone():
                 items = 0
@@ -99,23 +98,21 @@ class StoredGroups:
         return None
 
     def offsets_of(self, group_id: str) -> TopicOffsets:
-        """Not to be changed by the caller; empty for an unknown group."""
+        """Return a group's committed offsets, which the caller must not change. Empty for an unknown group."""
         group = self.groups.get(group_id)
         return group.offsets if group is not None else {}
 
     def frozen_offsets(self, group_id: str) -> TopicOffsets:
-        """`offsets_of` for a reader that pauses: later records do not change the result."""
+        """Return a group's committed offsets for a reader that pauses: later records do not change the result."""
         if (group := self.groups.get(group_id)) is not None:
             group.snapshots = _FROZEN
         return self.offsets_of(group_id)
 
     def snapshot(self) -> Iterator[bytes]:
-        """See `Machine.snapshot`."""
+        """Encode the state as it is at this call. Pending offsets come last, because a later commit would drop them."""
         self._snapshots += 1
         groups = chain.from_iterable(starmap(_records, self.groups.copy().items()))
-        return encode_pieces(
-            chain(groups, self.pending.records())
-        )  # a later commit would replace a pending one
+        return encode_pieces(chain(groups, self.pending.records()))
 
     def discard(self) -> Steps[None]:
         while self.groups:
@@ -123,12 +120,12 @@ class StoredGroups:
             yield
 
     def _to_change(self, group_id: str) -> StoredGroup:
-        """The group, a new one, or a copy if it may still be read. The caller puts it into `groups`."""
+        """Return a group for writing: a new one, or a copy if a reader may hold it. The caller puts it in `groups`."""
         group = self.groups.get(group_id)
         if group is None:
             return StoredGroup(snapshots=self._snapshots)
         if group.snapshots != self._snapshots:
-            # Why no topic is copied yet: a group may have millions of offsets, too many for one turn of the loop.
+            # Topics are copied only when they change: a group may have millions of offsets, too many for one step.
             return StoredGroup(group.metadata, group.offsets.copy(), self._snapshots, set(group.offsets))
         return group
 
@@ -146,7 +143,7 @@ class StoredGroups:
         yield  # the old offsets and the record are freed in different steps
 
     def _end_transaction(self, marker: OffsetMarkerRecord) -> Steps[None]:
-        """All offsets of a group appear in one step, and are pending until after it."""
+        """Apply a marker. A group's offsets become visible in one step, and count as pending until after it."""
         for group_id in self.pending.groups(marker.producer_id) if marker.is_commit else ():
             if offsets := (yield from self.pending.offsets(marker.producer_id, group_id)):
                 group = self.groups[group_id] = self._to_change(group_id)
@@ -156,7 +153,7 @@ class StoredGroups:
 
 
 def _free(topics: list[dict[int, CommittedOffset]]) -> Steps[None]:
-    """A reader may still use the dictionaries. So lists take over their values, and are freed one by one."""
+    """Free offsets in steps. A reader may still use the dictionaries, so lists take over their values instead."""
     while topics:
         values, parts = iter(topics.pop().values()), []
         while part := list(islice(values, STEP_ITEMS)):
@@ -190,7 +187,7 @@ def _delete(group: StoredGroup, record: OffsetTombstone) -> Steps[None]:
 
 
 def _records(group_id: str, group: StoredGroup) -> Iterator[Record]:
-    """What makes the group from nothing, in records that are short enough for one step."""
+    """Yield the snapshot records of one group, each short enough for one step."""
     if group.metadata is not None:
         yield group.metadata
     for some in _sliced(group.offsets):
@@ -215,9 +212,7 @@ def _sliced(offsets: TopicOffsets) -> Iterator[TopicOffsets]:
 
 
 def offset_records(group_id: str, offsets: TopicOffsets) -> Iterator[OffsetCommitRecord]:
-    """The offsets as records: one per distinct pair of timestamps and topic id, which a record holds only
-    once.
-    """
+    """Encode offsets as one record per distinct pair of timestamps, because a record holds only one pair."""
     records: dict[tuple[int, int], dict[tuple[str, bytes], OffsetCommitRecord.Topic]] = {}
     for topic, partitions in offsets.items():
         for partition, committed in partitions.items():
@@ -250,7 +245,7 @@ def offset_tombstone(group_id: str, partitions: Iterable[tuple[str, int]]) -> Of
 
 
 def group_record(group: ClassicGroup, assignments: dict[str, bytes] | None = None) -> GroupMetadataRecord:
-    """The group as it is now, or as it will be with `assignments` (by member id; missing ones are empty)."""
+    """Build the record of a group, with `assignments` by member id if given. A missing assignment is empty."""
     return GroupMetadataRecord(
         group_id=group.group_id,
         protocol_type=group.protocol_type,
@@ -280,9 +275,7 @@ def group_record(group: ClassicGroup, assignments: dict[str, bytes] | None = Non
 
 
 def load_group(group_id: str, stored: StoredGroup, now_wall_ms: int) -> Steps[ClassicGroup]:
-    """The group as its last record left it: Stable with its members, or Empty. Its sessions are the caller's
-    to start.
-    """
+    """Build the leader's group from its last record: Stable with its members, or Empty. The caller starts sessions."""
     group = ClassicGroup(group_id, now_wall_ms)
     record = stored.metadata
     if record is None:

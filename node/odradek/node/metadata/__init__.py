@@ -1,5 +1,3 @@
-"""The cluster's metadata: the records of its log, the immutable image that they add up to, and the delta between two
-images.
-
-Start with `image`.
+"""Holds the cluster's metadata: the records of the metadata log, the immutable image that they build, and the delta
+between two images. Start with `image`.
 """

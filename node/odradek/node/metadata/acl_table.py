@@ -1,6 +1,6 @@
-"""The ACLs of an image, by resource pattern and principal, and the records that change them. Pure.
+"""Stores the ACLs of a metadata image by resource pattern and principal, and applies the records that change them.
 
-A change copies only the ACLs of its principals on its pattern, and a decision reads only those.
+A change copies only the ACLs of its principals on its pattern, and an authorization reads only those.
 """
 
 from __future__ import annotations
@@ -13,21 +13,21 @@ from odradek.node.metadata.persistent_map import PersistentMap
 from odradek.node.metadata.tables import AclAction, AclPattern, AclsRecord
 
 Rule = tuple[str, int, int]
-"""Host, operation and permission type."""
+"""The host, operation and permission type of one ACL."""
 ByPrincipal = PersistentMap[str, Mapping[Rule, None]]
-"""The ACLs of one pattern. The inner mapping is a set with an order, and never empty."""
+"""The ACLs of one resource pattern, by principal. The inner mapping is an ordered set, and never empty."""
 AclTable = PersistentMap[AclPattern, ByPrincipal]
 
 NO_ACLS: Final[ByPrincipal] = PersistentMap()
 
 
 class AclEdits:
-    """Builds the table that follows from `before` and some records."""
+    """Collects ACL records and builds the table that results from applying them to the table `before`."""
 
     def __init__(self, before: AclTable) -> None:
         self._before = before
         self._edits: dict[AclPattern, tuple[ByPrincipal, dict[str, dict[Rule, None]]]] = {}
-        """The ACLs that an edit starts from, and the rules of the principals that it has changed."""
+        """By resource pattern: its ACLs before the edit, and the new rules of each changed principal."""
 
     def replay(self, record: AclsRecord) -> Steps[None]:
         pattern = record.key
@@ -53,7 +53,7 @@ class AclEdits:
 
 
 def record_of(pattern: AclPattern, action: AclAction, acls: Iterable[tuple[str, Rule]]) -> Steps[AclsRecord]:
-    """`acls`: pairs of principal and rule."""
+    """Build the record that applies `action` to `acls`, which are pairs of principal and rule."""
     entries = yield from collect(
         AclsRecord.Entry(principal=principal, host=host, operation=operation, permission_type=permission_type)
         for principal, (host, operation, permission_type) in acls
@@ -64,7 +64,7 @@ def record_of(pattern: AclPattern, action: AclAction, acls: Iterable[tuple[str, 
 
 
 def whole_record(table: AclTable, pattern: AclPattern) -> Steps[AclsRecord]:
-    """A record with all ACLs of a pattern, in an order that depends on them alone."""
+    """Build a record with all ACLs of a resource pattern, sorted so that snapshots are deterministic."""
     row = table.get(pattern, NO_ACLS)
     acls = yield from in_order((principal, rule) for principal in row for rule in row[principal])
     return (yield from record_of(pattern, AclAction.REPLACE, acls))

@@ -1,11 +1,7 @@
-"""What a batch of records changes in an image: built by replaying records, then turned into the next image.
+"""Replays metadata records into a delta, and builds the next metadata image from it.
 
-Decides what each record means. Does not decide whether a change is wise: records in the log have been
-agreed on, so one that does not fit the image is a broken invariant and stops the node.
-
-The delta is also what listeners get, beside the new image: created and changed topics, deleted topics,
-changed configs and brokers. Its size is that of the change, never that of the cluster. Equal partitions
-become one object.
+The records are already committed, so one that does not fit the image is a broken invariant and stops the node. The size
+of a delta depends on the change, not on the cluster. Equal partitions become one object.
 
 Source: KIP-500 and Kafka's MetadataDelta, for the idea.
 """
@@ -63,7 +59,7 @@ Interned = dict[PartitionImage, PartitionImage]
 
 @dataclass(slots=True)
 class _Move:
-    """`count` equal partitions change in the same way."""
+    """A transition from one partition state to another, which `count` equal partitions share."""
 
     before: PartitionImage
     after: PartitionImage
@@ -71,8 +67,10 @@ class _Move:
 
 
 class MetadataDelta:
-    """Changes from `before` on. `changed_topics` holds topics as they are now, those of `created_ids` too;
-    `deleted_topics` as they last were. In `changed_configs` and `changed_brokers` None means gone.
+    """The changes to topics, configs, brokers and features since the image `before`, as listeners receive them.
+
+    `changed_topics` has the new state of changed and created topics, `deleted_topics` the last state of deleted ones.
+    In `changed_configs` and `changed_brokers`, None means removed.
     """
 
     def __init__(self, before: MetadataImage, interned: Interned | None = None) -> None:
@@ -84,28 +82,28 @@ class MetadataDelta:
         self.changed_brokers: dict[int, BrokerImage | None] = {}
         self.changed_features: dict[str, int] = {}
         self._changed_rows: dict[str, dict[Any, Row | None]] = {}
-        """By table. Listeners compare the tables of two images instead."""
+        """Changed rows by table name. This is private: listeners compare the tables of two images instead."""
         self._acls = AclEdits(before.acls)
         self.cluster_id = before.cluster_id
         self.next_producer_id = before.next_producer_id
         self.snapshot_index = -1
-        """The last entry in the snapshot, if the records are those of one."""
+        """The last log index that the snapshot covers, if the replayed records come from a snapshot."""
         self._interned: Interned = {} if interned is None else interned
         self._layouts = defaultdict(int, before.layouts)
         self._of_runs: dict[int, tuple[PartitionRun, PartitionImage, Layout]] = {}
-        """By the id of a run, which is unique as long as the run is kept here."""
+        """Caches the image and layout of each partition run by its `id()`. Holding the run keeps that id unique."""
 
     @cached_property
     def deleted_ids(self) -> dict[str, bytes]:
-        """By name, for a delta that is complete. All coordinator shards share it."""
+        """The ids of the deleted topics by name. Read it only after the replay: it is cached for all shards."""
         return {topic.name: topic_id for topic_id, topic in self.deleted_topics.items()}
 
     def replay(self, record: Record, index: int) -> Steps[None]:
-        """Takes over a record of the entry `index`."""
+        """Apply one record of the log entry `index` to this delta."""
         yield from _REPLAY[type(record)](self, record, index) or ()
 
     def build(self, index: int) -> Steps[MetadataImage]:
-        """The image after the changes; `index` is the last entry in it."""
+        """Build the image with these changes applied. `index` is the last log entry that it covers."""
         before = self.before
         by_id: dict[bytes, TopicImage | None] = {**dict.fromkeys(self.deleted_topics), **self.changed_topics}
         by_name, collisions = yield from self._build_names()
@@ -226,12 +224,12 @@ class MetadataDelta:
         )
 
     def _replay_partition_changes(self, record: PartitionChangesRecord, index: int) -> Steps[None]:
-        """Visits what changes, and copies the partitions of each changed topic once."""
+        """Apply the record, visiting only changed partitions and copying each changed topic's partitions once."""
         changed: dict[bytes, tuple[TopicImage, list[PartitionImage]]] = {}
         count = 0
         for coded in record.changes:
             change = decoded(coded)
-            made: dict[int, _Move] = {}  # by the id of what was there before
+            made: dict[int, _Move] = {}  # by the `id()` of the partition's old state
             for part in coded.topics:
                 if part.topic_id not in changed:
                     topic = self._find_topic(part.topic_id)
@@ -318,10 +316,7 @@ _REPLAY: Final[dict[type[Record], Callable[[MetadataDelta, Any, int], Steps[None
 
 
 def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[MetadataDelta]:
-    """The delta from one image to another: after a snapshot was loaded, or for a listener that joins late.
-
-    Visits both images once.
-    """
+    """Compare two whole images, after a snapshot was loaded or for a listener that subscribes late."""
     delta = MetadataDelta(before)
     delta._layouts = defaultdict(int, after.layouts)
     delta.cluster_id = after.cluster_id
@@ -355,7 +350,7 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
 
 
 def _merged(before: Any, changes: dict[Any, Any]) -> Any:
-    """A small mapping with changes, in key order; None removes. The same object when nothing changes."""
+    """Return a small mapping with `changes` applied, sorted by key; None removes. Without changes, return `before`."""
     if not changes:
         return before
     merged = {**before, **changes}

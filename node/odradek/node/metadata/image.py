@@ -1,8 +1,7 @@
-"""The cluster's metadata at one point of the metadata log: an immutable value.
+"""Defines the metadata image: an immutable view of the cluster's metadata at one index of the metadata log.
 
-Decides nothing. Every part of the node reads it without locks or copies; whoever needs to know what changed
-gets the delta beside it. Unchanged parts are shared between images, and so are equal partitions: ten
-thousand partitions with one leader and one replica are one object.
+Every part of the node reads it without locks or copies. Successive images share their unchanged parts, and equal
+partitions are shared too: ten thousand partitions with the same leader and replicas are one object.
 
 Invariants: `topics_by_name` and `topics_by_id` hold the same objects; the partitions of a topic are
 numbered 0..n-1 by position; `replicas[0]` is the preferred leader; `isr` is a subset of `replicas`;
@@ -26,11 +25,11 @@ NO_LEADER: Final = -1
 UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 PARTITIONS_PER_STEP: Final = 512
-"""For loops that spend less than a microsecond on most partitions."""
+"""Partitions between two yields, in loops that spend less than a microsecond on most partitions."""
 
 
 class ResourceType(IntEnum):
-    """What a configuration belongs to, with the numbers of the wire."""
+    """The kind of resource that a config belongs to, numbered as in Kafka's protocol."""
 
     TOPIC = 2
     BROKER = 4
@@ -40,7 +39,7 @@ class ResourceType(IntEnum):
 
 
 ConfigResource = tuple[int, str]
-"""(resource type, name). The name "" of type BROKER is the default of all brokers."""
+"""Identifies a resource that has configs: its type and name. The BROKER named "" holds the cluster-wide defaults."""
 
 Configs = Mapping[str, str]
 """Configuration values by name, as text. Never changed once in an image."""
@@ -49,7 +48,7 @@ NO_CONFIGS: Final[Configs] = {}
 
 
 class ListenerEndpoint(NamedTuple):
-    """Where clients of one listener reach a broker, and the security protocol's name there."""
+    """The advertised host, port and security protocol of one listener of a broker."""
 
     host: str
     port: int
@@ -58,9 +57,9 @@ class ListenerEndpoint(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class BrokerImage:
-    """One registered broker. `epoch` is the log index of its registration; `endpoints` by listener name;
-    `directories` are the ids of the log directories that it can use, `unwritable` those of them that take no writes for
-    now, full or hanging; `lease_ms` is how long it may act on the answer to a heartbeat, 0 until it has said so."""
+    """The registration of one broker. `epoch` is the log index of the registration, `endpoints` is by listener name.
+    `directories` has the ids of its usable log directories, `unwritable` those of them that are full or hanging.
+    `lease_ms` is how long it may act as a leader after a confirmed heartbeat, 0 until it has reported that."""
 
     broker_id: int
     epoch: int
@@ -73,23 +72,21 @@ class BrokerImage:
     lease_ms: int = 0
     unwritable: tuple[bytes, ...] = ()
     coordinator_settings: tuple[str, ...] = ()
-    """See `coordinator/config`."""
+    """The group and transaction settings of a broker-only node, as name=value (`coordinator/config`)."""
 
     @property
     def is_active(self) -> bool:
-        """It may lead and be in sync."""
+        """Whether the broker may lead partitions and be in an ISR."""
         return not self.fenced and not self.in_controlled_shutdown
 
 
 Layout = tuple[tuple[int, ...], int, bool]
-"""(replicas, leader, is being reassigned). A cluster has few brokers, so its partitions have few layouts."""
+"""A partition's replicas, its leader, and whether it is being reassigned. A cluster has few distinct layouts."""
 
 
 class PartitionImage(NamedTuple):
-    """One partition's place: who has it, who is in sync, who leads. `directories` run beside `replicas`.
-
-    A tuple, because a failover makes and compares thousands.
-    """
+    """The replicas, ISR, leader and epochs of one partition. `directories` has the log directory of each replica. It is
+    a tuple, because a failover creates and compares thousands."""
 
     replicas: tuple[int, ...]
     isr: tuple[int, ...]
@@ -112,14 +109,14 @@ class PartitionImage(NamedTuple):
 
 
 def assigned_directory(partition_image: PartitionImage, node_id: int) -> bytes:
-    """The id of the log directory in which the metadata has the replica of a node."""
+    """Return the id of the log directory that the metadata names for a node's replica of a partition."""
     if not partition_image.directories:
         return UNASSIGNED_DIRECTORY
     return partition_image.directories[partition_image.replicas.index(node_id)]
 
 
 class TopicImage:
-    """One topic. Hashed by its id, so that a large one is a cheap key; never changed."""
+    """The immutable metadata of one topic. It is hashed by its id, so that a large topic is a cheap key."""
 
     __slots__ = ("name", "partitions", "topic_id")
 
@@ -145,13 +142,12 @@ class TopicImage:
 
 @dataclass(frozen=True, slots=True)
 class MetadataImage:
-    """Everything the cluster has agreed on, as of the entry `applied_index` of the metadata log.
+    """All committed metadata of the cluster, as of the entry `applied_index` of the metadata log.
 
     `next_producer_id` is the first id no broker has been given. `partition_count` is the number of partitions of all
     topics. `layouts` counts them by layout, so that the controller knows the load of each broker without a scan.
     A table (`tables`) stays the same object until one of its rows changes. `has_had_scram_users` stays true when the
-    last user is deleted.
-    """
+    last user is deleted."""
 
     applied_index: int = 0
     cluster_id: str = ""
@@ -195,7 +191,7 @@ EMPTY_IMAGE: Final = MetadataImage()
 
 
 def collision_key(topic: str) -> str:
-    """What may exist once only: metric names cannot tell '.' from '_'."""
+    """Return the key that no two topics may share, because metric names cannot tell '.' from '_'."""
     return topic.replace(".", "_")
 
 

@@ -1,14 +1,10 @@
-"""What changes in partitions, and how that is written: grouped, so that a failover is a few groups.
+"""Encodes changes of partitions as compact metadata records, and decodes and applies them.
 
-Decides which fields of a partition a change carries, and the code for sets of partition numbers. Does not decide what
-should change (`elections`, `isr`, `reassignment`).
-
-Partitions that change in the same way share one group, whatever their epochs are: epochs are not written, they grow by
-one. A set of partition numbers is written as its gaps, one byte each while they are small: 3,000 neighbours are 3,000
-bytes.
+Partitions that change in the same way share one group, so a failover is a few groups. Epochs are not written: they grow
+by one. A set of partition numbers is written as its gaps, one byte each while they are small.
 
 Invariants: `apply_change(before, change_between(before, after)) == after` for every change that the operations make;
-the leader epoch grows exactly when the leader changes or a replica is let go.
+the leader epoch grows exactly when the leader changes or a replica is removed.
 """
 
 from __future__ import annotations
@@ -22,15 +18,15 @@ from odradek.node.metadata.records import PartitionChangesRecord, Record
 
 SAME_LEADER: Final = -2
 _TOPICS_PER_RECORD: Final = 250
-"""A record is freed in one step."""
+"""Limits the size of a record, because the event loop frees one without a pause."""
 _WIDE: Final = 0xFF
-"""Before a gap that needs four bytes."""
+"""Marks a gap between partition numbers that is written in the next four bytes."""
 
 Ids = tuple[int, ...]
 
 
 class PartitionChange(NamedTuple):
-    """None: as before. `leader` SAME_LEADER: as before, and its epoch too, which grows with every other value."""
+    """The fields of a partition that change; None is unchanged. Any `leader` but SAME_LEADER bumps the leader epoch."""
 
     leader: int = SAME_LEADER
     isr: Ids | None = None
@@ -72,7 +68,7 @@ def apply_change(before: PartitionImage, change: PartitionChange) -> PartitionIm
 
 
 class _Group:
-    """One change of a record. `code` and `last` are the numbers of its latest topic, and the highest of them."""
+    """Collects the partitions with one change. `code` has the encoded numbers of `topic_id`, `last` the highest."""
 
     __slots__ = ("code", "coded", "last", "topic_id")
 
@@ -82,7 +78,7 @@ class _Group:
 
 
 class PartitionChanges:
-    """Collects changes of partitions as `records`. The partitions of a topic must come together, in ascending order."""
+    """Collects changes of partitions into `records`. Add the partitions of a topic together, in ascending order."""
 
     def __init__(self) -> None:
         self.records: list[Record] = []
@@ -93,7 +89,7 @@ class PartitionChanges:
         self._known: dict[int, tuple[PartitionImage, PartitionImage, _Group]] = {}
 
     def add(self, topic_id: bytes, number: int, before: PartitionImage, after: PartitionImage) -> None:
-        """Nothing, if `after` is `before`."""
+        """Record the change of one partition, unless `after` is `before`."""
         if after is before:
             return
         if topic_id != self._topic_id:
@@ -143,7 +139,7 @@ def decoded(change: PartitionChangesRecord.Change) -> PartitionChange:
 
 
 def decode_indexes(code: bytes) -> Iterator[int]:
-    """Ascending numbers from the gaps between them (the first from -1)."""
+    """Decode ascending partition numbers from the gaps between them. The first gap counts from -1."""
     if _WIDE in code:
         return _decode_wide(code)
     numbers = accumulate(code, initial=-1)

@@ -1,12 +1,8 @@
-"""An immutable mapping whose changed copies share everything that did not change.
+"""Implements an immutable mapping whose updated copies share all unchanged parts.
 
-A trie over a stable hash of the key, with small dicts as leaves. A change copies one leaf and the few
-branches above it, never the whole mapping.
-Iteration order depends only on the keys and on nothing random, so that a simulated run repeats; sort where
-a client sees it.
-
-Does not decide anything about metadata. Not for keys that an attacker can make collide without limit: a full
-collision degrades to one dict, which is still a dict.
+It is a trie over a stable hash of the key, with small dicts as leaves. A change copies one leaf and the few branches
+above it. Iteration order depends only on the keys, so that a simulated run repeats; sort what a client sees. It is not
+for keys that an attacker can make collide without limit: a full collision degrades to one dict.
 """
 
 from __future__ import annotations
@@ -35,7 +31,7 @@ Node: TypeAlias = Any
 
 
 def _stable_hash(key: object) -> int:
-    """32 bits that are the same in every process, unlike `hash` of a string."""
+    """Return a 32-bit hash that is the same in every process, unlike `hash` of a string."""
     if type(key) is str:
         return crc32(key.encode())
     if type(key) is bytes:
@@ -49,7 +45,7 @@ def _stable_hash(key: object) -> int:
 
 
 class PersistentMap(Mapping[K, V], Generic[K, V]):
-    """`updated(...)` returns a new map; this one never changes."""
+    """An immutable mapping. `updated` returns a changed copy that shares structure with the original."""
 
     __slots__ = ("_root", "_size")
 
@@ -100,7 +96,7 @@ class PersistentMap(Mapping[K, V], Generic[K, V]):
         return finish(self.updated_in_steps(changes))
 
     def updated_in_steps(self, changes: Mapping[K, V | None]) -> Steps[PersistentMap[K, V]]:
-        """A step edits one subtree, so a leaf of a large map is copied once however many changes fall into it."""
+        """Like `updated`, but yields after each subtree. A leaf is copied once however many changes fall into it."""
         if not changes:
             return self
         edited: PersistentMap[K, V] = PersistentMap.__new__(PersistentMap)
@@ -122,7 +118,7 @@ class PersistentMap(Mapping[K, V], Generic[K, V]):
 
 
 class _Values(ValuesView[V]):
-    """The inherited iterator would look up each key."""
+    """A view of a map's values that walks the leaves, where the inherited view would look up each key."""
 
     _mapping: PersistentMap[Any, V]
 
@@ -131,7 +127,7 @@ class _Values(ValuesView[V]):
 
 
 def _filled(entries: Mapping[K, V | None]) -> Steps[tuple[Node, int]]:
-    """A trie of two levels and its size, in one pass. A leaf that is too large splits at its first change."""
+    """Build a two-level trie in one pass, and return it with its size. An oversized leaf splits at its first change."""
     leaves: list[dict[K, V]] = [{} for _ in range(_SUBTREES)]
     for count, (key, value) in enumerate(entries.items(), 1):
         if value is not None:

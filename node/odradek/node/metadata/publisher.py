@@ -1,12 +1,7 @@
-"""Hands every new image, with what changed, to the parts of the node that asked for it.
+"""Publishes each new metadata image and its delta to the listeners on this node.
 
-Until `open` nothing is handed out: while a node reads its log after a start, deltas tell of things long past, and a
-listener that acted on the deletion of a topic would remove the data of its successor of the same name. What was
-missed comes as one delta, from what was last handed out to what is.
-
-Listeners are called in the order in which they subscribed, on the loop, before the change is acknowledged to
-whoever asked for it. A listener that joins late first gets the whole image as one delta. A listener must not fail:
-it would leave the node in two minds, so its exception stops the caller.
+Nothing is published until `open`. While a starting node replays its log, a listener that acted on an old deletion of a
+topic would remove the data of a newer topic of the same name. `open` publishes the net change as one delta.
 """
 
 from __future__ import annotations
@@ -18,10 +13,16 @@ from odradek.node.metadata.delta import MetadataDelta, delta_between
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
 
 ImageListener = Callable[[MetadataDelta, MetadataImage], None]
-"""`on_image(delta, image)`: `image` is the image after `delta`."""
+"""A callback that receives each change of the metadata: the delta, and the image that results from it."""
 
 
 class MetadataPublisher:
+    """Calls the metadata listeners in the order of subscription, before the change is acknowledged to its requester.
+
+    A late subscriber first gets the whole image as one delta. A listener must not fail, because the node's parts would
+    then disagree about the metadata: its exception is passed on and stops the caller.
+    """
+
     def __init__(self) -> None:
         self._listeners: list[ImageListener] = []
         self._current = EMPTY_IMAGE
@@ -34,7 +35,7 @@ class MetadataPublisher:
             listener(finish(delta_between(EMPTY_IMAGE, self._handed_out)), self._handed_out)
 
     def open(self) -> None:
-        """The log has been read: from now on every change is handed out as it comes."""
+        """Start to publish changes, once the node has replayed its metadata log."""
         if self.is_open:
             return
         self.is_open = True

@@ -1,13 +1,12 @@
-"""The records of the metadata log: what the cluster agrees on, one change each, and their bytes.
+"""Defines the records of the metadata log, and encodes and decodes them.
 
-Decides the formats. One Raft entry, and one snapshot, is a *frame*: a list of records that take effect
-together. Layout of a frame: int8 format (0), then per record: unsigned varint type, unsigned varint
-version, unsigned varint length, body. A body is in the message notation of `odradek.proto.kafka.schema`,
-always flexible, so that a later version may add tagged fields and older nodes still read it.
+One Raft entry, and one snapshot, is a *frame*: a list of records that take effect together. Its layout is int8 format
+(0), then per record: unsigned varint type, version and length, and the body. A body uses the notation of
+`odradek.proto.kafka.schema` and is always flexible, so that older nodes can skip tagged fields that are added later.
 
 Invariants: a type number is never reused; a record of an unknown type or version stops the node (it would
 otherwise disagree silently with the others), so a new one is written only at a level of a feature that every node
-supports (`features`); encoding is deterministic.
+supports (`controller/features`); encoding is deterministic.
 
 Partitions are written as runs of equal neighbours, so that a topic's record does not grow with its partitions
 while they are equal.
@@ -58,20 +57,20 @@ _NO_ELEMENTS: Final = b"\x01"
 
 
 class ClusterRecord(Message, versions="0", flexible="0+"):
-    """The cluster's identity: the first record of every metadata log."""
+    """Sets the cluster id. It is the first record of every metadata log."""
 
     cluster_id: str = string("0+")
 
 
 class FeatureLevelRecord(Message, versions="0", flexible="0+"):
-    """A finalized feature; level 0 removes it."""
+    """Sets the finalized level of a feature. Level 0 removes the feature."""
 
     name: str = string("0+")
     feature_level: int = int16("0+")
 
 
 class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
-    """A broker's registration, which replaces an earlier one. Its epoch is the index of the entry."""
+    """Registers a broker, replacing an earlier registration. The broker epoch is the index of the log entry."""
 
     class EndpointField(Struct):
         name: str = string("0+")
@@ -136,13 +135,14 @@ class RegisterBrokerRecord(Message, versions="0", flexible="0+"):
 
 
 class UnregisterBrokerRecord(Message, versions="0", flexible="0+"):
+    """Removes the registration of a broker."""
+
     broker_id: int = int32("0+")
 
 
 class BrokerChangeRecord(Message, versions="0", flexible="0+"):
-    """Something of one registration changed. `fenced`, `in_controlled_shutdown`: 1 yes, 0 no, -1 as before.
-    `directories`: what is usable now, `unwritable`: what of it takes no writes; null as before. `lease_ms`: -1 as
-    before."""
+    """Changes a broker's registration. A field that is -1 or null is unchanged; the two flags are otherwise 1 or 0.
+    `directories` has the usable log directories, `unwritable` those of them that take no writes."""
 
     broker_id: int = int32("0+")
     broker_epoch: int = int64("0+")
@@ -154,7 +154,7 @@ class BrokerChangeRecord(Message, versions="0", flexible="0+"):
 
 
 class PartitionRun(Message, versions="0", flexible="0+"):
-    """`count` neighbouring partitions that are equal. Only inside other records. `isr` null: all replicas."""
+    """Describes `count` consecutive partitions with equal state, inside a record. A null `isr` means all replicas."""
 
     count: int = int32("0+")
     replicas: list[int] = array(int32, "0+")
@@ -204,12 +204,12 @@ _shared_run = lru_cache(SHARED_RUNS_MAX)(PartitionRun.of)
 
 
 def runs_of(partitions: Iterable[PartitionImage]) -> Steps[list[PartitionRun]]:
-    """Equal neighbours as one run. Equal runs are one object, which the caller must not change."""
+    """Compress consecutive equal partitions into runs. Equal runs are one object, which the caller must not change."""
     return collect(_shared_run(len(list(same)), one) for one, same in groupby(partitions))
 
 
 class TopicRecord(Message, versions="0", flexible="0+"):
-    """A new topic with its first partitions."""
+    """Creates a topic with its initial partitions."""
 
     name: str = string("0+")
     topic_id: bytes = uuid("0+")
@@ -217,7 +217,7 @@ class TopicRecord(Message, versions="0", flexible="0+"):
 
 
 class PartitionsRecord(Message, versions="0", flexible="0+"):
-    """More partitions of a topic, from `first_partition` on, which is its number of partitions so far."""
+    """Adds partitions to a topic. `first_partition` must equal the topic's current number of partitions."""
 
     topic_id: bytes = uuid("0+")
     first_partition: int = int32("0+")
@@ -225,11 +225,10 @@ class PartitionsRecord(Message, versions="0", flexible="0+"):
 
 
 class PartitionChangesRecord(Message, versions="0", flexible="0+"):
-    """One change to each of many partitions, which may be of many topics; grouped by what changes.
+    """Changes the leader, ISR or replicas of many partitions of any topics, grouped by identical change.
 
-    What is null stays as it is. Each changed partition's partition epoch grows by one, and its leader epoch too where
-    `leader` is not -2; so partitions with different epochs can share a change, and the failover of a broker is a few
-    changes however many partitions it led. `partitions` is in the code of `partition_changes.decode_indexes`.
+    A null field is unchanged. Each partition epoch grows by one, and the leader epoch too unless `leader` is -2, so
+    partitions with different epochs can share a change. `partition_changes.decode_indexes` decodes `partitions`.
     """
 
     class Change(Struct):
@@ -251,13 +250,13 @@ class PartitionChangesRecord(Message, versions="0", flexible="0+"):
 
 
 class RemoveTopicRecord(Message, versions="0", flexible="0+"):
-    """A topic is gone, and its configs with it."""
+    """Deletes a topic and its configs."""
 
     topic_id: bytes = uuid("0+")
 
 
 class ConfigRecord(Message, versions="0", flexible="0+"):
-    """Changes to the configs of one resource: a null value removes a config, others stay as they are."""
+    """Changes configs of one resource. A null value removes a config, and configs that are not named stay."""
 
     class Change(Struct):
         name: str = string("0+")
@@ -277,14 +276,14 @@ class ConfigRecord(Message, versions="0", flexible="0+"):
 
 
 class ProducerIdsRecord(Message, versions="0", flexible="0+"):
-    """All producer ids below `next_producer_id` belong to somebody."""
+    """Marks all producer ids below `next_producer_id` as allocated."""
 
     broker_id: int = int32("0+")
     next_producer_id: int = int64("0+")
 
 
 class SnapshotRecord(Message, versions="0", flexible="0+"):
-    """The head of a snapshot: the last entry that is in it. Never in the log."""
+    """Begins a metadata snapshot and names the last log entry that it covers. It never appears in the log."""
 
     applied_index: int = int64("0+")
 
@@ -330,17 +329,15 @@ _TYPES: Final = {cls: number for number, cls in _CLASSES.items()}
 
 @dataclass(frozen=True, slots=True)
 class ControllerResult(Generic[R]):
-    """What a pure operation of the controller returns: records to agree on, and the answer once they are.
-
-    The operation itself changes nothing. Without records it answers from what was agreed on before it.
-    """
+    """The result of a controller operation: the records to commit, and the response to send once they are committed.
+    The operation itself changes nothing. Without records, its response rests on what was committed before it."""
 
     records: Sequence[Record]
     response: R
 
 
 class FrameError(ValueError):
-    """A damaged frame."""
+    """An entry or snapshot of the metadata log is malformed."""
 
 
 def append_records(frame: bytearray, records: Iterable[Record]) -> Steps[None]:
@@ -385,7 +382,7 @@ def read_records(frame: bytes, take: Callable[[Record], Steps[None]]) -> Steps[N
 
 
 class _RunReader:
-    """Decodes equal runs once. With several brokers each partition is a run, and they take most of a start's time."""
+    """Decodes topic records and caches equal partition runs. With several brokers, runs take most of a start's time."""
 
     def __init__(self) -> None:
         self._known: dict[bytes, PartitionRun] = {}

@@ -1,8 +1,8 @@
-"""The tables of the metadata: ACLs, SCRAM credentials, delegation tokens, client quotas and controllers.
+"""Defines the metadata records of ACLs, SCRAM credentials, delegation tokens, client quotas and controllers.
 
-A record of the metadata log is a whole row. It replaces the row with its key, or removes that row if it `is_removed`.
-The image holds the records themselves, so nobody may change one. They need data format 4 (`cluster/data_format`).
-The ACLs are the exception: one resource may have thousands, so a record can change a part of them (`acl_table`).
+Each record is a whole row of a table in the image. It replaces the row with its key, or removes it if `is_removed`. The
+image holds the records themselves, so they must not be changed. They need data format 4 (`cluster/data_format`). Only
+ACL records can change a part of a row, because one resource may have thousands of ACLs (`acl_table`).
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from odradek.proto.kafka.schema import (
 )
 
 AclPattern = tuple[int, int, str]
-"""Resource type, pattern type and name, with the numbers of the wire."""
+"""An ACL's resource pattern: resource type, pattern type and name, numbered as in Kafka's protocol."""
 QuotaEntity = tuple[tuple[str, str | None], ...]
-"""Pairs of entity type and name, sorted by type. None is the default of the type."""
+"""Identifies who a quota applies to: pairs of entity type and name, sorted by type. None is the type's default."""
 
 
 class AclAction(IntEnum):
@@ -39,7 +39,7 @@ class AclAction(IntEnum):
 
 
 class AclsRecord(Message, versions="0", flexible="0+"):
-    """ACLs of one resource pattern."""
+    """Adds, removes or replaces ACLs of one resource pattern."""
 
     class Entry(Struct):
         principal: str = string("0+")
@@ -81,7 +81,7 @@ class ScramRecord(Message, versions="0", flexible="0+"):
 
 
 NO_SCRAM_USER: Final = ScramRecord(user="")
-"""Removes a user who cannot exist. Like every `ScramRecord`, it says that the cluster has had users."""
+"""Removes a user who cannot exist. In a snapshot, it preserves the fact that the cluster has had SCRAM users."""
 
 
 class TokenRecord(Message, versions="0", flexible="0+"):
@@ -102,7 +102,7 @@ class TokenRecord(Message, versions="0", flexible="0+"):
 
 
 class QuotaRecord(Message, versions="0", flexible="0+"):
-    """All quotas of one entity."""
+    """Sets all client quotas of one entity, such as a user or a client id."""
 
     class Part(Struct):
         entity_type: str = string("0+")
@@ -125,7 +125,7 @@ class QuotaRecord(Message, versions="0", flexible="0+"):
 
 
 class ControllerRecord(Message, versions="0", flexible="0+"):
-    """Where other nodes reach the controller listeners of a node."""
+    """Registers the addresses at which other nodes reach the controller listeners of a node."""
 
     class Listener(Struct):
         name: str = string("0+")
@@ -143,7 +143,7 @@ class ControllerRecord(Message, versions="0", flexible="0+"):
 
     @property
     def addresses(self) -> dict[str, tuple[str, int]]:
-        """By the name of the listener."""
+        """The host and port of each listener, by listener name."""
         return {one.name: (one.host, one.port) for one in self.listeners}
 
 
@@ -155,4 +155,4 @@ TABLES: Final[dict[type[Row], str]] = {
     QuotaRecord: "quotas",
     ControllerRecord: "controllers",
 }
-"""The attribute of `MetadataImage` that has the rows of each class."""
+"""Maps each record class to the attribute of `MetadataImage` that holds its rows."""

@@ -1,4 +1,4 @@
-"""The rules for topic names, and the names and ids of Kafka's internal topics."""
+"""Validates topic names, and defines the names and ids of Kafka's internal topics."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ INTERNAL_TOPIC_IDS: Final = {
     CONSUMER_OFFSETS: b"odradek.offsets.",
     TRANSACTION_STATE: b"odradek.txn.stat",
 }
-"""These topics are in no image: see `dataplane/internal_topics`."""
+"""The fixed ids of the internal topics, which are not in the metadata image (`dataplane/internal_topics`)."""
 
 _LEGAL_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+", re.ASCII)
 
 
 def name_error(name: str) -> str | None:
-    """What is wrong with a topic name, as a sentence; None for a legal one."""
+    """Return the error message for an illegal topic name, or None for a legal one."""
     if not name:
         return "a topic name must not be empty"
     if name in (".", ".."):

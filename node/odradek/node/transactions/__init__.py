@@ -1,4 +1,3 @@
-"""The transaction coordinator, transaction markers, the verification of transactional writes, and producer ids.
-
-Start with the state table in `states`, then `shard`.
+"""Holds the transaction coordinator, the sending of markers, the verification of transactional writes, and the supply
+of producer ids. Start with the state table in `states`, then `shard`.
 """

@@ -1,10 +1,7 @@
-"""Sends the markers of prepared transactions to the leaders of their partitions, until each partition has one.
+"""Sends the markers of prepared transactions to the partition leaders (WriteTxnMarkers), until each partition has one.
 
-A task for each transaction runs while this node coordinates it. The next coordinator begins again.
-
-A leader has a limited number of requests under way, and markers that find none free share the next one. The leader
-answers soon also if a partition is stuck (`api/kafka/handlers/markers`). So any number of markers that wait for one
-partition delay the others by one request at most.
+Requests in flight to one leader are limited, and waiting markers share the next request. The leader answers soon even
+if a partition is stuck (`api/kafka/handlers/markers`), so such a partition delays others by one request at most.
 """
 
 from __future__ import annotations
@@ -41,6 +38,8 @@ log = logging.getLogger(__name__)
 
 
 class _Queued(NamedTuple):
+    """A transaction marker that waits for a WriteTxnMarkers request to one leader."""
+
     marker: WriteTxnMarkersRequest.WritableTxnMarker
     partitions: int
     stored: asyncio.Future[set[Key]]
@@ -48,7 +47,8 @@ class _Queued(NamedTuple):
 
 
 class MarkerSender:
-    """`catch_up` returns when this node has applied all metadata that was committed before."""
+    """Runs a task for each prepared transaction while this node coordinates it. The next coordinator starts again.
+    `catch_up` returns when this node has applied all metadata that was committed before."""
 
     def __init__(
         self, router: Router, coordinators: CoordinatorRuntime, catch_up: Callable[[], Awaitable[None]]
@@ -111,7 +111,7 @@ class MarkerSender:
         return parts
 
     async def _write(self, transaction: TxnMetadata, leader: int | None, keys: list[Key]) -> list[Key]:
-        """Returns the partitions that may still lack the marker."""
+        """Send the marker to one leader, and return the partitions that may still lack it."""
         if leader is None:
             return await self._not_deleted(keys)
         marker = WriteTxnMarkersRequest.WritableTxnMarker(
@@ -151,12 +151,12 @@ class MarkerSender:
             return [_confirmed(result) for _, result in zip(taken, response.markers, strict=True)]
         except NoAnswerError:
             pass
-        except Exception:  # the boundary of this task
+        except Exception:  # nobody awaits this task
             log.exception("sending markers failed and will be retried")
         return [set() for _ in taken]
 
     async def _not_deleted(self, keys: list[Key]) -> list[Key]:
-        """A partition that the image lacks may also be newer than the image."""
+        """Return the partitions that still exist. Catches up first: a missing one may be newer than the image."""
         # The shard may lead, and the metadata log be applied, before a node that starts has its first image.
         if self._coordinators.now().image is EMPTY_IMAGE or all(map(self._exists, keys)):
             return keys

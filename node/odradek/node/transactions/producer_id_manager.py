@@ -1,7 +1,4 @@
-"""The block of producer ids that this node hands out from memory.
-
-A block is lost with the process, so no id is ever given twice (KIP-730).
-"""
+"""Supplies the producer ids for InitProducerId, from blocks that the controller allocates (KIP-730)."""
 
 from __future__ import annotations
 
@@ -14,6 +11,8 @@ from odradek.proto.kafka.messages.controller import AllocateProducerIdsRequest
 
 
 class ProducerIdManager:
+    """Hands out the ids of one block from memory. A restart loses the rest, so no id is ever given out twice."""
+
     def __init__(self, router: Router, broker_id: int, broker_epoch: Callable[[], int]) -> None:
         self._router = router
         self._broker_id = broker_id
@@ -22,7 +21,7 @@ class ProducerIdManager:
         self._refill: asyncio.Task[bool] | None = None
 
     async def take(self) -> int | None:
-        """A new id; None while the controller gives no block. All callers wait for the same request."""
+        """Return a new producer id, or None if the controller gives no block. All callers share one request."""
         while (producer_id := next(self._ids, None)) is None:
             if self._refill is None or self._refill.done():
                 self._refill = asyncio.create_task(self._allocate())

@@ -1,4 +1,4 @@
-"""The records of transactional ids in the log of a shard. The last record of an id is its whole state."""
+"""Defines the transaction coordinator's records in a shard's log. The last record of an id is its whole state."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from odradek.proto.kafka.schema import Message, Struct, array, boolean, int8, in
 
 
 class TransactionRecord(Message, key=5, versions="0", flexible="0+"):
-    """See `TxnMetadata`."""
+    """Stores the whole state of one transactional id, with the fields of `TxnMetadata`."""
 
     class Topic(Struct):
         topic: str = string("0+")
@@ -35,6 +35,8 @@ class TransactionRecord(Message, key=5, versions="0", flexible="0+"):
 
 
 class TransactionTombstone(Message, key=6, versions="0", flexible="0+"):
+    """Deletes the state of an expired transactional id."""
+
     transactional_id: str = string("0+")
 
 

@@ -1,14 +1,14 @@
-"""The transactional ids of one coordinator shard: the pure machine around `states`. It decides when, not what.
+"""Implements the transaction coordinator of one shard: it schedules the transitions of `states`, and writes them.
 
-An id has at most one record under way. Requests that arrive meanwhile are parked, and then share one record. A request
-that has to wait for markers is parked too, where Kafka answers CONCURRENT_TRANSACTIONS and the client backs off.
+A transactional id has at most one record in flight. Requests that arrive meanwhile are parked, and then share one
+record. A request that must wait for markers is parked too, where Kafka answers CONCURRENT_TRANSACTIONS.
 
-The end of the markers is not written at once, because the producer's next request would wait for that record. A new
+A transaction's completion is not written at once, because the producer's next request would wait for that record. A new
 leader that finds the transaction prepared sends its markers again, and the partitions ignore them.
 
 A parked AddPartitionsToTxn reserves its partitions for the next transaction, which then begins without another record.
-A reservation lasts as long as its request waits: a refusal leaves with the record that takes it back. Those that a new
-leader finds stay, because the earlier leader may have seen the markers end, and answered.
+A reservation lasts while its request waits: a refusal is sent only with the record that removes it. A new leader keeps
+the reservations that it finds, because the earlier leader may have completed the markers and answered.
 """
 
 from __future__ import annotations
@@ -47,9 +47,9 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
 
 PARKED_MS_MAX: Final = 1_000
-"""Then a request that waits for markers gets CONCURRENT_TRANSACTIONS. It holds up its connection so long."""
+"""A request that has waited this long for markers gets CONCURRENT_TRANSACTIONS. It blocks its connection meanwhile."""
 COMPLETE_MS: Final = 100
-"""After so long without another record, the end of the markers gets a record of its own."""
+"""A transaction's completion gets a record of its own if no other record of its id follows within this time."""
 _REFUSED_MS: Final = 100
 
 # The kinds of timers. The deadlines of one kind and id only move forward, which `Timers` does without a new entry.
@@ -57,14 +57,18 @@ _MARKERS, _PARKED, _TIMEOUT, _COMPLETE, _EXPIRY = range(5)
 
 
 class TxnResponse(NamedTuple):
+    """The coordinator's response to a transactional request, with the id's state after it."""
+
     outcome: ErrorCode | Delay
-    """Never WAIT."""
+    """An error code or NEEDS_PRODUCER_ID. It is never WAIT, because such a request stays parked."""
     transaction: TxnMetadata = UNKNOWN
     is_written: bool = False
-    """A record was committed with it. Otherwise it may be that of a leader which has been replaced."""
+    """Whether a record was committed with this response. If not, it may come from a leader that has been replaced."""
 
 
 class _Parked(NamedTuple):
+    """A transactional request that waits for a record in flight, or until `until_ms` for markers."""
+
     request: TxnRequest
     token: Token
     until_ms: int
@@ -72,19 +76,22 @@ class _Parked(NamedTuple):
 
 @dataclass(slots=True)
 class _Open:
-    """An ongoing transaction on this leader. Times are monotonic."""
+    """The shard leader's own state for an ongoing transaction. Times are monotonic."""
 
     number: int
     since_ms: int
     deadline_ms: int
     connection_id: str = ""
-    """Of the last request that added to it."""
+    """The connection of the last request that added partitions to the transaction."""
     refused_id: str = ""
-    """Of the last EndTxn that may have been late."""
+    """The connection of the last EndTxn that was refused because it may have been late."""
 
 
 class TransactionShard(Machine):
-    """`send_markers` hears of each prepared transaction, again after a change of leader. It calls `complete` later."""
+    """The pure state machine that holds the transactional ids of one shard, their parked requests and timeouts.
+
+    It calls `send_markers` for each prepared transaction, again after a change of leader, and expects `complete` back.
+    """
 
     RECORD_TYPES = (TransactionRecord, TransactionTombstone)
 
@@ -102,7 +109,7 @@ class TransactionShard(Machine):
         self._marked: dict[str, tuple[TxnMetadata, int]] = {}  # stored as prepared; when its markers ended
         self._inherited: dict[str, Partitions] = {}  # what earlier leaders have reserved
 
-    # The stored half
+    # The replicated state
 
     def apply(self, record: Message) -> None:
         if isinstance(record, TransactionRecord):
@@ -187,7 +194,7 @@ class TransactionShard(Machine):
         return out
 
     def complete(self, marked: tuple[str, TxnMetadata], token: Token, now: MachineContext) -> Result[None]:
-        """Every partition of this prepared transaction has its marker."""
+        """Complete a prepared transaction, after every partition has stored its marker."""
         out: Result[None] = Result()
         transactional_id, transaction = marked
         if self.describe(transactional_id).has_markers_of(transaction):
@@ -235,12 +242,11 @@ class TransactionShard(Machine):
             self._timers.set((_PARKED, transactional_id), waiting[0].until_ms)
 
     def _may_be_late(self, before: TxnMetadata, request: TxnRequest, now: MachineContext) -> bool:
-        """An EndTxn of V1 does not say which transaction it means (KAFKA-17754).
+        """Whether an EndTxn of protocol V1, which names no transaction, may be meant for an earlier one (KAFKA-17754).
 
         A client closes a connection whose request has timed out, and repeats the request on a new one. So a late
         EndTxn is the last request of a connection that is older than the open transaction and has had no part in it.
-        It is refused once. A client that still uses that connection asks again.
-        """
+        It is refused once. A client that still uses that connection asks again."""
         if (
             request.event not in (TxnEvent.COMMIT_V1, TxnEvent.ABORT_V1)
             or before.state is not TxnState.ONGOING
@@ -287,7 +293,7 @@ class TransactionShard(Machine):
         return out
 
     def on_refused(self, result: Result[object], error: ErrorCode, now: MachineContext) -> Result[None]:
-        """Pauses before the next write: a parked request would ask for the same record again at once."""
+        """Retry after a pause when the log refuses a record, because a parked request would repeat it at once."""
         stored: Any = result.then[0]
         transactional_id, again_ms = stored[0], now.monotonic_ms + _REFUSED_MS
         self._writing.remove(transactional_id)

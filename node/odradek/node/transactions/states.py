@@ -1,4 +1,4 @@
-"""The life of one transactional id: `TABLE` says what each request does in each state. Pure.
+"""Defines the state transitions of one transactional id: `TABLE` says what each request does in each state.
 
 In protocol V1 a producer keeps its epoch over many transactions. In V2 each EndTxn bumps it, so a request names its
 transaction. Both fence a producer by an abort with a bumped epoch.
@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 from odradek.proto.kafka.errors import ErrorCode
 
 Partitions = Mapping[str, frozenset[int]]
-"""By topic. The offsets of a group count as a partition of `__consumer_offsets`: that of the group's shard."""
+"""A transaction's partitions by topic. A group's offsets count as its shard's partition of `__consumer_offsets`."""
 
 NO_PARTITIONS: Final[Partitions] = MappingProxyType({})
 EPOCH_MAX: Final = 32_766
@@ -30,7 +30,7 @@ NUMBER_MAX: Final = 2**31 - 1
 
 
 class TxnState(IntEnum):
-    """With Kafka's numbers."""
+    """The state of a transactional id, numbered as in Kafka's transaction log."""
 
     EMPTY = 0
     ONGOING = 1
@@ -41,11 +41,13 @@ class TxnState(IntEnum):
 
     @property
     def title(self) -> str:
-        """As in DescribeTransactions."""
+        """The state's name as DescribeTransactions shows it, such as PrepareCommit."""
         return self.name.title().replace("_", "")
 
 
 class ProducerIdAndEpoch(NamedTuple):
+    """Identifies one instance of a producer by its producer id and epoch."""
+
     producer_id: int
     epoch: int
 
@@ -54,11 +56,11 @@ NO_PRODUCER: Final = ProducerIdAndEpoch(-1, -1)
 
 
 class TxnMetadata(NamedTuple):
-    """A transactional id with its latest transaction. Times are wall clock ms."""
+    """The coordinator's state for one transactional id and its latest transaction. Times are wall clock ms."""
 
     producer: ProducerIdAndEpoch
     previous: ProducerIdAndEpoch = NO_PRODUCER
-    """What the producer had before, while it may not have heard of the bump. A fenced producer is not kept."""
+    """The id and epoch before the last bump, which a retry may still carry. A fenced producer's are not kept."""
     state: TxnState = TxnState.EMPTY
     number: int = 0
     partitions: Partitions = NO_PARTITIONS
@@ -67,11 +69,11 @@ class TxnMetadata(NamedTuple):
     update_ms: int = -1
     has_timed_out: bool = False
     next_partitions: Partitions = NO_PARTITIONS
-    """Of the next transaction, which begins when this one's markers are written. So both syncs run at the same time."""
+    """Partitions reserved for the next transaction, so that their record syncs at the same time as the markers."""
 
     @property
     def is_prepared(self) -> bool:
-        """The outcome is decided, and markers are due."""
+        """Whether the transaction's outcome is decided and its markers are still to be written."""
         return self.state is TxnState.PREPARE_COMMIT or self.state is TxnState.PREPARE_ABORT
 
     def has_markers_of(self, other: TxnMetadata) -> bool:
@@ -83,7 +85,7 @@ class TxnMetadata(NamedTuple):
 
 
 class TxnEvent(Enum):
-    """An event that ends with AGAIN is the same request from `TxnMetadata.previous`."""
+    """The kind of a transactional request. An AGAIN event is a retry that carries `TxnMetadata.previous`."""
 
     INIT = auto()
     INIT_AGAIN = auto()
@@ -98,20 +100,24 @@ class TxnEvent(Enum):
 
 
 class TxnRequest(NamedTuple):
+    """An InitProducerId, AddPartitionsToTxn, AddOffsetsToTxn or EndTxn request, as the state table takes it."""
+
     event: TxnEvent
     transactional_id: str
     producer: ProducerIdAndEpoch
-    """NO_PRODUCER in the InitProducerId of a new instance."""
+    """The id and epoch in the request. They are NO_PRODUCER in the InitProducerId of a new producer instance."""
     partitions: Partitions = NO_PARTITIONS
     timeout_ms: int = 0
     spare_producer_id: int = -1
-    """An unused id, after the outcome NEEDS_PRODUCER_ID."""
+    """An unused producer id, which the caller supplies after the outcome NEEDS_PRODUCER_ID."""
     connection_id: str = ""
     connected_ms: int | None = None
-    """Monotonic. None for a request that does not come straight from a Kafka client."""
+    """When the client's connection was opened, in monotonic ms. None unless it comes straight from a Kafka client."""
 
 
 class Delay(Enum):
+    """The reason why a transactional request cannot be decided yet."""
+
     WAIT = auto()
     """Decide again when the markers are written."""
     NEEDS_PRODUCER_ID = auto()
@@ -143,7 +149,7 @@ def _resume(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
 
 
 def _usable(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
-    """The response gives the producer its epoch. If epochs or numbers are used up, it gets a new id."""
+    """Accept the request if the producer can go on. When its epochs or numbers are used up, it gets a new id."""
     if before.producer.producer_id >= 0 and before.producer.epoch <= EPOCH_MAX and before.number < NUMBER_MAX:
         return before, OK
     if before.is_prepared:
@@ -214,7 +220,7 @@ _AGAIN: Final = {
 }
 
 UNKNOWN: Final = TxnMetadata(NO_PRODUCER)
-"""Of a transactional id that has no state."""
+"""The metadata of a transactional id that the coordinator does not know."""
 
 
 def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
@@ -233,23 +239,21 @@ def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     elif request.producer != before.producer or request.producer.epoch > EPOCH_MAX:
         return before, FENCED
     if before.next_partitions and event not in (TxnEvent.ADD, TxnEvent.VERIFY):
-        return (
-            before,
-            WAIT,
-        )  # an earlier leader may have begun the next transaction, and the request may mean that
+        # An earlier leader may have begun the next transaction, and the request may belong to that one.
+        return before, WAIT
     cell = TABLE[event][before.state]
     return (before, cell) if isinstance(cell, ErrorCode | Delay) else cell(before, request, now_ms)
 
 
 def timed_out(before: TxnMetadata, now_ms: int) -> TxnMetadata:
-    """The producer can write and commit no more. It may abort or initialize again, because it has no successor."""
+    """Abort a transaction that has timed out. No successor has fenced its producer, which may still abort or init."""
     return _prepared(before, TxnState.PREPARE_ABORT, now_ms, previous=before.producer)._replace(
         has_timed_out=True
     )
 
 
 def completed(before: TxnMetadata, now_ms: int) -> TxnMetadata:
-    """Every partition has its marker."""
+    """Return the state after all markers are written. It begins the next transaction if partitions are reserved."""
     if before.next_partitions:
         return _begun(before, before.next_partitions, now_ms)
     state = TxnState.COMPLETE_COMMIT if before.state is TxnState.PREPARE_COMMIT else TxnState.COMPLETE_ABORT

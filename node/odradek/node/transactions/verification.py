@@ -1,6 +1,6 @@
-"""A partition or a group shard opens a transaction only after its coordinator has confirmed that a marker will follow.
+"""Verifies with the coordinator that a transaction includes a partition or group, before its first write there.
 
-Otherwise a late batch could open a transaction that no coordinator knows, and read_committed consumers would stop there
+Without this, a late batch could open a transaction that no marker ends, and read_committed consumers would stop there
 for ever. In protocol V1 the producer has registered the partition, and the coordinator verifies that. In V2 the same
 request registers it. The response has the transaction's number, and holds until the marker with that number is written.
 
@@ -26,10 +26,12 @@ _FINAL: Final = {
     ErrorCode.TRANSACTION_ABORTABLE: ErrorCode.TRANSACTION_ABORTABLE,
     ErrorCode.INVALID_REQUEST: ErrorCode.INVALID_REQUEST,
 }
-"""What the producer is told for these errors of the coordinator. For all others it has to retry."""
+"""Maps the coordinator's final errors to the producer's. For all other errors the producer has to retry."""
 
 
 class Verified(NamedTuple):
+    """The coordinator's verdict on a producer's partitions: an error, or the number of the ongoing transaction."""
+
     producer: ProducerIdAndEpoch
     partitions: Partitions
     error: ErrorCode
@@ -39,7 +41,7 @@ class Verified(NamedTuple):
 async def verify(
     router: Router, transactional_id: str, producer: ProducerIdAndEpoch, partitions: Partitions, *, adds: bool
 ) -> Verified:
-    """`adds`: protocol V2. The partitions succeed or fail together."""
+    """Ask the coordinator to verify the partitions, or with `adds` (protocol V2) to add them. All succeed or none."""
     request = AddPartitionsToTxnRequest(include_numbers=True)
     transaction = request.AddPartitionsToTxnTransaction(
         transactional_id=transactional_id,
@@ -71,7 +73,7 @@ def is_open(entry: ProducerEntry | None, header: BatchHeader) -> bool:
 def admit(
     entry: ProducerEntry | None, header: BatchHeader, topic: str, index: int, verified: Verified
 ) -> ErrorCode:
-    """Judge a transactional batch, in the step that appends it."""
+    """Return NONE if a transactional batch may be appended, or its error. Call it in the same step as the append."""
     if is_open(entry, header):
         return ErrorCode.NONE
     if index not in verified.partitions.get(topic, ()):

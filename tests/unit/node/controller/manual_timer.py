@@ -1,4 +1,4 @@
-"""Time that a test moves: alarms of one clock, fired in the order of their deadlines."""
+"""Time that a test moves: timers of one clock, fired in the order of their deadlines."""
 
 
 class ManualTimer:

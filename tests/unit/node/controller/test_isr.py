@@ -83,7 +83,7 @@ def test_only_a_broker_that_is_there_can_be_in_sync(world):
     assert error(world, proposal(world)) is ErrorCode.INELIGIBLE_REPLICA
 
 
-def test_every_proposal_is_judged_alone(world):
+def test_every_proposal_is_decided_alone(world):
     world.create("u", (1, 2), (1, 2))
     there = world.image.topics_by_name["u"].topic_id
     small = replace(

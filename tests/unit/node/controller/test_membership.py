@@ -96,7 +96,7 @@ async def test_a_silent_one_is_replaced_after_two_heartbeats(world):
     assert (await asked).error is ErrorCode.NONE
 
 
-async def test_a_hint_ends_the_trial(world):
+async def test_a_hint_ends_the_wait_of_a_takeover(world):
     asked = asyncio.ensure_future(world.register(3, incarnation=1))
     await world.settle()
     world.controller.on_broker_lost(3)
@@ -191,7 +191,7 @@ async def test_who_is_taken_out_is_not_watched(world):
     assert world.fenced() == [3]
 
 
-async def test_a_registration_for_another_cluster_is_refused_without_a_trial(world):
+async def test_a_registration_for_another_cluster_is_refused_without_waiting(world):
     outcome = await world.controller.register_broker(Registration(broker(3, incarnation=1), "another"))
     assert outcome.error is ErrorCode.INCONSISTENT_CLUSTER_ID
 

@@ -154,7 +154,7 @@ async def test_what_waits_when_leadership_is_lost_is_never_begun(controller):
     assert not log.waiting
 
 
-async def test_an_operation_that_was_judged_in_an_earlier_term_is_not_proposed(controller):
+async def test_an_operation_that_was_evaluated_in_an_earlier_term_is_not_proposed(controller):
     def long(image):
         yield from [None] * 15_000
         return ControllerResult([ConfigRecord.of(ResourceType.GROUP, "g", {"x": "1"})], None)

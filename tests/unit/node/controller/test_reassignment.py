@@ -101,7 +101,7 @@ def test_the_replication_factor_may_be_held(world):
     assert move(world, 1, 2, 3, 5, factor_change=False)[0] is ErrorCode.INVALID_REPLICATION_FACTOR
 
 
-def test_each_partition_is_judged_alone_and_once(world):
+def test_each_partition_is_decided_alone_and_once(world):
     world.create("u", (1,), (1,))
     moves = [
         Wanted("u", 1, (2,)),

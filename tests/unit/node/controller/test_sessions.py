@@ -71,13 +71,13 @@ def test_a_number_whose_broker_is_gone_is_free_at_once():
     assert made.decide_takeover(2, OTHER, 1_050) == TakeoverDecision(True)
 
 
-def test_a_broker_that_is_heard_of_during_a_trial_keeps_it():
+def test_a_broker_that_is_heard_of_during_a_takeover_keeps_it():
     made = sessions()
     made.touch(1, 11, 0, 90)
     made.decide_takeover(1, OTHER, 100)
     made.touch(1, 11, 0, 190)
     assert made.decide_takeover(1, OTHER, 200) == TakeoverDecision(False)
-    # The next attempt is the next trial, and so is another process.
+    # The next attempt waits anew, and so does another process.
     assert made.decide_takeover(1, OTHER, 250) == TakeoverDecision(False, 450)
     assert made.decide_takeover(1, b"third" + bytes(11), 300) == TakeoverDecision(False, 500)
 

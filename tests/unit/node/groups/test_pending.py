@@ -1,4 +1,4 @@
-"""Offsets in transactions, as the stored half of a group shard applies them."""
+"""Offsets in transactions, as the replicated state of a group shard applies them."""
 
 import pytest
 from tests.support.in_process.group_world import World, apply_entry, restored

@@ -1,4 +1,3 @@
-"""Kafka's classic rebalance protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
-
-Start with `group`, then `protocol`.
+"""Implements Kafka's classic rebalance protocol: JoinGroup, SyncGroup, Heartbeat and LeaveGroup. Start with `group`,
+then `protocol`.
 """

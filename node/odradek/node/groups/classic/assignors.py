@@ -1,6 +1,6 @@
-"""Dividing the partitions of topics among the members of a classic group, as Kafka's own clients do.
+"""Implements the range and round-robin assignors, which divide partitions among the members of a consumer group.
 
-Every client of a group has to come to the same result by name, because any of them may be the one who divides. Pure.
+Each must give the same result as the assignor of its name in Kafka's clients, because any member may be the leader.
 Source: RangeAssignor (KIP-54, without racks) and RoundRobinAssignor of kafka-clients.
 """
 
@@ -12,23 +12,21 @@ from typing import Final
 from odradek.common.slices import Steps, in_order
 
 Subscriptions = Mapping[str, Collection[str]]
-"""Topics by member."""
+"""The subscribed topics of each member, by member id."""
 Assignments = dict[str, dict[str, list[int]]]
-"""Partition numbers by topic, by member. Every member is in it."""
+"""The assigned partitions by member id and then by topic. Every member has an entry."""
 Order = Mapping[str, tuple[bool, str]]
-"""What each member is sorted by; see `sort_key`."""
+"""The `sort_key` of each member, by member id."""
 
 
 def sort_key(member_id: str, instance_id: str | None) -> tuple[bool, str]:
-    """Static members come first, by their names, which stay; then the others, by the ids that they were given."""
+    """Sort static members first, by their stable instance ids, and then dynamic members by member id."""
     return (False, instance_id) if instance_id is not None else (True, member_id)
 
 
 def assign_range(order: Order, subscriptions: Subscriptions, counts: Mapping[str, int]) -> Steps[Assignments]:
-    """Topic by topic, each member gets a run of partitions; the first ones get one more where it is not even.
-
-    `counts`: partitions by topic; a topic without is left out.
-    """
+    """Give each member a range of each topic's partitions. The first members get one more if they do not divide evenly.
+    `counts` has each topic's number of partitions, and a topic that it lacks is left out."""
     found: Assignments = {member: {} for member in subscriptions}
     members = sorted(subscriptions, key=lambda member: order[member])
     for topic in (yield from in_order(counts)):
@@ -49,7 +47,7 @@ def assign_range(order: Order, subscriptions: Subscriptions, counts: Mapping[str
 def assign_round_robin(
     order: Order, subscriptions: Subscriptions, counts: Mapping[str, int]
 ) -> Steps[Assignments]:
-    """All partitions in turn, each to the next member that wants its topic."""
+    """Give each partition in turn to the next member that subscribes to its topic."""
     found: Assignments = {member: {} for member in subscriptions}
     members = sorted(subscriptions, key=lambda member: order[member])
     turn = 0
@@ -70,4 +68,4 @@ ASSIGNORS: Final[Mapping[str, Callable[[Order, Subscriptions, Mapping[str, int]]
     "range": assign_range,
     "roundrobin": assign_round_robin,
 }
-"""By the name of the protocol in JoinGroup, the preferred one first."""
+"""The assignors by their protocol name in JoinGroup, the preferred one first."""

@@ -1,7 +1,10 @@
-"""What consumers of a classic group tell each other: subscriptions and assignments, as all Kafka clients write them.
+"""Encodes and decodes the subscriptions and assignments that consumers exchange in JoinGroup and SyncGroup.
 
-Version 0 of both is written, which every client reads; of other versions the part that all share is read. Pure.
-Source: ConsumerProtocolSubscription.json, ConsumerProtocolAssignment.json; see also `subscription`.
+It writes version 0, which every client reads. It reads only the leading fields that all versions share (KIP-429,
+KIP-792 and KIP-881 append to them). The coordinator itself reads only the subscribed topics, whose offsets must not
+expire or be deleted.
+
+Source: ConsumerProtocolSubscription.json, ConsumerProtocolAssignment.json.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ Assignment = Mapping[str, Sequence[int]]
 
 
 class MalformedAssignmentError(ValueError):
-    """The bytes are no assignment."""
+    """A member's assignment is not in the format of the consumer protocol."""
 
 
 def encode_subscription(topics: Iterable[str]) -> Steps[bytes]:
@@ -32,7 +35,7 @@ def encode_subscription(topics: Iterable[str]) -> Steps[bytes]:
 
 
 def encode_assignment(assignment: Assignment, user_data: bytes | None = None) -> Steps[bytes]:
-    """`user_data` is the last field. Only the member that gets the assignment reads it."""
+    """Encode one member's assignment. Only that member reads `user_data`, which is the last field."""
     out = [_HEAD.pack(0, len(assignment))]
     for topic, partitions in (yield from in_order(assignment.items())):
         out.append(_string(topic))
@@ -43,7 +46,7 @@ def encode_assignment(assignment: Assignment, user_data: bytes | None = None) ->
 
 
 def decode_assignment(data: bytes) -> Steps[dict[str, list[int]]]:
-    """Partition numbers by topic; none at all for empty bytes. Raises MalformedAssignmentError."""
+    """Decode an assignment into partitions by topic. Empty bytes assign nothing. Raises MalformedAssignmentError."""
     if not data:
         return {}
     try:
@@ -76,7 +79,7 @@ def _string(text: str) -> bytes:
 
 
 def subscribed_topics(metadata: bytes) -> frozenset[str] | None:
-    """The topics, or None when the bytes are no subscription."""
+    """Return the topics in a member's subscription, or None if the metadata is not a subscription."""
     return finish(subscribed_topics_steps(metadata))
 
 

@@ -1,7 +1,6 @@
-"""One classic group: its members, its state, and the questions the protocol asks about them.
+"""Models one classic consumer group: its members, its legal state transitions, and its choice of protocol and leader.
 
-Decides which moves between states are legal, which protocol a generation uses and who leads. Does not decide
-when to rebalance or what to answer (`classic_protocol.py`), and knows nothing of records or timers.
+It has no records or timers. `protocol` answers the requests, and `rebalance` drives the transitions.
 
 Invariants: `leader_id` names a member, or nobody is left; `generation` never falls; every member's instance
 id is in `static_members` and the other way round; all members share `protocol_type` and at least one
@@ -26,7 +25,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 
 class GroupState(Enum):
-    """The values are the names that DescribeGroups and ListGroups show."""
+    """The state of a classic group. The values are the names that DescribeGroups and ListGroups show."""
 
     EMPTY = "Empty"
     PREPARING_REBALANCE = "PreparingRebalance"
@@ -50,9 +49,8 @@ TRANSITIONS: Final[dict[GroupState, frozenset[GroupState]]] = {
 
 @dataclass(slots=True)
 class ClassicMember:
-    """`join_token` and `sync_token` are the parked requests. `is_new`: its first join is still parked, so it
-    cannot heartbeat yet and its session does not count.
-    """
+    """A member of a classic group. `join_token` and `sync_token` are its parked JoinGroup and SyncGroup requests.
+    `is_new` means that its first join is still parked, so it cannot heartbeat yet and its session does not count."""
 
     member_id: str
     instance_id: str | None
@@ -80,14 +78,14 @@ class ClassicMember:
 
 
 class InitialDelay(NamedTuple):
-    """The first rebalance of an empty group: it waits `delay_ms`, then up to `remaining_ms` more."""
+    """The wait of an empty group's first rebalance: `delay_ms`, and up to `remaining_ms` more while members arrive."""
 
     delay_ms: int
     remaining_ms: int
 
 
 class ClassicGroup:
-    """Members are kept in the order in which they joined, which is the order of every answer."""
+    """The leader's state of one classic group. Members stay in the order of joining, which every response uses."""
 
     __slots__ = (
         "_support",
@@ -124,8 +122,8 @@ class ClassicGroup:
         self.static_members: dict[str, str] = {}
         self.pending_joins: dict[str, None] = {}  # member ids given out, not yet used
         self.pending_syncs: dict[str, None] = {}  # members that joined this generation and have not synced
-        self.initial_delay: InitialDelay | None = None  # set while the initial rebalance waits for company
-        self.new_member_added = False  # since the last look during the initial rebalance: extend it
+        self.initial_delay: InitialDelay | None = None  # set while the first rebalance waits for members
+        self.new_member_added = False  # a member joined during the initial delay, which extends it
         self.assignment_in_flight = False  # the leader's assignment is proposed, not yet committed
         self.commits_in_flight = 0  # offset commits proposed, not yet committed
         self.commits_ended = 0  # offset commits that were committed or rejected
@@ -134,7 +132,7 @@ class ClassicGroup:
         self._unread: list[bytes] | None = None  # the subscriptions of this generation
         self._support: dict[str, int] = {}  # protocol name -> how many members support it
 
-    # Questions
+    # Queries
 
     def is_in(self, *states: GroupState) -> bool:
         return self.state in states
@@ -152,7 +150,7 @@ class ClassicGroup:
         return not self.pending_joins and self.awaiting_joins == len(self.members)
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Unknown subscriptions of consumers count as subscribed: nothing of theirs may be lost."""
+        """Whether the group subscribes to a topic. Unknown subscriptions of consumers count, to keep their offsets."""
         if self.subscribed_topics is None:
             return self.uses_consumer_protocol
         return topic in self.subscribed_topics
@@ -165,14 +163,14 @@ class ClassicGroup:
         return any(self._support.get(protocol.name) == len(self.members) for protocol in protocols)
 
     def candidate_protocols(self) -> tuple[str, ...]:
-        """Supported by all members, in the order of the leader's preference."""
+        """Return the protocols that all members support, in the order of the leader's preference."""
         first = self.members.get(self.leader_id or "")
         if first is None:
             return ()
         return tuple(p.name for p in first.protocols if self._support.get(p.name) == len(self.members))
 
     def select_protocol(self) -> str:
-        """Most votes among the protocols all members support; a tie goes to the leader's preference."""
+        """Choose the candidate protocol with the most votes. A tie goes to the leader's preference."""
         candidates = self.candidate_protocols()
         votes = dict.fromkeys(candidates, 0)
         for member in self.members.values():
@@ -180,7 +178,7 @@ class ClassicGroup:
         return max(candidates, key=lambda name: votes[name])
 
     def check_member(self, member_id: str, instance_id: str | None) -> ErrorCode:
-        """NONE, or why this identity may not act: UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID when replaced."""
+        """Return NONE for a current member, FENCED_INSTANCE_ID for a replaced static one, or UNKNOWN_MEMBER_ID."""
         if instance_id is not None:
             current = self.static_members.get(instance_id)
             if current is None:
@@ -198,7 +196,7 @@ class ClassicGroup:
         )
 
     def describe(self) -> GroupDescription:
-        """Protocol and metadata only when Stable: before that they belong to no finished generation."""
+        """Describe the group. The protocol and the members' metadata are final, and shown, only when it is Stable."""
         stable = self.state is GroupState.STABLE
         return GroupDescription(
             ErrorCode.NONE,
@@ -246,7 +244,7 @@ class ClassicGroup:
     def update(
         self, member: ClassicMember, protocols: tuple[GroupProtocol, ...], timeouts_ms: tuple[int, int]
     ) -> None:
-        """`timeouts_ms`: rebalance, session."""
+        """Replace a member's protocols and its (rebalance, session) timeouts."""
         self._count_support(member, -1)
         member.protocols = protocols
         member.rebalance_timeout_ms, member.session_timeout_ms = timeouts_ms
@@ -258,7 +256,7 @@ class ClassicGroup:
         self.awaiting_joins += 1
 
     def take_join(self, member: ClassicMember) -> Token | None:
-        """The parked join, which the caller now answers."""
+        """Remove and return the token of the member's parked JoinGroup, which the caller must answer."""
         token, member.join_token = member.join_token, None
         self.awaiting_joins -= token is not None
         return token
@@ -280,11 +278,8 @@ class ClassicGroup:
         return member
 
     def replace_static(self, instance_id: str, new_member_id: str) -> ClassicMember:
-        """The same member under a new id, with its assignment; it takes the old id's place, leadership
-        included.
-
-        Whatever the old id had parked must have been answered.
-        """
+        """Give a static member a new member id. It keeps its assignment, position and leadership. Its parked requests
+        must have been answered."""
         old_id = self.static_members[instance_id]
         old = self.members[old_id]
         assert old.join_token is None and old.sync_token is None, f"{old_id} has a parked request"
@@ -312,7 +307,7 @@ class ClassicGroup:
         return False
 
     def start_generation(self, now_wall_ms: int) -> None:
-        """The join barrier is over: next generation, Empty if nobody is left."""
+        """Begin the next generation after the join phase. The group becomes Empty if no member is left."""
         self.generation += 1
         self.pending_syncs.clear()
         if self.members:
@@ -329,7 +324,7 @@ class ClassicGroup:
             self._unread = [member.metadata(self.protocol_name) for member in self.members.values()]
 
     def read_subscriptions(self) -> Steps[None]:
-        """Set `subscribed_topics`. A rebalance does not need it, and each member may name thousands of topics."""
+        """Parse `subscribed_topics` on demand: rebalances do not need it, and members may name thousands of topics."""
         while (unread := self._unread) is not None:
             topics = yield from _all_topics(unread)
             if self._unread is unread:

@@ -1,12 +1,9 @@
-"""The requests of the classic group protocol: who may join, sync, heartbeat and leave, and what each is
-answered.
+"""Validates and answers the JoinGroup, SyncGroup, Heartbeat and LeaveGroup requests of classic groups.
 
-Inputs are commands and "your records are committed"; outputs go into a `Result`. The barriers and sessions
-that they touch are in `rebalance.py`. Does not decide about offsets (`offsets.py`), nor whether this node is
-the coordinator at all (`runtime.py`).
+`rebalance` has the join and sync phases and the sessions that these requests affect.
 
 Invariants:
- 1. Every token is answered exactly once: by the barrier it waits for, by the removal of its member, by a
+ 1. Every token is answered exactly once: by the phase it waits for, by the removal of its member, by a
     newer request of the same member, or (leadership lost) by the runtime.
  2. Members learn an assignment only after the record with it is committed.
  3. A heartbeat writes nothing.
@@ -42,7 +39,7 @@ from odradek.proto.kafka.errors import ErrorCode
 
 
 class AssignmentStored(NamedTuple):
-    """The leader's assignment of this generation is committed."""
+    """Tells the shard that the group leader's assignment for this generation is committed."""
 
     group: ClassicGroup  # not its id: a group that is deleted and created again repeats the generations
     generation: int
@@ -50,9 +47,7 @@ class AssignmentStored(NamedTuple):
 
 
 class StaticMemberStored(NamedTuple):
-    """A static member's new id is committed. `token` is its parked join, `result` the answer if all is still
-    so.
-    """
+    """Tells the shard that a static member's new id is committed, so its JoinGroup `token` can get `result`."""
 
     group_id: str
     member_id: str
@@ -61,7 +56,7 @@ class StaticMemberStored(NamedTuple):
 
 
 class ClassicProtocol:
-    """`new_member_id(prefix)` makes an id that was never given out before."""
+    """Handles the membership requests of all classic groups of a shard. `new_member_id` never repeats an id."""
 
     def __init__(
         self,
@@ -95,9 +90,8 @@ class ClassicProtocol:
             self._join_known(group, command, token, now, out)
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """A member that is already in keeps its place. During a join barrier places go to those who have
-        come: that pushes out the last ones if the limit was lowered.
-        """
+        """Whether `group.max.size` admits the member. A current member stays, except in the join phase: there only
+        those that have rejoined count, which removes the last ones if the limit was lowered."""
         if group.is_in(EMPTY, DEAD):
             return True
         member = group.members.get(member_id)
@@ -140,7 +134,7 @@ class ClassicProtocol:
         member_id = command.member_id
         if member_id in group.pending_joins:
             if command.instance_id is not None:
-                # An id given to a dynamic member comes back with an instance id: nobody's member.
+                # The id was given to a dynamic member, so it is not valid with an instance id.
                 out.reply(token, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID, member_id))
                 return
             self._add_member(group, command, member_id, token, now, out)
@@ -152,8 +146,8 @@ class ClassicProtocol:
         member = group.members[member_id]
         unchanged = member.protocols == command.protocols
         leads = group.leader_id == member_id
-        # The same metadata again: the answer to the first join was lost, or a follower rejoined without need.
-        # The leader of a Stable group rejoins on purpose: something it assigns by has changed.
+        # Unchanged metadata means that the first response was lost, or that a follower rejoined without need. The
+        # leader of a Stable group rejoins on purpose, because an input of its assignment has changed.
         if unchanged and (group.is_in(COMPLETING) or (group.is_in(STABLE) and not leads)):
             out.reply(token, self._rebalances.current_generation(group, member))
             return
@@ -168,8 +162,7 @@ class ClassicProtocol:
         token: Token,
         out: Result[JoinResult],
     ) -> None:
-        # An older join of the same member has lost its sender: it is told to try again, should anybody
-        # listen.
+        # The member has given up its earlier JoinGroup. Answer it with a retriable error, in case it still listens.
         older = JoinResult(ErrorCode.REBALANCE_IN_PROGRESS, member.member_id)
         self._rebalances.answer_join(group, member, older, out)
         group.update(member, command.protocols, (command.rebalance_timeout_ms, command.session_timeout_ms))
@@ -211,7 +204,7 @@ class ClassicProtocol:
         now: MachineContext,
         out: Result[JoinResult],
     ) -> None:
-        """A static member came back without its id: it gets a new one, and the old one is fenced."""
+        """Give a new member id to a static member that rejoins without one, and fence its old id."""
         assert command.instance_id is not None
         old_leader = group.leader_id or ""
         old_id = group.static_members[command.instance_id]
@@ -236,7 +229,7 @@ class ClassicProtocol:
         else:
             result = self._rebalances.current_generation(group, member)
             if not command.can_skip_assignment:
-                # Told of the old leader id, it takes itself for a follower and just fetches its assignment.
+                # With the old leader id, the member acts as a follower and only fetches its assignment.
                 result = result._replace(leader_id=old_leader, members=())
             else:
                 result = result._replace(skip_assignment=group.leader_id == new_id)
@@ -295,7 +288,7 @@ class ClassicProtocol:
         if group.is_in(COMPLETING) and group.generation == stored.generation:
             self._rebalances.assign(group, stored.assignments, now, out)
 
-    # What could not be stored
+    # Records that the log refused
 
     def on_assignment_refused(
         self, stored: AssignmentStored, error: ErrorCode, now: MachineContext, out: Result[object]
@@ -308,7 +301,7 @@ class ClassicProtocol:
     def on_static_member_refused(
         self, stored: StaticMemberStored, now: MachineContext, out: Result[object]
     ) -> None:
-        """The next generation's record will hold the new id; until then its join stays parked."""
+        """Start a rebalance, whose record will hold the static member's new id. Its JoinGroup stays parked."""
         group = self._groups.get(stored.group_id)
         member = group.members.get(stored.member_id) if group is not None else None
         if (

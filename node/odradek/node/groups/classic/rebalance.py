@@ -1,11 +1,7 @@
-"""The two barriers of a rebalance, and the sessions that keep them from waiting for the dead.
+"""Runs the join and sync phases of a classic group's rebalance, and removes members that miss a timeout.
 
-Decides when a join barrier opens, who is dropped by it, which generation follows, and when a member that does
-not heartbeat or sync is removed. Does not validate requests (`classic_protocol.py`).
-
-Invariants: a group in PreparingRebalance has a join deadline; one in CompletingRebalance has a sync deadline;
-a member that cannot be waiting in a barrier has a session deadline. So every parked request is answered in
-bounded time.
+Invariants: a group in PreparingRebalance has a join deadline, one in CompletingRebalance has a sync deadline, and a
+member without a parked request has a session deadline. So every parked request is answered in bounded time.
 
 Source: KIP-62 (timeouts), KIP-134 (initial delay), KIP-345 (static members outlive a missed join), and
 Kafka's pending sync timeout (KAFKA-13435); compared with Kafka 4.3's `GroupMetadataManager`.
@@ -28,7 +24,7 @@ STABLE = GroupState.STABLE
 DEAD = GroupState.DEAD
 
 TimerKey = tuple[str, str, str]
-"""(kind, group id, member id or "")."""
+"""Identifies a group's timer: its kind, the group id, and the member id or ""."""
 
 SESSION = "session"
 JOIN = "join"
@@ -37,7 +33,7 @@ EXPIRY = "expiry"
 
 
 class Rebalances:
-    """What all groups of a shard share. Every method works on one group and fills a Result."""
+    """Drives the rebalances and timers of all classic groups of a shard. Records and responses are added to `out`."""
 
     def __init__(
         self, config: CoordinatorConfig, groups: dict[str, ClassicGroup], timers: Timers[TimerKey]
@@ -52,7 +48,7 @@ class Rebalances:
         return group
 
     def check_expiry_soon(self, group: ClassicGroup, now: MachineContext) -> None:
-        """What can expire may have changed; looked at once per check interval at most."""
+        """Schedule a check for expired offsets of the group, at most once per retention check interval."""
         self.check_expiry_in(group, self._config.offsets_retention_check_interval_ms, now)
 
     def check_expiry_in(self, group: ClassicGroup, delay_ms: int, now: MachineContext) -> None:
@@ -63,7 +59,7 @@ class Rebalances:
             self._timers.set(key, deadline_ms)
 
     def forget_group(self, group: ClassicGroup, now: MachineContext) -> None:
-        """The group is deleted: it is Empty, so nothing is parked in it."""
+        """Remove a deleted group and its timers. It must be Empty, so it has no parked requests."""
         assert group.is_in(EMPTY), f"{group.group_id} is {group.state.value}"
         group.move_to(DEAD, now.wall_ms)
         self._timers.cancel((EXPIRY, group.group_id, ""))
@@ -77,7 +73,7 @@ class Rebalances:
         self._timers.set((SESSION, group.group_id, member.member_id), now_ms + member.session_timeout_ms)
 
     def note_activity(self, group: ClassicGroup, member: ClassicMember, at_ms: int) -> None:
-        """`extend_session` for a long request, which a heartbeat may have overtaken."""
+        """Extend a session from the start of a long request, unless a later heartbeat has extended it further."""
         key = (SESSION, group.group_id, member.member_id)
         self._timers.set(key, max(at_ms + member.session_timeout_ms, self._timers.deadline_of(key) or 0))
 
@@ -98,8 +94,8 @@ class Rebalances:
         if member is None:
             return
         waiting = member.join_token is not None or member.sync_token is not None
-        # A parked request proves life, except the first join: its sender may have gone and come back as
-        # another.
+        # A parked request keeps a member alive, except its first JoinGroup: that client may have rejoined under a new
+        # id.
         if waiting and not member.is_new:
             return
         self.drop_member(group, member, out)
@@ -108,16 +104,14 @@ class Rebalances:
     # Removal
 
     def drop_member(self, group: ClassicGroup, member: ClassicMember, out: Result[object]) -> None:
-        """Remove a member at once; what it had parked is told that the member is unknown, so that it may
-        start anew.
-        """
+        """Remove a member, and answer its parked requests with UNKNOWN_MEMBER_ID so that it joins anew."""
         self.answer_join(group, member, JoinResult(ErrorCode.UNKNOWN_MEMBER_ID, NO_MEMBER_ID), out)
         self.answer_sync(member, SyncResult(ErrorCode.UNKNOWN_MEMBER_ID), out)
         self.end_session(group, member.member_id)
         group.remove(member.member_id)
 
     def drop(self, group: ClassicGroup, member_id: str, out: Result[object]) -> None:
-        """The same for an id that may be a member's, pending, or nobody's."""
+        """Remove a member or a pending member id. An unknown id is ignored."""
         member = group.members.get(member_id)
         if member is not None:
             self.drop_member(group, member, out)
@@ -131,7 +125,7 @@ class Rebalances:
         else:
             self.maybe_complete_join(group, now, out)
 
-    # The join barrier
+    # The join phase
 
     def prepare_or_complete(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
         if group.is_in(PREPARING):
@@ -140,7 +134,7 @@ class Rebalances:
             self.prepare(group, now, out)
 
     def prepare(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
-        """Everybody must join again: close the sync barrier if it is open, and open the join barrier."""
+        """Start a rebalance: fail the parked SyncGroup requests, and wait for all members to join again."""
         if group.is_in(COMPLETING):
             self.answer_all_syncs(group, ErrorCode.REBALANCE_IN_PROGRESS, now, out)
         self._timers.cancel((SYNC, group.group_id, ""))
@@ -157,7 +151,7 @@ class Rebalances:
             self._timers.set((JOIN, group.group_id, ""), now.monotonic_ms + group.rebalance_timeout_ms)
 
     def maybe_complete_join(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
-        """Open the join barrier if all are there; the initial rebalance waits for its deadline regardless."""
+        """End the join phase if all members have joined. The initial rebalance always waits for its deadline."""
         if group.is_in(PREPARING) and group.initial_delay is None and group.all_members_joined:
             self.complete_join(group, now, out)
 
@@ -174,7 +168,7 @@ class Rebalances:
         self.complete_join(group, now, out)
 
     def complete_join(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
-        """The join barrier opens: dynamic members that did not come are out; a new generation begins."""
+        """End the join phase: remove the dynamic members that did not join, and begin a new generation."""
         self._timers.cancel((JOIN, group.group_id, ""))
         missing = [m for m in group.members.values() if m.join_token is None and m.instance_id is None]
         for member in missing:
@@ -198,7 +192,7 @@ class Rebalances:
         self._timers.set((SYNC, group.group_id, ""), now.monotonic_ms + group.rebalance_timeout_ms)
 
     def current_generation(self, group: ClassicGroup, member: ClassicMember) -> JoinResult:
-        """What a member that belongs to the current generation is told about it."""
+        """Build the JoinGroup response for a member of the current generation."""
         leads = group.leader_id == member.member_id
         return JoinResult(
             ErrorCode.NONE,
@@ -217,7 +211,7 @@ class Rebalances:
         if token is not None:
             out.reply(token, result)
 
-    # The sync barrier
+    # The sync phase
 
     def on_synced(self, group: ClassicGroup, member_id: str) -> None:
         group.pending_syncs.pop(member_id, None)
@@ -225,7 +219,7 @@ class Rebalances:
             self._timers.cancel((SYNC, group.group_id, ""))
 
     def on_sync_deadline(self, group: ClassicGroup, now: MachineContext, out: Result[object]) -> None:
-        """Members that joined and never synced would hold the others' partitions: out, and once more."""
+        """Remove the members that joined but sent no SyncGroup, and rebalance so that others get their partitions."""
         if not group.is_in(COMPLETING, STABLE) or not group.pending_syncs:
             return
         for member_id in list(group.pending_syncs):
@@ -235,7 +229,7 @@ class Rebalances:
     def assign(
         self, group: ClassicGroup, assignments: dict[str, bytes], now: MachineContext, out: Result[object]
     ) -> None:
-        """The assignment is committed: the sync barrier opens."""
+        """Make the group Stable and answer its SyncGroup requests, once the assignment is committed."""
         for member in group.members.values():
             member.assignment = assignments.get(member.member_id, b"")
         group.move_to(STABLE, now.wall_ms)
@@ -249,7 +243,7 @@ class Rebalances:
                 member.assignment = b""
             if member.sync_token is not None:
                 self.answer_sync(member, self.assignment(group, member, error), out)
-                # While it waited its session did not run; it starts again now, whatever the answer.
+                # The session did not run while the SyncGroup was parked, so it restarts now, even after an error.
                 self.extend_session(group, member, now.monotonic_ms)
 
     def assignment(
