@@ -22,8 +22,7 @@ from odradek.storage.disk.ring_flusher import ring_or_thread
 from odradek.storage.limits import DEFAULT_LIMITS, StorageLimits
 
 OnAsk = Callable[[bytes], Awaitable[bytes]]
-"""Returns the response to a request of another node, both in Kafka's protocol and from their headers on. Raises
-ValueError for what is not served."""
+"""Answers a peer's Kafka request; both frames begin at their header. Raises ValueError for what is not served."""
 
 
 class RaftTransport(Protocol):
@@ -72,7 +71,7 @@ class RaftTransportFactory(Protocol):
         on_peer_found: Callable[[int], None],
         on_ask: OnAsk,
     ) -> RaftTransport:
-        """`cluster_id` may be empty until the cluster is founded. The callables are called on the loop."""
+        """The callbacks are called on the event loop. `cluster_id` may be empty until the cluster is founded."""
 
 
 @dataclass(frozen=True, slots=True)

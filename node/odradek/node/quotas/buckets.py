@@ -152,7 +152,7 @@ class Quotas:
         return 0 if bucket is None else bucket.throttle_ms(self.now_ms())
 
     def request_seconds_max(self, bucket: QuotaBucket) -> float:
-        """As in Kafka, one request costs one window at most, so that a slow moment does not end a group membership."""
+        """Caps one request's cost at a window, as in Kafka, so that a slow moment does not end a group membership."""
         return bucket.rate * self.window_s
 
     @cached_property
@@ -191,7 +191,7 @@ class Quotas:
             bucket = self._shared.get(shared_key)
             if bucket is None:
                 bucket = self._shared[shared_key] = self._new_bucket(quota, rate, now_ms)
-            bucket.available(now_ms)  # the time until now counts at the earlier rate
+            bucket.available(now_ms)  # refill at the old rate before it changes
             bucket.rate = rate
             buckets[quota] = bucket
         self._clients[key] = self._version, buckets
@@ -227,7 +227,7 @@ class Quotas:
 
 async def addresses_of(host: str) -> list[str]:
     """Resolves a host name or an IP address to its addresses; empty for an unknown name."""
-    await asyncio.sleep(0)  # callers may have thousands
+    await asyncio.sleep(0)  # lets other tasks run: a caller may resolve thousands of hosts
     try:
         return [_plain(str(ip_address(host.strip("[]"))))]
     except ValueError:

@@ -215,7 +215,7 @@ class _Writer:
             raise ConfigError(f"odradek.audit.log={path} cannot be written: {error.strerror}") from None
         self._lines: SimpleQueue[bytes] = SimpleQueue()
         self._added_bytes = self._dropped = 0  # only the event loop changes these
-        self._taken_bytes = self._failed = self._reported = 0  # and only the thread these
+        self._taken_bytes = self._failed = self._reported = 0  # only the writer thread changes these
         self._warnings = RateLimitedLog(log)
         self._thread = threading.Thread(target=self._run, name="audit", daemon=True)
         self._thread.start()

@@ -165,7 +165,7 @@ def _for_signatures(jwk: dict[str, Any]) -> tuple[list[str], Any]:
         raise ValueError(f"its alg is {jwk['alg']!r:.40}, not {' or '.join(_ALGORITHMS[kind])}")
     try:
         key = jwt.PyJWK({name: part for name, part in jwk.items() if name != "d"}, algorithms[0]).key
-    except (jwt.PyJWTError, ValueError, LookupError, TypeError):  # their texts may quote a private key
+    except (jwt.PyJWTError, ValueError, LookupError, TypeError):  # these errors may quote a private key
         raise ValueError(f"it is not a valid key of the type {kind}") from None
     if kind == "RSA" and key.key_size < _RSA_BITS_MIN:
         raise ValueError(f"it has {key.key_size} bits, and RSA needs at least {_RSA_BITS_MIN}")

@@ -24,7 +24,7 @@ class OAuthEndpoint:
     """The JWKS URL or token URL of an OAuth provider, with its timeout and trust store. It may be a `file:` URL."""
 
     def __init__(self, security: ListenerSecurity, setting: str, options: Mapping[str, str]) -> None:
-        """`options` are those of the JAAS entry, which may name a trust store. Raises ConfigError."""
+        """Reads the URL from `setting`, and a trust store from the JAAS `options`, if any. Raises ConfigError."""
         self.setting = security.name_of(setting, OAUTHBEARER)
         self._url = security.text(setting, OAUTHBEARER)
         try:

@@ -28,8 +28,7 @@ class Login(NamedTuple):
 
 
 class LoginError(Exception):
-    """Authentication has failed. The client may see the text; `detail` is for the node's log, `user` for the audit
-    log."""
+    """Authentication has failed. The client may see the text; `detail` goes to the log, `user` to the audit log."""
 
     def __init__(self, text: str, detail: str = "", user: str = "") -> None:
         super().__init__(text)

@@ -53,10 +53,10 @@ def name_and_password(config: NodeConfig, listener: str, mechanism: str) -> tupl
 
 
 class SaslClient:
-    """Logs this node in to one listener of other nodes, by PLAIN, SCRAM or OAUTHBEARER. Bad settings raise
-    ConfigError."""
+    """Logs this node in to a listener of other nodes with PLAIN, SCRAM or OAUTHBEARER."""
 
     def __init__(self, config: NodeConfig, listener: str) -> None:
+        """Raises ConfigError if the settings lack the node's credentials."""
         security, setting = config.security_of(listener), mechanism_setting(config, listener)
         self.mechanism = mechanism = str(config.value(setting))
         if mechanism not in SERVED:
@@ -140,8 +140,7 @@ class _Token:
 
 
 def _from_provider(security: ListenerSecurity, options: Mapping[str, str]) -> Callable[[], str]:
-    """Returns a function that gets a token by client_credentials (RFC 6749) or from a file; it blocks, or raises
-    OSError."""
+    """Returns a blocking function that gets a token by client_credentials (RFC 6749) or a file, or raises OSError."""
     from odradek.node.security.authentication.oauth_endpoint import (
         OAuthEndpoint,  # loads urllib and cryptography
     )

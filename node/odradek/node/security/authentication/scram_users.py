@@ -165,7 +165,7 @@ class ScramUsers:
         return mechanism.decoy(user, _credential(row) or self._model if row else self._model)
 
     def watch(self, transport: asyncio.Transport, claim: _Claim) -> None:
-        """Ends the connection of a provisional login that turns out to be wrong, also if it is Raft's by then."""
+        """Closes the connection of a provisional login that turns out to be wrong, even if Raft uses it by then."""
         self._provisional = {one: of for one, of in self._provisional.items() if not one.is_closing()}
         self._provisional[transport] = claim
         self._review()
@@ -228,8 +228,7 @@ class ScramUsers:
                     transport.abort()
 
     def _holds(self, user: str, mechanism: ScramMechanism, used: Credential) -> bool:
-        """Whether `used` is still valid. A password from the settings is hashed again: each node salts it
-        differently."""
+        """Whether `used` is still valid. A configured password is hashed again: each node salts it differently."""
         valid = self.find(user, mechanism)
         if valid is None or valid == used:
             return valid is not None

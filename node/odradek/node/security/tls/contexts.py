@@ -106,7 +106,7 @@ def load(config: NodeConfig, listener: str) -> TlsContexts:
             " or ssl.keystore.key and ssl.keystore.certificate.chain"
         )
     chain, trusted = identity.chain if identity else [], read_trusted(security)
-    if cause := "; ".join(filter(None, (one.weakness() for one in chain))):  # newer OpenSSL would load some
+    if cause := "; ".join(filter(None, (one.weakness() for one in chain))):  # OpenSSL may not check
         raise ConfigError(f"{key_store_name(security)} cannot be used: {cause}")
     server = context_trusting(trusted, chain, partial(_context, security, identity, ssl.PROTOCOL_TLS_SERVER))
     new_client = partial(
@@ -199,7 +199,7 @@ def _set_versions_and_ciphers(context: ssl.SSLContext, security: ListenerSecurit
 def _choose_ciphers(
     context: ssl.SSLContext, setting: str, wanted: tuple[str, ...], versions: set[ssl.TLSVersion]
 ) -> tuple[list[str], set[ssl.TLSVersion]]:
-    """Returns those of `wanted` that OpenSSL has, and those of `versions` that have one of them."""
+    """Returns the `wanted` cipher suites that OpenSSL has, and the TLS `versions` that can use one of them."""
     context.set_ciphers("HIGH:!aNULL:!PSK:!SRP:!kDHE")
     known = context.get_ciphers()
     of_13 = [one["name"] for one in known if one["protocol"] == "TLSv1.3"]
@@ -208,7 +208,7 @@ def _choose_ciphers(
     old = [_openssl_name(name) for name in wanted if "_WITH_" in name and _openssl_name(name) in of_12]
     if old:
         context.set_ciphers(":".join(old))
-    if new and of_13[0] not in new:  # it would be chosen in nearly every handshake, and then refused
+    if new and of_13[0] not in new:  # most handshakes would choose OpenSSL's first suite, and be refused
         new = []
     versions = {one for one in versions if (new if one is ssl.TLSVersion.TLSv1_3 else old)}
     if not versions:
@@ -220,7 +220,7 @@ def _choose_ciphers(
 
 
 def _openssl_name(iana: str) -> str:
-    """TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256 is ECDHE-RSA-AES128-SHA256."""
+    """Translates a cipher suite's name: TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256 is ECDHE-RSA-AES128-SHA256."""
     name = re.sub(r"^TLS_(RSA_WITH_)?|WITH_|CBC_|(?<=AES)_|(?<=POLY1305)_SHA256", "", iana)
     return name.replace("_", "-")
 

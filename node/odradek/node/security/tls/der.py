@@ -29,7 +29,6 @@ def elements(data: bytes) -> list[Element]:
 
 
 def first(data: bytes) -> Element:
-    """The first element of the data. Raises ValueError."""
     return _element(data, 0, 0)
 
 

@@ -67,7 +67,7 @@ def _certificate_of(key: _Bag, certificates: list[_Bag]) -> list[_Bag]:
 def _bags(data: bytes, password: str) -> Iterator[_Bag]:
     _, content, *mac = der.children(der.first(data).encoded)
     parts = der.octets(_wrapped(content)[1])
-    if mac and password and not pbe.has_password(mac[0], parts, password):  # as for JKS
+    if mac and password and not pbe.has_password(mac[0], parts, password):  # optional, as for JKS
         raise WrongPasswordError
     for part in der.children(parts):
         kind, value = _wrapped(part)

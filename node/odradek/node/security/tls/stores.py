@@ -171,7 +171,7 @@ def _identity(key: PrivateKeyTypes | None, certificates: list[Certificate]) -> T
     while issuers := [one for one in certificates if one not in chain and chain[-1].is_issued_by(one)]:
         chain += dict.fromkeys(issuers)
     for one in chain:
-        _ = one.details  # so that a damaged one is reported with its file
+        _ = one.details  # parse now, so that a damaged certificate is reported with its file
     return TlsIdentity(key, chain)
 
 
@@ -220,7 +220,7 @@ def _key(security: ListenerSecurity, encoded: bytes) -> PrivateKeyTypes:
     """Loads a private key from DER, and decrypts it if it is encrypted PKCS#8."""
     try:
         scheme, *rest = der.children(encoded)
-        if scheme.tag != der.INTEGER:  # else it is the version of a plain key
+        if scheme.tag != der.INTEGER:  # an unencrypted key begins with its version, an INTEGER
             (data,) = map(der.octets, rest)
             # keytool gives the key of a PKCS12 file the store's password, whatever -keypass says.
             passwords = dict.fromkeys(

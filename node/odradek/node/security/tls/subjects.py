@@ -109,8 +109,7 @@ def _rule(pattern: str, replacement: str, case: str) -> _Rule:
 
 
 def _python_pattern(java: str) -> str:
-    """Translates a Java regular expression, or refuses what Python would misread. `re` refuses most other Java
-    syntax."""
+    """Translates a Java regular expression, or refuses what Python would misread. `re` itself refuses the rest."""
     java = re.sub(r"^\^(\(\?[a-z]+\))", r"\1\\A", java)  # Python takes flags only at the start
     parts, is_in_class = [], False
     flags: list[set[str]] = [set()]  # of each open group

@@ -219,7 +219,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
 
     def close(self) -> None:
         if not self.is_closing() and self._is_established:
-            with suppress(ssl.SSLError):  # it would wait for the peer's close_notify
+            with suppress(ssl.SSLError):  # unwrap wants to wait for the peer's close_notify
                 self._ssl.unwrap()
             self._socket.write(self._outgoing.read())
         self._is_closing = True
@@ -293,7 +293,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if self._callbacks is not None:
             self._callbacks[1](reason)
         self.end_handshake()
-        self.close()  # after the alert
+        self.close()  # not abort, so that the TLS alert is still sent
 
     def end_handshake(self) -> None:
         self._callbacks = None

@@ -67,7 +67,7 @@ class Certificate:
         try:
             key: Any = load_der_public_key(issuer.key)
             how: list[Any] = [self.details.signature_algorithm_parameters]
-            if not isinstance(key, ec.EllipticCurvePublicKey):  # whose parameters have the hash
+            if not isinstance(key, ec.EllipticCurvePublicKey):  # ECDSA's parameters include the hash
                 how.append(self.details.signature_hash_algorithm)
             key.verify(self.details.signature, der.children(self.encoded)[0].encoded, *filter(None, how))
         except (InvalidSignature, *_UNREADABLE):
