@@ -1,4 +1,4 @@
-"""How long things took, counted for whoever watches the node: plain integers, cheap enough for the hot path.
+"""Latency histograms for metrics, as plain lists of integers that are cheap enough for the hot path.
 
 A measurement of `ns` nanoseconds is counted at `ns.bit_length()`, so bucket k holds what took less than 2**k ns and
 not less than half of it: no search, no floating point, 0.1 µs. One more integer holds the sum. The code that measures
@@ -7,8 +7,7 @@ writes the two lines itself, because a call would cost as much again:
     durations[elapsed_ns.bit_length()] += 1
     durations[SUM] += elapsed_ns
 
-In the lowest folder, because all those above it measure. Decides nothing; no lock, since every list has one
-writer.
+There is no lock, because every list has one writer.
 """
 
 from __future__ import annotations
@@ -16,10 +15,10 @@ from __future__ import annotations
 from typing import Final
 
 SUM: Final = 64
-"""Where the sum in nanoseconds stands. Nothing lasts 2**63 ns, so no count is ever there."""
+"""The index of the sum in nanoseconds. Nothing lasts 2**63 ns, so no count is ever there."""
 
 Durations = list[int]
-"""Counts by bit length, then the sum."""
+"""A histogram: the counts by bit length of the nanoseconds, then their sum."""
 
 
 def new_durations() -> Durations:

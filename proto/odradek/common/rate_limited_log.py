@@ -1,7 +1,4 @@
-"""One log line for many refusals of one kind: the first at once, later ones as a count.
-
-Decides: how often a refusal that clients repeat is logged. What is refused, and in which words, is the caller's.
-"""
+"""Limits warnings that clients can provoke again and again to one log line a minute for each kind."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ KINDS_MAX: Final = 1000
 
 
 def _now_s() -> float:
-    """Of the event loop where there is one: a simulation has its own time."""
+    """Return the event loop's time if a loop is running, because a simulation has its own, else monotonic time."""
     try:
         return asyncio.get_running_loop().time()
     except RuntimeError:
@@ -24,16 +21,16 @@ def _now_s() -> float:
 
 
 class RateLimitedLog:
-    """Call it for every refusal. `kind` says which of them are the same to an operator."""
+    """Logs the first warning of a kind at once, and only counts its repeats until a minute has passed."""
 
     def __init__(self, logger: logging.Logger, now_s: Callable[[], float] = _now_s) -> None:
         self._logger = logger
         self._now_s = now_s
         self._kinds: dict[str, tuple[float, int]] = {}
-        """When the last line of a kind was written, and how many refusals came after it."""
+        """For each kind, when its last line was written and how many warnings were suppressed since."""
 
     def warn(self, kind: str, text: str, *arguments: object) -> None:
-        """A warning, unless one of this kind was written less than a minute ago."""
+        """Log a warning, unless one of this `kind` was logged less than a minute ago."""
         now_s = self._now_s()
         last_s, count = self._kinds.get(kind, (-INTERVAL_S, 0))
         if now_s - last_s < INTERVAL_S:

@@ -1,4 +1,4 @@
-"""Long work in slices, so that the event loop serves others meanwhile.
+"""Runs long work in short time slices, so that the event loop serves other requests meanwhile.
 
 Long work is a generator. Each `yield` ends a *step* of at most a millisecond, usually one partition, group or file. The
 work may pause there, and anything may change during the pause. So it iterates over a copy or an immutable value, and it
@@ -26,20 +26,20 @@ Steps = Generator[None, None, T]
 _Work = tuple[Steps[Any], asyncio.Future[Any]]
 
 FIRST_SLICE_S: Final = 0.0005
-"""New work runs so long at once, so a small request does not queue behind large ones."""
+"""How long new work runs at once, so that a small request does not queue behind large ones."""
 SLICE_S: Final = 0.002
 _FREE_TURNS: Final = 8
 _FREE_S: Final = 0.005
-"""So many turns lie between two slices, unless they take longer. A Produce or a gRPC message needs several turns."""
+"""Two slices are `_FREE_TURNS` loop turns apart, or this long. A Produce or a gRPC message needs several turns."""
 _URGENT_SLICE_S: Final = 0.003
 _FIRST_SLICES_S: Final = 0.004
 _BRIEF_S: Final = 0.00005
-"""The first slice after those of one turn have taken _FIRST_SLICES_S together."""
+"""The length of a first slice once the first slices of one turn have taken _FIRST_SLICES_S together."""
 _SORTED_PER_STEP: Final = 2000
 
 
 def run(steps: Steps[T]) -> asyncio.Future[T]:
-    """Begin the work. The future of short work is done already. To cancel the future ends the work at its pause."""
+    """Start the work and return its future, which is done already for short work. Cancelling ends it at its pause."""
     if running.account is not None:
         steps = running.account.steps(steps)
     loop = asyncio.get_running_loop()
@@ -55,21 +55,21 @@ def run(steps: Steps[T]) -> asyncio.Future[T]:
 
 
 def spawn(steps: Steps[None]) -> asyncio.Future[None]:
-    """`run` for work that is not awaited. Its exception reaches the loop's handler, like that of a callback."""
+    """Start work that is not awaited. Its exception reaches the loop's handler, like that of a callback."""
     future = run(steps)
     future.add_done_callback(_raise_its_error)
     return future
 
 
 def begin(steps: Steps[None], unpaused: int) -> asyncio.Future[None] | None:
-    """`spawn`, except that work with up to `unpaused` yields ends here and needs no future."""
+    """Like `spawn`, but work with up to `unpaused` yields ends inside this call and needs no future."""
     for _ in islice(steps, unpaused, None):
         return spawn(steps)
     return None
 
 
 def later(steps: Steps[None]) -> asyncio.Future[None]:
-    """`spawn` without a step before it returns."""
+    """Like `spawn`, but run no step before returning."""
     if running.account is not None:
         steps = running.account.steps(steps)
     loop = asyncio.get_running_loop()
@@ -80,7 +80,7 @@ def later(steps: Steps[None]) -> asyncio.Future[None]:
 
 
 def prioritize(future: asyncio.Future[Any]) -> None:
-    """Give paused work a slice of its own beside the shared one: for the work that a failover waits for."""
+    """Give paused work a slice of its own besides the shared one, because a failover waits for it."""
     if future.done():
         return
     queue = _queue(future.get_loop())
@@ -131,7 +131,7 @@ def release(items: list[Any]) -> Steps[None]:
 
 
 class _Queue:
-    """The paused work of a loop. Half a slice is for work that has had no share yet, because most of that is short."""
+    """The paused work of one event loop. Half of each slice is for new work, because most of that is short."""
 
     def __init__(self) -> None:
         self.first_slices_s = 0.0
@@ -162,7 +162,7 @@ class _Queue:
             del _queues[loop]
 
     def _serve_new(self, clock: Callable[[], float], until: float) -> None:
-        """The more wait, the smaller their shares. In a crowd, the work that they begin has a brief first slice too."""
+        """Share half a slice among the new work. If much waits, work that it starts gets a brief first slice too."""
         is_first = True
         while self.new:
             share_s = max(_BRIEF_S, SLICE_S / 2 / len(self.new))
@@ -188,7 +188,7 @@ def _queue(loop: asyncio.AbstractEventLoop) -> _Queue:
 
 
 def clock_of(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
-    """A loop with virtual time brings its own, so that a simulation pauses at the same steps in each run."""
+    """Return the clock for slices. A simulated loop has its own, so that work pauses at the same steps in each run."""
     return getattr(loop, "slice_clock", perf_counter)
 
 

@@ -1,4 +1,4 @@
-"""The one reader of the text files that people give to a node or a client.
+"""Reads and decodes the text files that people give to a node or a client, such as settings and passwords.
 
 A file may be UTF-8, UTF-16 or UTF-32, with or without a byte-order mark. Other bytes, such as Latin-1, become lone
 surrogates, as in `os.environ`. So they do no harm in a comment, and `checked` finds them elsewhere. They are not
@@ -15,11 +15,11 @@ from typing import Final
 MARK: Final = "\ufeff"
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 _WIDE: Final = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
-"""UTF-32 is first, because its marks begin like those of UTF-16."""
+"""The encodings besides UTF-8. UTF-32 is first, because its byte-order marks begin like those of UTF-16."""
 
 
 class EncodingError(ValueError):
-    """Names the line, and never shows its text."""
+    """A line of a text file could not be decoded. The message gives its number, and never its text."""
 
 
 def read(path: str | os.PathLike[str]) -> str:
@@ -45,7 +45,7 @@ def marked_encoding(start: bytes | bytearray) -> str | None:
 
 
 def checked(text: str) -> str:
-    """The same text. Raises EncodingError if a part of it could not be decoded."""
+    """Return the text unchanged, or raise EncodingError if a part of it could not be decoded."""
     if found := re.search("[\0\ud800-\udfff]", text):
         line = text.count("\n", 0, found.start()) + 1
         raise EncodingError(f"line {line} is not UTF-8: save the file as UTF-8")
@@ -53,7 +53,7 @@ def checked(text: str) -> str:
 
 
 def secret(text: str) -> str:
-    """The text without the line end and the blank lines that editors add. Raises EncodingError.
+    """Return a secret without the line end and the blank lines that editors add. Raises EncodingError.
 
     Spaces before that line end stay, because a password may have them.
     """

@@ -15,6 +15,8 @@ T = TypeVar("T")
 
 
 class _Running(threading.local):
+    """Holds the account to which the work now running in this thread is charged."""
+
     account: WorkAccount | None = None
 
 
@@ -22,7 +24,7 @@ running = _Running()
 
 
 class WorkAccount:
-    """`pay` gets the seconds of each piece of work, up to `seconds_max` in all."""
+    """Charges the event loop's time for one request: `pay` gets each piece's seconds, up to `seconds_max` in all."""
 
     def __init__(
         self, clock: Callable[[], float], pay: Callable[[float], object], seconds_max: float

@@ -1,1 +1,1 @@
-"""Partition logs in Kafka's own files. Start with `segment/segment`, then `log/partition_log` and `disk/flusher`."""
+"""Stores partition logs in Kafka's file formats. Start with `segment/segment`, `log/partition_log`, `disk/flusher`."""

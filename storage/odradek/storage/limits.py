@@ -1,15 +1,17 @@
-"""Limits of log directories that no setting changes. The simulation fits them to its short runs and small files."""
+"""Defines the limits of log directories that no setting changes. The simulation lowers them for its short runs."""
 
 from typing import Final, NamedTuple
 
 
 class StorageLimits(NamedTuple):
+    """The checkpoint interval of a log directory, and how much of a log is read to restore producer state."""
+
     checkpoint_interval_ms: int = 60_000
-    """After which the recovery points follow the logs: a log that lost its end is known by them."""
+    """The time between checkpoints of the recovery points, by which a start notices that a log has lost its end."""
     replay_bytes: int = 1 << 20
-    """How far before a producer snapshot the last batches of its producers are looked for."""
+    """How many bytes before a producer snapshot are searched for the last batches of its producers."""
     replay_segments: int = 2
-    """The same, in segments."""
+    """How many segments that search covers at most."""
 
 
 DEFAULT_LIMITS: Final = StorageLimits()

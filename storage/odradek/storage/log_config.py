@@ -1,8 +1,4 @@
-"""Topic configuration: every topic config name of Kafka 4.4, and the values one partition log works with.
-
-Decides: which names a topic may set, their types, defaults and allowed values, which broker settings give the
-defaults, and how overrides become a `LogConfig`. Does not decide where overrides are kept or who may change
-them.
+"""Defines every topic config of Kafka 4.4, and turns a topic's overrides and the broker's defaults into a `LogConfig`.
 
 Differences from Kafka, on purpose: `flush.messages` defaults to 1, because an acknowledged record is on disk
 here unless somebody asks for less; a number that is not a number (NaN) is refused.
@@ -118,7 +114,7 @@ _UNITS: Final = {"hours": 3_600_000, "minutes": 60_000}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogConfig:
-    """What one partition log works with: topic configs in snake case, bytes and milliseconds.
+    """The effective configuration of one partition's log: the topic configs in snake case, in bytes and milliseconds.
 
     "Unlimited" is Kafka's own value: -1 for retention, the largest int64 elsewhere.
     """
@@ -225,7 +221,7 @@ def parse_topic_configs(overrides: Mapping[str, str], defaults: LogConfig = DEFA
 def topic_value_from_broker(
     topic_config: str, broker_values: Mapping[str, ConfigValue]
 ) -> tuple[str, ConfigValue] | None:
-    """The strongest broker setting behind a topic config, as (broker name, value in the topic's unit).
+    """Return the broker setting that gives a topic config its default, as (broker name, value in the topic's unit).
 
     `broker_values` holds parsed values; a name that is missing or None does not count. None if none is set.
     """
@@ -237,7 +233,7 @@ def topic_value_from_broker(
 
 
 def in_topic_unit(broker_name: str, value: ConfigValue) -> ConfigValue:
-    """A broker setting in hours or minutes as milliseconds; -1 stays -1 (no limit); the rest as it is."""
+    """Convert a broker setting in hours or minutes to milliseconds. -1 (no limit) and other units are kept."""
     unit = _UNITS.get(broker_name.rpartition(".")[2])
     if unit is None or not isinstance(value, int):
         return value

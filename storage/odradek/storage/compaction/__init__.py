@@ -1,1 +1,1 @@
-"""One run of the log cleaner over one log. `plan` chooses the segments, and `compaction` rewrites them; start there."""
+"""One run of the log cleaner over one log. Start with `compaction`, which rewrites the segments that `plan` chose."""

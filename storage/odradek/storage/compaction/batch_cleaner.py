@@ -1,4 +1,4 @@
-"""What one pass of compaction keeps of each batch. It reads no segment: `compaction` passes it the batches in order.
+"""Decides what one pass of compaction keeps of each batch. `compaction` reads the batches and passes them in order.
 
 First the dirty batches enter the key map (`add_keys`). Then all batches from the log start on are cleaned (`clean`):
 
@@ -44,14 +44,14 @@ Work = Generator[BlockingJob | None, None, T]
 
 STEP_RECORDS: Final = 64
 _CODEC_BYTES_MAX: Final = 64 * 1024
-"""More than this goes through its codec in the worker. So does a sixteenth of it with gzip, which is that slow."""
+"""Larger batches are compressed and decompressed in the worker. For gzip, which is slow, a sixteenth applies."""
 _ABORTS_WINDOW: Final = 1024
 """Offsets for which the aborted transactions are looked up at a time."""
 _LATEST_HORIZON_MS: Final = 1 << 62
 
 
 class BatchCleaner:
-    """Methods raise DiskError if the transaction index cannot be read."""
+    """Filters the batches of one compaction pass. Methods raise DiskError if the transaction index is unreadable."""
 
     def __init__(
         self, log: PartitionLog, first_dirty: int, now_ms: int, buffer_bytes: int, *, may_purge: bool
@@ -63,7 +63,7 @@ class BatchCleaner:
         self.keys = KeyMap(buffer_bytes)
         self.mapped_end = first_dirty
         self.horizon_ms = NEVER
-        """The earliest of those that were kept."""
+        """The earliest delete horizon among the tombstones and markers that were kept."""
         self.purged_end = 0
         """The offset after the last batch that has lost a tombstone or marker to its delete horizon."""
         self._next_mark = 0
@@ -72,7 +72,7 @@ class BatchCleaner:
         self._aborts: dict[int, list[range]] = {}
 
     def add_keys(self, header: BatchHeader, batch: bytes) -> MaintenanceSteps:
-        """The next dirty batch."""
+        """Add the keys of the next dirty batch to the key map."""
         self.mapped_end = header.base_offset + header.last_offset_delta + 1
         attributes = header.attributes
         if attributes & CONTROL or (attributes & TRANSACTIONAL and (yield from self._is_aborted(header))):
@@ -86,7 +86,7 @@ class BatchCleaner:
             yield None
 
     def clean(self, header: BatchHeader, batch: bytes) -> Work[Buffer | None]:
-        """What is left of the next batch: None, `batch` itself, or a new one."""
+        """Return what is left of the next batch: None, `batch` itself, or a new batch."""
         attributes, count, data = header.attributes, header.record_count, None
         if attributes & CONTROL:
             return (yield from self._clean_marker(header, batch))
@@ -152,7 +152,7 @@ class BatchCleaner:
     # records
 
     def _decode(self, header: BatchHeader, batch: bytes) -> Work[tuple[bytes, list[bytes | None], bytearray]]:
-        """The records area, keys and marks. A malformed batch has no keys, and marks that keep it."""
+        """Return a batch's plain records, keys and marks. A malformed batch has no keys, and marks that keep it."""
         keys: list[bytes | None] = []
         marks, pos, left = bytearray(), 0, header.record_count
         try:
@@ -207,7 +207,7 @@ class BatchCleaner:
         return self._run_codec(header.codec, len(batch), steps)
 
     def _run_codec(self, codec: int, size: int, steps: Steps[T]) -> Work[T]:
-        """The codecs release the interpreter lock, so the event loop goes on while the worker runs one."""
+        """Run a large codec job in the worker. Codecs release the interpreter lock, so the event loop goes on."""
         if not codec or size * (16 if codec == GZIP else 1) <= _CODEC_BYTES_MAX:
             return (yield from steps)
         results: list[T] = []

@@ -1,4 +1,4 @@
-"""One compaction of one log, as long work: it reads the segments, and replaces them by what `batch_cleaner` keeps.
+"""Compacts one log in steps: reads its segments, and replaces them by what `batch_cleaner` keeps.
 
 A pass maps the keys of as many dirty records as its buffer holds, and then rewrites the log from its start up to them.
 Further passes follow until the plan's end is clean. Segments are replaced from the oldest on, each durably before the
@@ -38,13 +38,13 @@ from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, CorruptSegmentE
 _READ_BYTES: Final = 64 * 1024
 _WARMED_BYTES: Final = 4 << 20
 _BATCH_RECORDS: Final = 8
-"""A batch costs as much as so many records."""
+"""The fixed cost of a batch, counted in records, when the work of one step is measured."""
 _MERGED_MAX: Final = 16
-"""Segments that one swap replaces: it renames their files in one step."""
+"""The most segments that one swap replaces, because it renames their files in one step."""
 
 
 class Compaction:
-    """Run `run` once. `plan` was made in this step."""
+    """One run of the log cleaner over one log. The caller makes `plan` in the same step, and calls `run` once."""
 
     def __init__(self, log: PartitionLog, plan: CompactionPlan, now_ms: int, buffer_bytes: int) -> None:
         local = log.load()
@@ -54,17 +54,17 @@ class Compaction:
         self._plan = plan
         self._buffer_bytes = buffer_bytes
         self.now_ms = now_ms
-        """The caller keeps it up to date: delete horizons and the delay of removals count from it."""
+        """The current time, which the caller updates. Delete horizons and the delay of removals count from it."""
         self._version = local.segments.generation, local.segments[0].base_offset
         self._output: CleanedSegment | None = None
         self.is_cancelled = False
-        """Set it to have the work given up at its next step."""
+        """Set by the caller to end the compaction at its next step."""
         self.has_failed = False
         self.read_bytes = 0
         self.written_bytes = 0
 
     def run(self) -> MaintenanceSteps:
-        """Raises nothing. To close it leaves files that the next load deals with, like a crash."""
+        """Compact the log. Raises nothing. If it is closed early, the next load cleans up as after a crash."""
         log, local, log_dir = self._log, self._local, self._local.log_dir
         local.is_compacting = True
         try:
@@ -143,7 +143,7 @@ class Compaction:
         yield from output.write()
 
     def _replace_some(self, cleaner: BatchCleaner, left: deque[Segment]) -> MaintenanceSteps:
-        """Take the first segments, and replace them by one."""
+        """Clean the first segments of `left`, and replace them by one new segment."""
         output = self._output = CleanedSegment(self._log, self._local, left[0].base_offset)
         yield from output.create()
         for _ in range(_MERGED_MAX):
@@ -160,7 +160,8 @@ class Compaction:
         self._output = None
 
     def _may_merge(self, output: Segment, segment: Segment) -> bool:
-        """A small output takes one more in any case, or the segments of a log that shrinks would never merge."""
+        """Whether `segment` may join the output. A small output takes one more even beyond `segment.bytes`."""
+        # Without that exception, the segments of a log that shrinks would never merge.
         config, size = self._log.config, output.size + segment.size
         if size > config.segment_bytes and output.size > config.segment_bytes // 8:
             return False
@@ -173,7 +174,7 @@ class Compaction:
         return output.max_timestamp // period_ms >= segment.max_timestamp // period_ms
 
     def _read(self, segment: Segment) -> Iterator[list[tuple[BatchHeader, bytes]] | BlockingJob | None]:
-        """Checked batches, in lists of about one step's work. Between them are chores, which the caller passes on."""
+        """Yield checked batches in lists of about one step's work, and pauses for the caller to pass on."""
         position, offset, size, wanted = 0, segment.base_offset, segment.size, _READ_BYTES
         with closing(self._local.log_dir.disk.open(segment.log_path)) as file:
             while size - position >= HEADER_SIZE:

@@ -1,6 +1,7 @@
-"""All that compaction does for each record: read its key, find the latest record of the key, copy it. Pure.
+"""The per-record work of compaction: reading keys, finding the latest record of each key, and copying records.
 
-A record's fate is one byte, its *mark*. Its offset is never decoded. `tests/bench/compaction.py` measures this module.
+Each record has a one-byte *mark*: drop, value or tombstone. Its offset is never decoded. There is no I/O.
+`tests/bench/compaction.py` measures this module.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ KEY_BYTES: Final = 176
 _DIGEST_BYTES: Final = 48
 """A key of this length or more is replaced by its SHA-384, which no shorter key can equal."""
 _SHARDS: Final = 256
-"""A single dict would stop the event loop for 20 ms when it grows."""
+"""The number of dicts in the key map. A single dict would stop the event loop for 20 ms when it grows."""
 _VALUES: Final = bytes([VALUE])
 _SHORT_KEYS: Final = [byte >> 1 if byte < 2 * _DIGEST_BYTES and not byte & 1 else 0 for byte in range(256)]
 """The length of a key by its first varint byte; 0 for a key that is empty, null or long."""
 _TWO_BYTES: Final = [(high << 6) - 62 for high in range(128)]
-"""The size of a record by its second varint byte. Half of the first byte is to be added."""
+"""A table for two-byte varints: a record's size is the entry for the second byte plus half of the first."""
 
 
 def read_keys(data: bytes, pos: int, count: int, keys: list[bytes | None], marks: bytearray) -> int:
@@ -67,7 +68,7 @@ def read_keys(data: bytes, pos: int, count: int, keys: list[bytes | None], marks
 
 
 class KeyMap:
-    """The latest record of each key among those that were added. `marks` has a byte for each of them."""
+    """The cleaner's map from each key to its latest record, like Kafka's OffsetMap. `marks` has a byte per record."""
 
     __slots__ = ("_buffer_bytes", "_count_at", "_shards", "marks")
 
@@ -78,7 +79,7 @@ class KeyMap:
         self.marks = bytearray()
 
     def add(self, keys: list[bytes | None], marks: bytearray) -> None:
-        """The next records. Each drops the earlier record with its key."""
+        """Add the next records. Each marks the earlier record with its key as dropped."""
         shards, all_marks, mask = self._shards, self.marks, _SHARDS - 1
         first = len(all_marks)
         all_marks += marks
@@ -90,7 +91,7 @@ class KeyMap:
 
     @property
     def is_full(self) -> bool:
-        """Never before the first record."""
+        """Whether the map has used up its buffer. An empty map is never full."""
         records = len(self.marks)
         if records >= self._count_at:
             free_bytes = self._buffer_bytes - records - KEY_BYTES * sum(map(len, self._shards))
@@ -98,7 +99,7 @@ class KeyMap:
         return records >= self._count_at
 
     def drop_replaced(self, keys: list[bytes | None], marks: bytearray, first: int) -> None:
-        """`keys` are of records before those that were added. Their marks begin at index `first`."""
+        """Mark as dropped the records of the clean part whose keys are in the map. Their marks begin at `first`."""
         shards, mask = self._shards, _SHARDS - 1
         for index, key in enumerate(keys, first):
             if key in shards[hash(key) & mask]:

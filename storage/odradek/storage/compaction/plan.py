@@ -1,4 +1,4 @@
-"""Whether a log is due for compaction, and up to where.
+"""Decides whether a log is due for compaction, and up to which offset.
 
 Only closed segments are compacted, and only those whose records are durable, committed, decided (below the last stable
 offset) and older than `min.compaction.lag.ms`. A log is due if `min.cleanable.dirty.ratio` of their bytes is dirty, if
@@ -20,16 +20,18 @@ from odradek.storage.segment.segment import Segment
 
 
 class CompactionPlan(NamedTuple):
+    """Whether a log is due for compaction, how dirty it is, and which part may be compacted."""
+
     is_due: bool = False
     dirty_ratio: float = 0.0
     end_offset: int = 0
-    """Where the first segment begins that must stay as it is."""
+    """The base offset of the first segment that must not be compacted."""
     may_purge: bool = False
-    """Whether tombstones and markers may go: no replica is absent that could miss them."""
+    """Whether tombstones and markers may be removed, because no replica is absent that could miss them."""
 
 
 def plan_compaction(log: PartitionLog, now_ms: int, *, may_purge: bool) -> Steps[CompactionPlan]:
-    """Rolls an active segment that is older than `max.compaction.lag.ms`. Raises DiskError."""
+    """Plan a log's compaction, after rolling an active segment older than `max.compaction.lag.ms`. Raises DiskError."""
     local = log.load(now_ms)
     if local is None or local.damaged_offset >= 0 or not log.config.is_compacted:
         return CompactionPlan()
@@ -73,7 +75,7 @@ def _is_overdue(log: PartitionLog, local: LocalLog, segment: Segment, now_ms: in
 
 
 def may_be_due(log: PartitionLog, now_ms: int) -> bool:
-    """Whether a log that is not loaded has to be, by its files. Raises DiskError."""
+    """Whether the files of an unloaded log suggest that it needs compaction or retention. Raises DiskError."""
     disk = log.log_dir.disk
     if not log.config.is_compacted or not disk.exists(log.path):
         return False

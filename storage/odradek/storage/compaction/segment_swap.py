@@ -1,4 +1,4 @@
-"""The segment that compaction writes, and how it replaces the old ones. A crash leaves the old ones or the new one.
+"""Writes a compacted segment and swaps it for the old segments. A crash leaves the old ones or the new one.
 
     1. BASE.log.cleaned and its indexes are written and synced. A load removes such files. If tombstones or markers go,
        the new purge point is synced too.
@@ -31,11 +31,11 @@ _CLEANED: Final = ".cleaned"
 _WRITE_BYTES: Final = 64 * 1024
 _WRITE_BATCHES: Final = 32
 _SYNC_BYTES: Final = 256 * 1024
-"""Synced at a time. The sync of a Produce may have to wait for it, and 2 MiB take as long as ten small syncs."""
+"""Bytes synced at a time. The sync of a Produce may have to wait, and 2 MiB take as long as ten small syncs."""
 
 
 class CleanedSegment:
-    """Takes the batches of consecutive segments, each by `keep` or by `skip`. Methods raise DiskError."""
+    """The segment that compaction writes. Each old batch goes to `keep` or to `skip`. Methods raise DiskError."""
 
     def __init__(self, log: PartitionLog, local: LocalLog, base_offset: int) -> None:
         self._log = log
@@ -93,7 +93,7 @@ class CleanedSegment:
     def swap(
         self, now_ms: int, cleaned: CleanerCheckpoint, purge_point: PurgePoint | None
     ) -> MaintenanceSteps:
-        """Take the place of the old segments. The log has that checkpoint then, and that purge point if it is new."""
+        """Replace the old segments by this one, and store the cleaner checkpoint and any new purge point."""
         local, segment = self._local, self.segment
         self._close_gap()
         yield from self.write()
@@ -137,7 +137,7 @@ class CleanedSegment:
         new.suffix = ""
 
     def give_up(self) -> None:
-        """Leave the segments as they are, old or new."""
+        """Abandon the swap and remove unused `.cleaned` files. The log keeps the segments that it has, old or new."""
         segment, local = self.segment, self._local
         local.drop_swap_mark()
         if segment.suffix:

@@ -1,4 +1,4 @@
-"""Open files of this process: as many as the system allows, and a few of them for the disk alone.
+"""Manages the process's limit of open files, and reserves a few file descriptors for the disk.
 
 Connections take every descriptor that they can get. A disk that finds none left could not sync what it has written. So
 the soft limit stays `RESERVED` below the hard one, and only `open_file` moves it, for the moment of its call.
@@ -18,7 +18,7 @@ from typing import Final
 
 RESERVED: Final = 64
 _UNLIMITED: Final = 10_240
-"""What macOS allows where it reports no limit."""
+"""The number of open files that macOS allows when it reports no limit."""
 _SCARCE: Final = 16
 _PATIENCE_S: Final = 5.0
 _RETRY_S: Final = 0.01
@@ -29,7 +29,7 @@ _lock = threading.Lock()
 
 
 def raise_limit() -> int:
-    """Raise the soft limit of open files as far as the reserve allows; how many this process may open now."""
+    """Raise the soft limit of open files as far as the reserve allows, and return the new limit."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     highest = _UNLIMITED if hard == resource.RLIM_INFINITY else hard
     wanted = highest - min(RESERVED, highest // 4)
@@ -43,7 +43,7 @@ def limit() -> int:
 
 
 def refusal(newest: int) -> str | None:
-    """Why a connection cannot stay that got descriptor `newest`, the lowest that was free; None where it can."""
+    """Return why a new connection with descriptor `newest` (the lowest free one) must be closed, or None."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if newest < soft - _SCARCE:
         return None
@@ -53,7 +53,7 @@ def refusal(newest: int) -> str | None:
 
 
 def open_file(path: str, flags: int) -> int:
-    """`os.open`, from the reserve where no other descriptor is left. Any thread. Raises OSError."""
+    """Call `os.open`, and use the reserve if no other descriptor is left. Safe in any thread. Raises OSError."""
     try:
         return os.open(path, flags, 0o644)
     except OSError as error:
@@ -69,7 +69,7 @@ def open_file(path: str, flags: int) -> int:
 
 
 def open_to_sync(path: str, flags: int) -> int:
-    """`open_file`, which waits for a descriptor: a sync that has not begun has lost nothing. Raises OSError."""
+    """Like `open_file`, but wait for a descriptor: a sync that has not begun has lost nothing. Raises OSError."""
     deadline = time.monotonic() + _PATIENCE_S
     while True:
         try:

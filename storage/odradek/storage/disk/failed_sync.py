@@ -1,9 +1,8 @@
-"""A warning to the next process: what this one wrote may be in the page cache alone.
+"""A marker file that tells the next process that an fsync in a directory has failed.
 
-After a failed sync the page cache may hold bytes that the disk does not, marked clean: a process that starts on the
-same machine would read them, sync them with success, and lose them at the next power cut. So a failed sync leaves an
-empty file, in the page cache as well: a power cut takes the doubt away together with its reason. Where it is found,
-everything that counts is written once more before it is synced.
+After a failed sync the page cache may hold bytes that the disk lacks, marked clean. A process that starts on the same
+machine would read them, sync them with success, and lose them at the next power cut. So it rewrites all that counts
+before it syncs. The marker itself is not synced: a power cut removes it together with the doubtful pages.
 
 Source: "Can Applications Recover from fsync Failures?" (Rebello and others, USENIX ATC 2020).
 """
@@ -21,7 +20,7 @@ FAILED_SYNC: Final = ".odradek-failed-sync"
 
 
 def mark_failed_sync(disk: Disk, directory: str) -> None:
-    """A sync in the directory failed. Raises nothing: there is nothing left to be done about it."""
+    """Create the marker after a failed sync. Raises nothing, because nothing more could be done."""
     try:
         disk.open(f"{directory}/{FAILED_SYNC}", create=True).close()
     except DiskError:
@@ -30,10 +29,10 @@ def mark_failed_sync(disk: Disk, directory: str) -> None:
 
 
 def has_failed_sync(disk: Disk, directory: str) -> bool:
-    """Whether the last process left a warning. Raises DiskError."""
+    """Whether the last process left the marker of a failed sync. Raises DiskError."""
     return disk.exists(f"{directory}/{FAILED_SYNC}")
 
 
 def clear_failed_sync(disk: Disk, directory: str) -> None:
-    """All that counts was written and synced again; the caller syncs the directory. Raises DiskError."""
+    """Remove the marker once all data is rewritten and synced. The caller syncs the directory. Raises DiskError."""
     disk.remove(f"{directory}/{FAILED_SYNC}")

@@ -11,7 +11,7 @@ since its last round, syncs each file once, and reports the durable end offset o
 * A failed sync is never retried: its round is not reported, `on_failure` is called once, and later submissions are
   dropped.
 
-`log.PartitionLog` decides when it submits, and its `flush_listener` which requests are answered.
+`PartitionLog` decides when it submits, and its `flush_listener` which requests are answered.
 
 Measured on ext4 (virtio disk, 2 cores), ms from first to last sync of a round of dirty files of 4 KiB each:
 
@@ -48,22 +48,22 @@ OnFailure = Callable[[DiskError], None]
 
 
 class FlushedLog(Protocol):
-    """What is submitted: a partition log, or anything else that waits for its bytes."""
+    """Anything that submits writes to a flusher and is told when they are durable, such as a partition's log."""
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
-        """Everything submitted up to `end_offset` is durable. On the loop thread."""
+        """Called on the loop thread when everything submitted up to `end_offset` is durable."""
 
 
 class Flusher(ABC):
-    """Makes appends durable in their order. Subclasses differ in who waits for the disk."""
+    """Syncs submitted files in rounds (group commit), and reports in order. Subclasses differ in who waits."""
 
     def __init__(self, name: str, on_failure: OnFailure) -> None:
         self._name = name
         self._on_failure = on_failure
         self.failed = False
-        """A sync has failed; nothing is synced any more."""
+        """Whether a sync has failed. Nothing is synced after that."""
         self.is_syncing = False
-        """A round is under way."""
+        """Whether a round of syncs is under way."""
         self.rounds = 0
         self.synced_targets = 0
         """Files and directories synced since the start."""
@@ -73,7 +73,7 @@ class Flusher(ABC):
 
     @property
     def progress(self) -> int:
-        """Changes whenever a sync ends, also inside a long round."""
+        """A counter that changes whenever a sync ends, also inside a long round."""
         return self.synced_targets + self._ended_syncs
 
     @abstractmethod
@@ -81,7 +81,7 @@ class Flusher(ABC):
         """Sync `target` soon, then report `end_offset` to `log`. Called on the loop thread."""
 
     def sync_then(self, target: Syncable, done: Callable[[], None]) -> None:
-        """`submit`, for a caller without offsets. Every `done` is called, in the order of these calls."""
+        """Sync `target` soon, then call `done`. The callbacks run in the order of these calls."""
         self.submit(_Callback(done), 0, 0, target)
 
     @abstractmethod
@@ -96,14 +96,15 @@ class Flusher(ABC):
 
 
 class FlusherFactory(Protocol):
-    """The port for group commit. `ThreadFlusher` and `SteppedFlusher` are such factories."""
+    """Creates the flusher of a directory. The classes `ThreadFlusher` and `SteppedFlusher` are such factories."""
 
     def __call__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = False) -> Flusher:
-        """A flusher that `is_isolated` shares no thread with another one, not even in the kernel, and reports only
-        through `post`."""
+        """Create a flusher. An isolated one shares no thread, even in the kernel, and reports only through `post`."""
 
 
 class _Callback:
+    """Adapts a plain callback to `FlushedLog`."""
+
     __slots__ = ("_done",)
 
     def __init__(self, done: Callable[[], None]) -> None:
@@ -114,10 +115,7 @@ class _Callback:
 
 
 class PathSync:
-    """Syncable of a directory's names or of a file that is not open.
-
-    One that is gone needs no sync, unless it `must_exist`.
-    """
+    """Syncs a directory or a file that is not open, by its path. A missing one is skipped unless it `must_exist`."""
 
     __slots__ = ("_disk", "_is_directory", "_must_exist", "path")
 
@@ -138,7 +136,6 @@ class PathSync:
         return hash(self.path)
 
     def sync(self) -> None:
-        """See `Syncable.sync`."""
         try:
             if self._is_directory:
                 self._disk.sync_dir(self.path)
@@ -153,7 +150,7 @@ _Entry = tuple[FlushedLog, int, int, Syncable]
 
 
 class SyncRound:
-    """Everything that one round makes durable."""
+    """One round of group commit: the files to sync, and the offset to report to each log afterwards."""
 
     __slots__ = ("logs", "targets")
 
@@ -167,9 +164,9 @@ class SyncRound:
         self.logs[log] = (end_offset, generation)
 
     def report(self) -> None:
-        """On the loop thread: one wake-up for the whole round.
+        """Tell every log of the round its durable offset, on the loop thread.
 
-        A log whose listener raises does not keep the others waiting; the first such exception is raised in the end.
+        A log whose listener raises does not keep the others waiting. The first such exception is raised at the end.
         """
         failure: Exception | None = None
         for log, (end_offset, generation) in self.logs.items():
@@ -187,7 +184,7 @@ def sync_each(targets: Iterable[Syncable]) -> None:
 
 
 class ThreadFlusher(Flusher):
-    """One thread, and more only for the syncs of a large round."""
+    """A flusher that syncs in a thread of its own, and uses a pool of threads for a large round."""
 
     def __init__(self, name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = True) -> None:
         super().__init__(name, on_failure)
@@ -199,7 +196,6 @@ class ThreadFlusher(Flusher):
         self._closed = False
 
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
-        """See `Flusher.submit`."""
         self._put((log, end_offset, generation, target))
         if self._thread is None:
             self._start()
@@ -207,11 +203,11 @@ class ThreadFlusher(Flusher):
     def _start(self) -> None:
         assert not self._closed, f"flusher of {self._name} is used after close"
         thread = threading.Thread(target=self._run, name=f"flush {self._name}", daemon=True)
-        thread.start()  # where the system refuses one, the next submission tries again
+        thread.start()  # if the system refuses a thread, the next submission tries again
         self._thread = thread
 
     def close(self) -> None:
-        """See `Flusher.close`. Waits for the thread."""
+        """Sync and report what was submitted, and wait for the thread to end."""
         self._closed = True
         if self._thread is not None:
             self._put(None)
@@ -281,7 +277,7 @@ class ThreadFlusher(Flusher):
 
 
 class SteppedFlusher(Flusher):
-    """For a disk in memory, without a thread: a round happens when `post` runs it, or at a call of `step`."""
+    """A flusher without a thread, for a disk in memory. A round runs through `post`, or at a call of `step`."""
 
     def __init__(
         self, name: str, post: Post | None, on_failure: OnFailure, *, is_isolated: bool = True
@@ -291,7 +287,6 @@ class SteppedFlusher(Flusher):
         self._round = SyncRound()
 
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
-        """See `Flusher.submit`."""
         is_first = not self._round.targets
         self._round.add((log, end_offset, generation, target))
         if is_first and self._post is not None:
@@ -302,7 +297,6 @@ class SteppedFlusher(Flusher):
         self._sync(operator.call)
 
     def close(self) -> None:
-        """See `Flusher.close`."""
         self._sync(self._post or operator.call)
 
     def _sync(self, deliver: Post) -> None:

@@ -1,9 +1,8 @@
-"""io_uring, as much of it as fdatasync needs: submit descriptors, hear of completions through an eventfd.
+"""A minimal binding of Linux's io_uring that submits fdatasync calls and reports completions through an eventfd.
 
-Decides nothing. Why at all: a Python thread that waits for a sync has to get the interpreter lock back twice for each
-round, from a loop that is busy exactly then; the kernel's own workers do not. Linux 5.4 and
-newer, where both rings are one mapping. A container, a setting of the kernel or a limit may forbid it, or some of its
-calls: the constructor tries a sync, and raises OSError where no answer comes.
+A Python thread that waits for a sync has to get the interpreter lock back twice for each round, from a loop that is
+busy exactly then. The kernel's own workers do not. It needs Linux 5.4 or newer, where both rings are one mapping. A
+container, a kernel setting or a limit may forbid some of its calls, so the constructor tries a sync first.
 
 Memory order: entries are published by the system call that submits them, and completions are read after reading the
 eventfd, which is a system call too.
@@ -41,15 +40,15 @@ _OFFSETS: Final = Struct("<7I")
 
 
 def is_supported() -> bool:
-    """Whether this kernel may have it; it can still refuse."""
+    """Whether this platform may have io_uring. The kernel can still refuse it."""
     return sys.platform == "linux" and sys.byteorder == "little" and hasattr(os, "eventfd")
 
 
 class SyncRing:
-    """A ring for fdatasync. Not thread-safe. `event` becomes readable when something completed."""
+    """An io_uring for fdatasync calls. The descriptor `event` becomes readable on completions. Not thread-safe."""
 
     def __init__(self, entries: int = 64) -> None:
-        """Raises OSError where the kernel or a sandbox refuses."""
+        """Set up and probe the ring. Raises OSError if the kernel or a sandbox refuses."""
         if not is_supported():
             raise OSError("io_uring is a Linux interface")
         # Why PyDLL: fsync is always handed to a kernel worker, so the call returns at once; giving up the interpreter
@@ -70,7 +69,7 @@ class SyncRing:
             raise
 
     def _try(self) -> None:
-        """A sync of what cannot be synced is answered with an error, if the kernel may serve the ring at all."""
+        """Probe the ring with a sync of the eventfd. A kernel that serves the ring completes it, with an error."""
         if (
             self.submit([self.event])
             and select.select([self.event], [], [], _PROBE_S)[0]
@@ -105,9 +104,9 @@ class SyncRing:
         self._cq_mask = self._words[cq_mask // 4]
 
     def submit(self, descriptors: list[int]) -> int:
-        """Start an fdatasync of each, `capacity` at most and none under way. Their place in the list names them.
+        """Start an fdatasync of each descriptor, at most `capacity`. No earlier sync may be under way. Raises OSError.
 
-        How many, from the first on, are under way: a kernel short of memory does not take all. Raises OSError.
+        Returns how many were started, from the first on: a kernel short of memory does not take all.
         """
         assert len(descriptors) <= self.capacity, f"{len(descriptors)} syncs, {self.capacity} places"
         words = self._words
@@ -141,7 +140,7 @@ class SyncRing:
         return submitted
 
     def completed(self) -> list[tuple[int, int]]:
-        """(place in the list, 0 or a negative errno) of what completed since the last call."""
+        """Return (index in the submitted list, 0 or a negative errno) for each sync completed since the last call."""
         try:
             os.eventfd_read(self.event)
         except BlockingIOError:
@@ -158,7 +157,7 @@ class SyncRing:
         return found
 
     def close(self) -> None:
-        """Give everything back; nothing may be under way."""
+        """Release the ring's mappings and descriptors. No sync may be under way."""
         if self._maps:
             self._words.release()
         for mapped in self._maps:

@@ -1,13 +1,12 @@
-"""Whether the page cache is gone that had the last writes to a log directory.
+"""Detects whether the machine has rebooted since a log directory was written, and so lost its unsynced writes.
 
-A killed process leaves what it wrote in the page cache, and the next one finds it there. A machine that loses power, or
-whose kernel crashes, forgets what was not synced. So the directory names the boot of the machine in which its logs are
-written, and another boot at the next start tells the two apart. A volume that was moved to another machine counts as
-one that lost the cache, and so does every restart on a system that does not name its boots.
+A killed process leaves its writes in the page cache, where the next one finds them. A power failure or a kernel crash
+loses what was not synced. So the directory stores the machine's boot id, and the next start compares it. A volume that
+was moved to another machine counts as having lost the cache, and so does every restart on a system without boot ids.
 
 Not noticed: a volume that was torn off a running machine with unsynced bytes, and attached to the same one again.
 
-Source: KIP-966, where every end that is not a clean one counts as a loss.
+Source: KIP-966, where every unclean shutdown counts as a loss.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ BOOT: Final = ".odradek-boot"
 
 
 def is_cache_lost(disk: Disk, directory: str) -> bool:
-    """Whether the machine may have started anew since `note_boot`. Raises DiskError."""
+    """Whether the machine may have rebooted since `note_boot`. Raises DiskError."""
     boot = disk.boot_id()
     try:
         return not boot or disk.read(f"{directory}/{BOOT}") != boot.encode()
@@ -30,7 +29,7 @@ def is_cache_lost(disk: Disk, directory: str) -> bool:
 
 
 def note_boot(disk: Disk, directory: str) -> None:
-    """Nothing is lost, or everyone knows of it: count from here on. Raises DiskError."""
+    """Store the current boot id, once nothing is lost or the cluster knows of the loss. Raises DiskError."""
     if is_cache_lost(disk, directory):
         try:
             replace_file(disk, f"{directory}/{BOOT}", disk.boot_id().encode())
@@ -39,7 +38,7 @@ def note_boot(disk: Disk, directory: str) -> None:
 
 
 def boot_of_system() -> str:
-    """Names the present boot of this machine; empty where the system does not."""
+    """Return the id of this machine's current boot, or "" if the system has none."""
     if sys.platform == "linux":
         try:
             with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:

@@ -1,4 +1,4 @@
-"""Maintenance as long work: steps on the event loop (`slices`), and between them calls that wait for the disk.
+"""Lets log maintenance run in steps on the event loop (`slices`), and hand its blocking disk calls to a worker.
 
 An fsync takes as long as a journal commit, and to unlink a full segment takes hundreds of milliseconds. So a node runs
 such a call in the directory's worker, and resumes the work afterwards.
@@ -14,7 +14,7 @@ from odradek.common.slices import Steps, finish
 
 @dataclass(slots=True)
 class BlockingJob:
-    """A job for a `Worker`. The code that runs it stores what it raised in `error`."""
+    """Blocking disk work that maintenance yields, for a `Worker`. The runner stores any exception in `error`."""
 
     directory: str
     job: Steps[None]
@@ -33,7 +33,7 @@ def in_worker(directory: str, job: Steps[None]) -> MaintenanceSteps:
 
 
 def do_now(steps: MaintenanceSteps) -> None:
-    """Do everything in this thread, without a pause."""
+    """Run maintenance steps and their blocking jobs to the end in this thread, without a pause."""
     for blocking in filter(None, steps):
         try:
             finish(blocking.job)

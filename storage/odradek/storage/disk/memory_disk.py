@@ -1,9 +1,8 @@
-"""A disk in memory that loses, tears and fails on demand: the disk of tests and of the simulator.
+"""An in-memory disk for tests and the simulation, which loses writes, tears files and fails on demand.
 
-Decides: what a power cut leaves behind. Two states are kept, what processes see and what is durable. `sync`
-carries a file's bytes over, `sync_dir` the names of one directory (a synced file whose name was never
-synced is lost: stricter than ext4). Name changes that are not synced survive in their order, or not:
-`crash` keeps a prefix of them.
+It keeps two states: what processes see, and what is durable. `sync` makes a file's bytes durable, and `sync_dir` the
+entries of one directory. A synced file whose entry was never synced is lost, which is stricter than ext4. Of the
+changes to entries that are not synced, `crash` keeps a prefix.
 
 Faults, all of them set by plain attributes and methods:
 * `fail_call(n)`: the nth call from now on fails, `calls` counts them; with `sticky` all later ones do as
@@ -35,14 +34,17 @@ from odradek.storage.disk.port import (
 from odradek.storage.disk.worker import Post, Worker
 
 _PAGE: Final = 512
-"""Unit in which unsynced bytes are torn, and in which the page cache holds a file."""
+"""The page size: the unit in which unsynced bytes are torn, and in which the page cache holds a file."""
 _NOTHING_REACHED_IT: Final = 5
-"""The kind of end at which a file is as its last sync left it, truncations included; 4 is all of it."""
+"""The crash outcome that leaves a file as its last sync did, even if truncated since. Outcome 4 keeps all writes."""
 _TAKES_ROOM: Final = frozenset({"append", "create", "makedirs"})
 
 
 class Inode:
-    """Content of a file, whatever its name. `stable`: how many leading bytes are the same in both states."""
+    """The content of one in-memory file: what processes see, what is durable, and what the page cache holds.
+
+    `stable` is the number of leading bytes that are the same in the visible and the durable state.
+    """
 
     __slots__ = ("_evicted", "begun", "data", "durable", "modified_ms", "stable")
 
@@ -70,14 +72,14 @@ class Inode:
         return (1 << (end + _PAGE - 1) // _PAGE) - (1 << offset // _PAGE) if end > offset else 0
 
     def changed_from(self, offset: int) -> None:
-        """Bytes from `offset` on are others than they were."""
+        """Note that the bytes from `offset` on were overwritten or truncated."""
         self.stable = min(self.stable, offset)
         for sync in self.begun:
             if offset < sync.limit:
                 sync.limit, sync.is_disturbed = offset, True
 
     def make_durable(self, lose: bool) -> None:
-        """`lose`: nothing was written, so the disk has what it had there before, and nothing where nothing was."""
+        """End a sync. With `lose` it wrote nothing: the disk keeps its old bytes, and has zeros for the new ones."""
         if lose:
             del self.durable[len(self.data) :]
             self.durable += bytes(len(self.data) - len(self.durable))
@@ -111,7 +113,7 @@ class Inode:
 
 
 class BegunSync:
-    """A sync of one file that is under way; it carries over the bytes below `limit`."""
+    """A sync of one in-memory file that is under way. Its completion makes the bytes below `limit` durable."""
 
     __slots__ = ("_node", "is_disturbed", "limit")
 
@@ -137,7 +139,7 @@ class BegunSync:
 
 
 class MemoryFile:
-    """A file of `MemoryDisk`."""
+    """An open file of a `MemoryDisk`. It implements `port.File`."""
 
     __slots__ = ("_disk", "_node", "closed", "path")
 
@@ -156,7 +158,6 @@ class MemoryFile:
         raise AttributeError("the size follows from the content")
 
     def append(self, buffers: Sequence[Buffer]) -> int:
-        """See `File.append`."""
         node = self._node
         data = b"".join(buffers)
         self._touch("append", lambda: node.data.extend(data[: len(data) // 2]))
@@ -168,19 +169,16 @@ class MemoryFile:
         return len(node.data)
 
     def pread(self, offset: int, length: int) -> bytes:
-        """See `File.pread`."""
         self._touch("pread")
         self._node.cache(offset, length)
         return bytes(memoryview(self._node.data)[offset : offset + length])
 
     def pread_cached(self, offset: int, length: int) -> bytes:
-        """See `File.pread_cached`."""
         if not self._node.is_cached(offset, length):
             raise NotCachedError(self.path, offset, length)
         return self.pread(offset, length)
 
     def pwrite(self, offset: int, data: Buffer) -> None:
-        """See `File.pwrite`."""
         self._touch("pwrite")
         node = self._node
         assert offset + len(data) <= len(node.data), (
@@ -190,7 +188,6 @@ class MemoryFile:
         node.changed_from(offset)
 
     def truncate(self, size: int) -> None:
-        """See `File.truncate`."""
         self._touch("truncate")
         node = self._node
         assert size <= len(node.data), f"truncating {self.path} of {len(node.data)} to {size}"
@@ -198,11 +195,9 @@ class MemoryFile:
         node.changed_from(size)
 
     def sync(self) -> None:
-        """See `File.sync`."""
         self._disk.sync_node(self.path, self._node)
 
     def close(self) -> None:
-        """See `File.close`."""
         self.closed = True
 
     def _touch(self, operation: str, on_failure: Callable[[], None] | None = None) -> None:
@@ -211,6 +206,8 @@ class MemoryFile:
 
 
 class _MemoryLock:
+    """A held lock file of a `MemoryDisk`."""
+
     __slots__ = ("_held", "_path")
 
     def __init__(self, held: set[str], path: str) -> None:
@@ -244,7 +241,7 @@ def _is_below(root: str, parents: frozenset[str]) -> bool:
 
 
 class MemoryDisk:
-    """See the module. `now_ms` dates the files; set it as the test's time goes on."""
+    """A `port.Disk` in memory, with power cuts and injected faults. The test sets `now_ms`, which dates the files."""
 
     def __init__(self, capacity: int | None = None) -> None:
         self.capacity = capacity
@@ -267,7 +264,7 @@ class MemoryDisk:
     # faults
 
     def fail_call(self, n: int, *, sticky: bool = False, full: bool = False) -> None:
-        """The nth call from now (1: the next) raises DiskError, DiskSyncError when it is a sync.
+        """Make the nth call from now (1: the next) raise DiskError, or DiskSyncError if it is a sync.
 
         With `full` it raises DiskFullError without an effect, if it is a call that takes room.
         """
@@ -276,7 +273,7 @@ class MemoryDisk:
         self._full = full
 
     def heal(self) -> None:
-        """No more failing calls."""
+        """Cancel the failures that `fail_call` has set up."""
         self._fail_at = None
 
     def begin(self, sync: Callable[[], None]) -> Callable[[], None]:
@@ -299,7 +296,7 @@ class MemoryDisk:
         return complete
 
     def durable(self, path: str) -> bytes | None:
-        """What a power cut would leave of a file for certain; None without a name that is sure to be there."""
+        """Return the bytes of a file that would surely survive a power cut, or None if its name may not survive."""
         node = self._durable.get(path)
         return None if node is None else bytes(node.durable)
 
@@ -329,14 +326,14 @@ class MemoryDisk:
                 node.evict()
 
     def flip_bit(self, path: str, position: int, bit: int = 0) -> None:
-        """Rot: also what was durable changes."""
+        """Flip one bit of a file, also in its durable bytes, as bit rot does."""
         node = self._file(path)
         node.data[position] ^= 1 << bit
         if position < node.stable:
             node.durable[position] ^= 1 << bit
 
     def count(self, operation: str, path: str, on_failure: Callable[[], None] | None = None) -> None:
-        """Note one call; raises when it is its turn to fail, after `on_failure`."""
+        """Count one disk call. If it is the one to fail, run `on_failure` and raise."""
         self.calls += 1
         if self.log is not None:
             self.log.append(f"{operation} {path}")
@@ -358,7 +355,6 @@ class MemoryDisk:
     # the port
 
     def open(self, path: str, *, create: bool = False) -> MemoryFile:
-        """See `Disk.open`."""
         node = self._names.get(path)
         self.count("create" if create and path not in self._names else "open", path)
         if node is None:
@@ -373,32 +369,26 @@ class MemoryDisk:
         return MemoryFile(self, path, node)
 
     def read(self, path: str) -> bytes:
-        """See `Disk.read`."""
         self.count("read", path)
         return bytes(self._file(path).data)
 
     def warm(self, path: str, offset: int, length: int) -> None:
-        """See `Disk.warm`."""
         self.count("warm", path)
         self._file(path).cache(offset, length)
 
     def worker(self, name: str, post: Post) -> Worker:
-        """See `Disk.worker`."""
         return Worker(post)
 
     def stat(self, path: str) -> FileStat:
-        """See `Disk.stat`."""
         self.count("stat", path)
         node = self._file(path)
         return FileStat(len(node.data), node.modified_ms)
 
     def exists(self, path: str) -> bool:
-        """See `Disk.exists`."""
         self.count("exists", path)
         return path in self._names
 
     def listdir(self, path: str) -> list[str]:
-        """See `Disk.listdir`."""
         self.count("listdir", path)
         self._require_directory(path)
         prefix = f"{path}/"
@@ -406,11 +396,9 @@ class MemoryDisk:
         return [name[skip:] for name in self._names if name.startswith(prefix) and "/" not in name[skip:]]
 
     def scandir(self, path: str) -> Iterator[str]:
-        """See `Disk.scandir`."""
         return iter(self.listdir(path))
 
     def makedirs(self, path: str) -> None:
-        """See `Disk.makedirs`."""
         self.count("makedirs", path)
         parts = path.split("/")
         for depth in range(1, len(parts) + 1):
@@ -421,10 +409,9 @@ class MemoryDisk:
                 raise DiskError(path, "is a file")
 
     def make_private(self, path: str) -> None:
-        """See `Disk.make_private`. There are no other users."""
+        """Do nothing, because this disk has no other users."""
 
     def rename(self, old: str, new: str) -> None:
-        """See `Disk.rename`."""
         self.count("rename", old)
         if old not in self._names:
             raise MissingFileError(old, "no such file")
@@ -432,19 +419,16 @@ class MemoryDisk:
         self._apply_to_tree(old, [old, new], partial(_move_name, old, new))
 
     def remove(self, path: str) -> None:
-        """See `Disk.remove`."""
         self.count("remove", path)
         if path in self._names:
             self._apply([path], partial(_drop_name, path))
 
     def remove_tree(self, path: str) -> None:
-        """See `Disk.remove_tree`."""
         self.count("remove_tree", path)
         if path in self._names:
             self._apply_to_tree(path, [path], partial(_drop_name, path))
 
     def sync_dir(self, path: str) -> None:
-        """See `Disk.sync_dir`."""
         self.count("sync_dir", path)
         path = "" if path == "." else path
         self.syncs += 1
@@ -464,11 +448,10 @@ class MemoryDisk:
         self._pending = left
 
     def sync_file(self, path: str) -> None:
-        """See `Disk.sync_file`."""
         self.sync_node(path, self._file(path))
 
     def sync_volume(self, path: str) -> bool:
-        """See `Disk.sync_volume`: all of this disk is one volume."""
+        """Make everything durable: this disk is one volume."""
         self.count("sync_volume", path)
         for name, node in list(self._names.items()):
             if node is not None:
@@ -480,11 +463,9 @@ class MemoryDisk:
         return True
 
     def boot_id(self) -> str:
-        """See `Disk.boot_id`."""
         return f"boot {self._crashes}"
 
     def lock(self, path: str) -> _MemoryLock:
-        """See `Disk.lock`."""
         self.count("lock", path)
         if path in self._locks:
             raise DiskLockedError(path, "held by another process")
@@ -492,7 +473,6 @@ class MemoryDisk:
         return _MemoryLock(self._locks, path)
 
     def space(self, path: str) -> tuple[int, int]:
-        """See `Disk.space`."""
         self.count("space", path)
         total = self.capacity if self.capacity is not None else 1 << 40
         return total, total - self.used_bytes
@@ -520,7 +500,7 @@ class MemoryDisk:
         self._require_directory(path.rpartition("/")[0])
 
     def _apply_to_tree(self, root: str, paths: Sequence[str], change: _Change) -> None:
-        """A directory goes with what was changed in it before: that must not happen to a later one of its name."""
+        """Move or remove a directory with its unsynced changes, which must not reach a later directory of that name."""
         if self._names[root] is None:
             self._moved.add(root)
         inner = [entry for entry in self._pending if _is_below(root, entry[0])]

@@ -1,12 +1,10 @@
-"""The disk of the operating system, with a bounded number of open descriptors.
+"""Implements the `Disk` port on the operating system's files, with a bounded number of open descriptors.
 
-Decides: which descriptors stay open. A file is opened at its first use and closed behind the scenes when more
-than `max_open_files` are open: second-chance order, a file that was used since the last look or has unsynced
-bytes is passed over once. Files are evicted only by the thread that opens files; `sync`, which other
-threads call, pins the descriptor it works on, and opens one of its own where the file's was evicted (the
-kernel reports a failed writeback to the first descriptor that asks after it, also to a new one). Where the process has
-no descriptor left, all but a few files are closed, and a sync waits for one: that the sync could not begin says nothing
-about the disk.
+A file's descriptor is evicted when more than `max_open_files` are open, and reopened at its next use. Eviction is in
+second-chance order: a file that was used recently or has unsynced bytes is passed over once. Only the thread that opens
+files evicts. `sync`, which other threads call, pins its descriptor, and opens its own if the file's was evicted (the
+kernel reports a failed writeback to the first descriptor that asks, also to a new one). If the process has no
+descriptor left, all but a few files are closed, and a sync waits for one, because the disk is not at fault.
 
 Durability: `fdatasync`, or F_FULLFSYNC where there is no `fdatasync` (macOS), because its `fsync` does not
 empty the drive's cache.
@@ -47,7 +45,7 @@ _MAX_VECTOR: Final = 1024
 """Buffers in one pwritev: IOV_MAX of Linux."""
 
 _FULL: Final[frozenset[int]] = OUT_OF_DESCRIPTORS | {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.ENOMEM}
-"""Out of something that may be there again later; nothing was done."""
+"""The errors of a temporary shortage of space, descriptors or memory. The failed call had no effect."""
 
 _HAS_PWRITEV: Final = hasattr(os, "pwritev")
 _FULL_SYNC: Final[int | None] = getattr(fcntl, "F_FULLFSYNC", None)
@@ -85,7 +83,7 @@ def _sync_path(path: str, flags: int, sync: Callable[[int], None]) -> None:
 
 
 class OsFile:
-    """A file of `OsDisk`; `size` is kept here, nobody else writes the file."""
+    """An open file of an `OsDisk`, which implements `port.File`. It tracks `size` itself, as the only writer."""
 
     __slots__ = ("_dirty", "_disk", "_fd", "_nowait", "_pins", "_used", "closed", "path", "size")
 
@@ -101,7 +99,7 @@ class OsFile:
         self.size = size
 
     def append(self, buffers: Sequence[Buffer]) -> int:
-        """See `File.append`. One system call in the normal case."""
+        """Write all buffers at the end, normally with one system call, and return the new size."""
         fd = self._fd
         if fd < 0:
             fd = self._disk.reopen(self)
@@ -122,7 +120,7 @@ class OsFile:
         return size
 
     def _write_rest(self, fd: int, data: bytes, written: int) -> None:
-        """A short write: the disk is nearly full, a signal came, or there were very many buffers."""
+        """Finish a short write: the disk is nearly full, a signal came, or there were very many buffers."""
         view = memoryview(data)
         while written < len(data):
             written += os.pwrite(fd, view[written:], self.size + written)
@@ -135,7 +133,6 @@ class OsFile:
         return _translate(self.path, error)
 
     def pread(self, offset: int, length: int) -> bytes:
-        """See `File.pread`."""
         fd = self._fd
         if fd < 0:
             fd = self._disk.reopen(self)
@@ -149,7 +146,6 @@ class OsFile:
         return data
 
     def pread_cached(self, offset: int, length: int) -> bytes:
-        """See `File.pread_cached`."""
         fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
         length = max(0, min(length, self.size - offset))
         try:
@@ -171,7 +167,6 @@ class OsFile:
         return b"".join(parts)
 
     def pwrite(self, offset: int, data: Buffer) -> None:
-        """See `File.pwrite`."""
         assert offset + len(data) <= self.size, f"{offset}+{len(data)} beyond {self.size} in {self.path}"
         fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
         self._used = True
@@ -183,7 +178,6 @@ class OsFile:
             raise _translate(self.path, error) from error
 
     def truncate(self, size: int) -> None:
-        """See `File.truncate`."""
         fd = self._fd if self._fd >= 0 else self._disk.reopen(self)
         try:
             os.ftruncate(fd, size)
@@ -192,7 +186,7 @@ class OsFile:
         self.size = size
 
     def sync(self) -> None:
-        """See `File.sync`. Any thread."""
+        """Make the file durable. Safe in any thread."""
         fd = self.pin(open_to_sync)
         try:
             if fd >= 0:
@@ -203,9 +197,9 @@ class OsFile:
             self.unpin(fd)
 
     def pin(self, open_one: Callable[[str, int], int] = open_file) -> int:
-        """A descriptor to sync, which stays open until `unpin`; -1 for a file that is closed and gone.
+        """Return a descriptor to sync, which stays open until `unpin`, or -1 for a file that is closed and deleted.
 
-        Raises DiskFullError where there is no descriptor, DiskSyncError.
+        Raises DiskFullError if no descriptor is left, else DiskSyncError.
         """
         with self._disk.lock_descriptors:
             fd = self._fd
@@ -226,7 +220,7 @@ class OsFile:
             raise failure(self.path, error.strerror or str(error)) from error
 
     def unpin(self, fd: int) -> None:
-        """The descriptor of a `pin` is not needed any more."""
+        """Release the descriptor that `pin` returned."""
         with self._disk.lock_descriptors:
             if fd >= 0 and fd != self._fd:
                 os.close(fd)
@@ -235,14 +229,13 @@ class OsFile:
                 self._close_descriptor()
 
     def close(self) -> None:
-        """See `File.close`."""
         with self._disk.lock_descriptors:
             self.closed = True
             if not self._pins:
                 self._close_descriptor()
 
     def evict(self) -> bool:
-        """Close the descriptor if nothing holds it; whether it is closed. With `lock_descriptors` held."""
+        """Close the descriptor unless it is pinned, and return whether it did. The caller holds `lock_descriptors`."""
         if self._pins:
             return False
         self._close_descriptor()
@@ -258,7 +251,7 @@ class OsFile:
         return self._fd >= 0
 
     def attach(self, fd: int) -> None:
-        """Use `fd` from now on."""
+        """Give the file a new descriptor after its own was evicted."""
         self._fd = fd
 
     def _close_descriptor(self) -> None:
@@ -275,6 +268,8 @@ def _pwritev(fd: int, buffers: Sequence[Buffer], offset: int) -> int:
 
 
 class _OsLock:
+    """A lock file that this process holds with `flock`."""
+
     __slots__ = ("_fd",)
 
     def __init__(self, fd: int) -> None:
@@ -287,7 +282,7 @@ class _OsLock:
 
 
 class OsDisk:
-    """The real disk. `open_files` is the number of descriptors in use now."""
+    """The `port.Disk` of the operating system. `open_files` is the number of descriptors in use now."""
 
     def __init__(self, max_open_files: int = DEFAULT_MAX_OPEN_FILES) -> None:
         self.max_open_files = min(max_open_files, limit() // 4)  # the others are for connections
@@ -296,7 +291,6 @@ class OsDisk:
         self._order: deque[OsFile] = deque()
 
     def open(self, path: str, *, create: bool = False) -> OsFile:
-        """See `Disk.open`."""
         try:
             fd = self._open_descriptor(path, os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT if create else 0))
             size = os.fstat(fd).st_size
@@ -310,7 +304,7 @@ class OsDisk:
         return file
 
     def reopen(self, file: OsFile) -> int:
-        """A descriptor for a file whose own was evicted."""
+        """Open a new descriptor for a file whose descriptor was evicted."""
         assert not file.closed, f"{file.path} is used after close"
         try:
             fd = self._open_descriptor(file.path, os.O_RDWR | os.O_CLOEXEC)
@@ -349,7 +343,6 @@ class OsDisk:
                     order.append(file)
 
     def read(self, path: str) -> bytes:
-        """See `Disk.read`."""
         try:
             with open(path, "rb", opener=open_file) as file:
                 return file.read()
@@ -357,18 +350,15 @@ class OsDisk:
             raise _translate(path, error) from error
 
     def warm(self, path: str, offset: int, length: int) -> None:
-        """See `Disk.warm`. Any thread."""
         try:
             page_cache.fill(path, offset, length)
         except OSError as error:
             raise _translate(path, error) from error
 
     def worker(self, name: str, post: Post) -> ThreadWorker:
-        """See `Disk.worker`."""
         return ThreadWorker(name, post)
 
     def stat(self, path: str) -> FileStat:
-        """See `Disk.stat`."""
         try:
             found = os.stat(path)
         except OSError as error:
@@ -376,7 +366,6 @@ class OsDisk:
         return FileStat(found.st_size, found.st_mtime_ns // 1_000_000)
 
     def exists(self, path: str) -> bool:
-        """See `Disk.exists`."""
         try:
             os.stat(path)
         except (FileNotFoundError, NotADirectoryError):
@@ -386,14 +375,12 @@ class OsDisk:
         return True
 
     def listdir(self, path: str) -> list[str]:
-        """See `Disk.listdir`."""
         try:
             return os.listdir(path)
         except OSError as error:
             raise _translate(path, error) from error
 
     def scandir(self, path: str) -> Iterator[str]:
-        """See `Disk.scandir`."""
         try:
             with os.scandir(path) as entries:
                 yield from (entry.name for entry in entries)
@@ -401,14 +388,12 @@ class OsDisk:
             raise _translate(path, error) from error
 
     def makedirs(self, path: str) -> None:
-        """See `Disk.makedirs`."""
         try:
             os.makedirs(path, exist_ok=True)
         except OSError as error:
             raise _translate(path, error) from error
 
     def make_private(self, path: str) -> None:
-        """See `Disk.make_private`."""
         try:
             os.chmod(path, os.stat(path).st_mode & ~0o077)
         except OSError as error:
@@ -417,14 +402,12 @@ class OsDisk:
                 raise _translate(path, error) from error
 
     def rename(self, old: str, new: str) -> None:
-        """See `Disk.rename`."""
         try:
             os.replace(old, new)
         except OSError as error:
             raise _translate(old, error) from error
 
     def remove(self, path: str) -> None:
-        """See `Disk.remove`."""
         try:
             os.unlink(path)
         except FileNotFoundError:
@@ -433,7 +416,6 @@ class OsDisk:
             raise _translate(path, error) from error
 
     def remove_tree(self, path: str) -> None:
-        """See `Disk.remove_tree`."""
         import shutil  # brings in the archive modules, which start-up does not need
 
         try:
@@ -444,7 +426,7 @@ class OsDisk:
             raise _translate(path, error) from error
 
     def sync_volume(self, path: str) -> bool:
-        """See `Disk.sync_volume`. Linux: syncfs(2), which reports failed writebacks since 5.8."""
+        """Call Linux's syncfs(2), which reports failed writebacks since 5.8. Returns False on other systems."""
         if sys.platform != "linux":
             return False
         import ctypes  # here, because a clean start needs none of it
@@ -464,19 +446,16 @@ class OsDisk:
         return True
 
     def sync_dir(self, path: str) -> None:
-        """See `Disk.sync_dir`. Any thread."""
         _sync_path(path, os.O_RDONLY, os.fsync)
 
     def sync_file(self, path: str) -> None:
-        """See `Disk.sync_file`. Any thread."""
         _sync_path(path, os.O_RDWR, _sync_descriptor)
 
     def boot_id(self) -> str:
-        """See `Disk.boot_id`."""
         return boot_of_system()
 
     def lock(self, path: str) -> _OsLock:
-        """See `Disk.lock`: an advisory lock that ends with the process, however it ends."""
+        """Take an advisory lock, which ends with the process, however that ends."""
         try:
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
@@ -492,7 +471,6 @@ class OsDisk:
         return _OsLock(fd)
 
     def space(self, path: str) -> tuple[int, int]:
-        """See `Disk.space`."""
         try:
             found = os.statvfs(path)
         except OSError as error:

@@ -1,4 +1,4 @@
-"""The page cache of the operating system: whether it has a range, and a read that fills it.
+"""Tests whether a range of a file is in the operating system's page cache, and reads a range into it.
 
 `preadv2` with RWF_NOWAIT (Linux 4.14) returns the bytes before the first page that is missing, or fails with EAGAIN.
 Linux 5.9 and 5.10 may return 0 instead. So the caller asks only for bytes that exist, and every short read is a miss.
@@ -20,7 +20,7 @@ _PROBE_EVERY_BYTES: Final = 256 * 1024
 
 
 def is_cached(fd: int, offset: int, length: int) -> bool:
-    """Whether the page cache has a range that is not empty. Raises OSError or NotImplementedError for "not known"."""
+    """Whether the page cache has a non-empty range. Raises OSError or NotImplementedError if the system cannot tell."""
     if not _NOWAIT:
         raise NotImplementedError("RWF_NOWAIT")
     byte, last = (bytearray(1),), offset + length - 1
@@ -33,7 +33,7 @@ def is_cached(fd: int, offset: int, length: int) -> bool:
 
 
 def fill(path: str, offset: int, length: int) -> None:
-    """Return when the range has been read from the disk. Any thread. Raises OSError."""
+    """Read a range into the page cache, and block until it is there. Safe in any thread. Raises OSError."""
     # A descriptor of its own: the loop may close the file meanwhile, and another file may get that number.
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:

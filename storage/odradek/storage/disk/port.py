@@ -1,7 +1,4 @@
-"""The port to a disk: what every part that stores something is given instead of `os`.
-
-Decides: the operations, what they promise, and the three ways they fail. Does not decide what is stored
-where.
+"""The interface to the file system, with its guarantees and errors. All code that stores data uses it instead of `os`.
 
 Promises that the callers build on:
 * `File.append` is all or nothing: when it raises `DiskFullError` the file is as it was before.
@@ -32,7 +29,7 @@ Buffer = bytes | bytearray | memoryview
 
 
 class DiskError(Exception):
-    """An operation on `path` failed; the state of the file is unknown unless a subclass says more."""
+    """A disk operation on `path` has failed. The state of the file is unknown unless a subclass says more."""
 
     def __init__(self, path: str, reason: str) -> None:
         super().__init__(f"{path}: {reason}")
@@ -41,23 +38,23 @@ class DiskError(Exception):
 
 
 class DiskFullError(DiskError):
-    """Out of room or of descriptors: the operation had no effect and may succeed later."""
+    """The disk is out of space, or the process out of descriptors. The call had no effect and may succeed later."""
 
 
 class DiskSyncError(DiskError):
-    """What was written may be lost. Never sync again: go offline and recover from what the disk holds."""
+    """An fsync has failed, so written data may be lost. The caller must go offline, and never retry the sync."""
 
 
 class MissingFileError(DiskError):
-    """There is no such file or directory."""
+    """A disk operation found no file or directory at its path."""
 
 
 class DiskLockedError(DiskError):
-    """Another process holds the lock."""
+    """Another process holds the lock file of a directory."""
 
 
 class NotCachedError(Exception):
-    """A read would have to wait for the disk. Nothing has failed: see `LogDirectory.warm`."""
+    """A range is not in the page cache, so a read would block. Nothing has failed: see `LogDirectory.warm`."""
 
     def __init__(self, path: str, offset: int, length: int) -> None:
         super().__init__(path, offset, length)
@@ -67,27 +64,27 @@ class NotCachedError(Exception):
 
 
 class FileStat(NamedTuple):
-    """One file as seen by `Disk.stat`: bytes, and ms since the epoch of the last write."""
+    """The size of a file in bytes and the time of its last write in ms, as `Disk.stat` returns them."""
 
     size: int
     modified_ms: int
 
 
 class Syncable(Protocol):
-    """Something that the flusher can make durable. Callable from any thread."""
+    """A file or directory that the flusher can make durable, from any thread."""
 
     def sync(self) -> None:
         """Return when durable. Raises DiskSyncError."""
 
 
 class File(Protocol):
-    """A regular file. It may be closed behind the scenes and reopens itself when it is used."""
+    """An open regular file. Its descriptor may be evicted, and is reopened when the file is used."""
 
     path: str
     size: int
 
     def append(self, buffers: Sequence[Buffer]) -> int:
-        """Write all buffers at the end; the new size. Buffers have items of one byte. Raises DiskError."""
+        """Write all buffers at the end, and return the new size. Buffers have items of one byte. Raises DiskError."""
 
     def pread(self, offset: int, length: int) -> bytes:
         """Bytes from `offset`, fewer than `length` only at the end of the file. Raises DiskError."""
@@ -105,18 +102,18 @@ class File(Protocol):
         """Return when everything written so far is durable; also after `close`, unless the file is gone."""
 
     def close(self) -> None:
-        """Give the descriptor back. Idempotent."""
+        """Close the file. Idempotent."""
 
 
 class Lock(Protocol):
-    """A directory held by this process."""
+    """This process's lock on a directory."""
 
     def release(self) -> None:
-        """Let others in. Idempotent."""
+        """Release the lock. Idempotent."""
 
 
 class Disk(Protocol):
-    """A tree of files. Paths are strings, relative to the process or absolute, separated by '/'."""
+    """A file system, real or simulated. Paths are strings, relative to the process or absolute, separated by '/'."""
 
     def open(self, path: str, *, create: bool = False) -> File:
         """The file at `path`, made if missing and `create`. Raises MissingFileError, DiskError."""
@@ -131,7 +128,7 @@ class Disk(Protocol):
         """A new worker for long jobs on this disk."""
 
     def stat(self, path: str) -> FileStat:
-        """Raises MissingFileError, DiskError."""
+        """Return a file's size and modification time. Raises MissingFileError, DiskError."""
 
     def exists(self, path: str) -> bool:
         """Whether there is a file or directory. Raises DiskError."""
@@ -146,10 +143,10 @@ class Disk(Protocol):
         """Make the directory and its parents; it may exist. Raises DiskError."""
 
     def make_private(self, path: str) -> None:
-        """Let only its owner into the directory, where this process may decide that. Raises DiskError."""
+        """Restrict a directory to its owner, if this process may change its mode. Raises DiskError."""
 
     def rename(self, old: str, new: str) -> None:
-        """Atomic, replaces a file at `new`. Open files keep their old path: close them. DiskError."""
+        """Rename atomically over any file at `new`. Close open files: they keep the old path. Raises DiskError."""
 
     def remove(self, path: str) -> None:
         """Remove a file; a missing one is fine. Raises DiskError."""
@@ -170,8 +167,7 @@ class Disk(Protocol):
         """
 
     def boot_id(self) -> str:
-        """Names the life of the page cache: once it is another one, what was not synced may be gone. Empty where that
-        is not known."""
+        """Return the id of the machine's boot, or "" if unknown. When it changes, unsynced writes may be gone."""
 
     def lock(self, path: str) -> Lock:
         """Take the lock file at `path` for this process. Raises DiskLockedError, DiskError."""
@@ -181,8 +177,9 @@ class Disk(Protocol):
 
 
 def error_of_sync(path: str, error: Exception) -> DiskError:
-    """What an exception of a sync means to a thread that syncs for others. A bug counts as a failed sync: nothing is
-    known about what was written, and a thread that ended with it would leave every writer waiting."""
+    """Convert an exception in a syncing thread to a DiskError. A bug counts as a failed sync: nothing is known about
+    what was written, and a thread that died of it would leave every writer waiting.
+    """
     if isinstance(error, DiskError):
         return error
     logger.error("%s could not be synced", path, exc_info=error)
@@ -190,7 +187,7 @@ def error_of_sync(path: str, error: Exception) -> DiskError:
 
 
 def warming(disk: Disk, miss: NotCachedError) -> Steps[None]:
-    """The job that reads a missed range into the page cache. Raises DiskError."""
+    """Read a range into the page cache in steps, as a job for the worker. Raises DiskError."""
     end = miss.offset + miss.length
     for offset in range(miss.offset, end, _WARM_STEP_BYTES):
         disk.warm(miss.path, offset, min(_WARM_STEP_BYTES, end - offset))
@@ -236,10 +233,9 @@ def write_from(disk: Disk, path: str, position: int, data: bytes) -> None:
 
 
 def replace_file(disk: Disk, path: str, data: bytes, *, sync: bool = True) -> None:
-    """Give `path` new content such that a crash leaves the old or the new. With `sync` it is durable on
-    return.
+    """Replace a file atomically, so that a crash leaves the old or the new content. Raises DiskError.
 
-    Without `sync`, a power cut can also leave the file missing or with any content. Raises DiskError.
+    With `sync` it is durable on return. Without, a power cut can also leave the file missing or with any content.
     """
     temporary = f"{path}.tmp"
     write_file(disk, temporary, data, sync=sync)

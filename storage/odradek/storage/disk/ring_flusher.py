@@ -1,9 +1,8 @@
-"""Group commit without a thread: the kernel syncs, the event loop hears of it (Linux, io_uring).
+"""Group commit through Linux's io_uring: the kernel syncs, and the event loop is told, without a thread.
 
-The same contract as `flusher.ThreadFlusher`; only who waits is different. A round begins at the end of the turn of the
-loop in which something was submitted, or when the round before it ends, and syncs each file once. What has no
-descriptor of its own (a new name, a small file that was replaced) sends its round to a thread: it happens when a log
-gets a segment, not per request.
+It has the contract of `flusher.ThreadFlusher`. A round begins at the end of the loop's turn in which something was
+submitted, or when the round before it ends, and syncs each file once. A round with a target that has no descriptor (a
+directory, a small replaced file) goes to a thread. That happens when a log gets a segment, not per request.
 
 Measured on ext4 (virtio disk, 2 cores), submission to report, ms: 1 file 0.15, 3 files 0.26, 6 files 0.33, 16 files
 0.61; small requests over 20 connections to 6 partitions were 1.5 times those with the thread, because nobody
@@ -36,10 +35,10 @@ log = logging.getLogger(__name__)
 
 
 class RingFlusher(Flusher):
-    """See the module. Everything happens on the loop's thread."""
+    """A flusher that submits each round's fdatasync calls to an io_uring, from the event loop's thread."""
 
     def __init__(self, name: str, loop: asyncio.AbstractEventLoop, on_failure: OnFailure) -> None:
-        """Raises OSError where there is no io_uring."""
+        """Set up the ring and watch it on `loop`. Raises OSError if there is no io_uring."""
         super().__init__(name, on_failure)
         self._ring = SyncRing()
         self._loop = loop
@@ -55,11 +54,9 @@ class RingFlusher(Flusher):
 
     @property
     def progress(self) -> int:
-        """See `Flusher.progress`."""
         return super().progress + self._thread.progress
 
     def submit(self, log: FlushedLog, end_offset: int, generation: int, target: Syncable) -> None:
-        """See `Flusher.submit`."""
         next_round = self._next
         next_round.targets[target] = None
         next_round.logs[log] = (end_offset, generation)
@@ -68,7 +65,7 @@ class RingFlusher(Flusher):
             self._loop.call_soon(self._begin)
 
     def close(self) -> None:
-        """See `Flusher.close`. Blocks until everything submitted is synced."""
+        """Sync and report what was submitted, blocking until that is done, and close the ring."""
         try:
             self._end_running()
         finally:
@@ -177,7 +174,7 @@ class RingFlusher(Flusher):
             running.report()
         finally:
             if self._next.targets and not self._scheduled:
-                # Why not at once: what the reports answer may bring more for the same round in this turn.
+                # Not at once, so that appends which the reports trigger in this turn join the next round.
                 self._scheduled = True
                 self._loop.call_soon(self._begin)
 
@@ -187,7 +184,7 @@ class RingFlusher(Flusher):
             self._thread.submit(self, number + 1, 0, target)
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
-        """The thread has synced the first `end_offset` targets of the running round."""
+        """Called when the fallback thread has synced the first `end_offset` targets of the running round."""
         if self._running is not None and end_offset == self._left:
             self._left = 0
             self._finish_running()
@@ -199,7 +196,7 @@ class RingFlusher(Flusher):
 
 
 def _sync_here(held: list[tuple[OsFile, int]]) -> None:
-    """What the kernel did not take: rare enough to wait for. Raises DiskSyncError, when all are let go."""
+    """Sync the files that the ring did not take, blocking, which is rare. Unpins all before it raises DiskSyncError."""
     failure: DiskSyncError | None = None
     for target, descriptor in held:
         try:
@@ -212,7 +209,7 @@ def _sync_here(held: list[tuple[OsFile, int]]) -> None:
 
 
 def ring_or_thread(loop: asyncio.AbstractEventLoop) -> FlusherFactory:
-    """The flushers of production: of this kind where the system has io_uring, else with a thread."""
+    """Return the flusher factory of production: `RingFlusher` where io_uring works, else `ThreadFlusher`."""
 
     def make(name: str, post: Post, on_failure: OnFailure, *, is_isolated: bool = False) -> Flusher:
         if is_isolated:

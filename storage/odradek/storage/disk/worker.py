@@ -1,4 +1,4 @@
-"""Long work on a disk, in bounded steps beside the event loop.
+"""Runs blocking disk jobs outside the event loop, in bounded steps.
 
 A job is an iterator, and each `next` is one step. Jobs take turns, so a long one delays a short one by single steps.
 A step may block on the disk. It may use only what the job owns, and those calls of `Disk` that any thread may make.
@@ -20,7 +20,7 @@ OnDone = Callable[[Exception | None], None]
 
 
 class Worker:
-    """Runs each step through `post`: for a disk that never blocks."""
+    """Runs disk jobs step by step on the event loop, through `post`. It serves a disk that never blocks."""
 
     def __init__(self, post: Post) -> None:
         self._post = post
@@ -64,7 +64,7 @@ class Worker:
 
 
 class ThreadWorker(Worker):
-    """Runs the steps in a thread, which starts with the first job."""
+    """Runs disk jobs step by step in a thread, which starts with the first job."""
 
     def __init__(self, name: str, post: Post) -> None:
         super().__init__(post)
@@ -73,7 +73,6 @@ class ThreadWorker(Worker):
         self._has_thread = False
 
     def close(self) -> None:
-        """See `Worker.close`."""
         super().close()
         self._steps.put(None)
 

@@ -1,13 +1,11 @@
-"""Whether a log directory takes writes now: not while its disk is full, nor while a sync hangs.
+"""Detects that a log directory's disk is full or hangs, so that another replica can lead until it recovers.
 
-Decides when that begins and ends, so that another replica can lead meanwhile. The directory stays in use: what can be
-written is written, and a partition without another replica goes on as soon as there is room. Does not decide that a
-directory failed (`log_dir`), which lasts until the process ends.
+The directory stays online: what can be written is written, and a partition without another replica goes on as soon as
+there is room. A failed directory (`log_dir`) is different, and stays offline until the process ends.
 
-A disk is full from the first write that finds no room until a part of it is free and a file can be written: so one that
-is full again after every small gain stays full. A disk hangs when no sync has ended for SYNC_MS_MAX, or when
-one step of the directory's worker, such as a cold read, takes as long. Nothing here costs anything per write, and there
-is no timer: the caller asks at every heartbeat.
+A disk is full from the first write that finds no room until a part of it is free and a file can be written, so small
+gains do not count. A disk hangs when no sync has ended for SYNC_MS_MAX, or when one step of the directory's worker,
+such as a cold read, takes as long. There is no cost per write and no timer: the caller asks at every heartbeat.
 """
 
 from __future__ import annotations
@@ -20,19 +18,19 @@ from odradek.storage.disk.port import Disk, DiskError, replace_file
 
 ROOM_PART: Final = 20
 ROOM_BYTES_MAX: Final = 10 << 30
-"""A disk has room while a twentieth of it is free, or this much of a large one."""
+"""A full disk has room again when a twentieth of it is free, or this many bytes of a large disk."""
 TRIAL_BYTES: Final = 1 << 20
-"""Of a file that is written to see whether there is room: volumes run out of inodes and quotas as well."""
+"""The size of a trial file that tests for room, because volumes also run out of inodes and quotas."""
 SYNC_MS_MAX: Final = 5_000
 COUNTED_MS_MAX: Final = 1_000
-"""Of the time between two questions: a process that was stopped meanwhile has not heard yet that a sync has ended."""
+"""The most time counted between two checks: a process that was frozen has not yet heard that a sync has ended."""
 TRIAL_FILE: Final = ".odradek-room"
 
 logger = logging.getLogger(__name__)
 
 
 class Writability:
-    """Of the log directory at `path`. Times are monotonic ms."""
+    """Tracks whether the disk of the log directory at `path` is full or hangs. Times are monotonic ms."""
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
@@ -40,7 +38,7 @@ class Writability:
         self._is_full = False
         self._synced = -1
         self._waited_ms = 0
-        """How long a sync is under way while `Flusher.progress` stays at `_synced`."""
+        """How long a sync has been under way while `Flusher.progress` stayed at `_synced`."""
         self._step: object = None
         self._step_ms = 0
         self._asked_ms = 0
@@ -48,17 +46,17 @@ class Writability:
 
     @property
     def hangs(self) -> bool:
-        """Whether a sync or a step was under way for too long when that was asked last."""
+        """Whether a sync or a worker's step had been running for too long at the last check."""
         return max(self._waited_ms, self._step_ms) >= SYNC_MS_MAX
 
     def on_refused(self) -> bool:
-        """A write found no room. True when that is news."""
+        """Note that a write found no room. Returns True if the disk has become full just now."""
         is_news = not self._is_full and self._shortage() is not None
         self._is_full = self._is_full or is_news
         return is_news
 
     def unwritable_reason(self, flusher: Flusher, now_ms: int, step: object = None) -> str | None:
-        """Why the directory takes no writes; None if it does. `step` is `Worker.step`."""
+        """Return why the directory takes no writes, or None if it does. `step` is `Worker.step`."""
         found = self._hanging(flusher, now_ms, step)
         if found is None and self._is_full:
             found = self._shortage()
@@ -80,7 +78,7 @@ class Writability:
         return "its disk hangs" if self.hangs else None
 
     def _shortage(self) -> str | None:
-        """Why there is no room; None if there is."""
+        """Return why the disk has no room, or None if it has."""
         trial = f"{self._path}/{TRIAL_FILE}"
         try:
             total, free = self._disk.space(self._path)

@@ -1,4 +1,4 @@
-"""The log of one partition and its directory: appending, reading, truncating and recovery.
+"""The log of one partition and the log directory that holds it: appending, reading, truncation and recovery.
 
 Start with `partition_log`, then `local_log`.
 """

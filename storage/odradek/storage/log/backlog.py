@@ -1,7 +1,7 @@
-"""The logs of bulk writes, which enter group commit a few at a time.
+"""Lets the logs of a write to many partitions enter group commit a few at a time.
 
 One request can write to 50,000 logs. In one round their syncs would take many seconds, and every other write would wait
-for them. Bulk writes take turns, so one to 100 logs does not wait for one to 50,000.
+for them. Bulk writes take turns, so a write to 100 logs does not wait for a write to 50,000.
 """
 
 from __future__ import annotations
@@ -15,13 +15,15 @@ from odradek.storage.disk.port import Syncable
 
 SYNCS_PER_ROUND: Final = 48
 _LOGS_PER_ROUND: Final = 1024
-"""Including those that were submitted in the meantime."""
+"""The most logs that one round takes from the backlog, including those that have nothing left to submit."""
 
 Submit = Callable[[], tuple[int, Syncable | None]]
-"""Submits one log to the flusher: `LocalLog.submit_pending`."""
+"""A function that submits one log to the flusher, namely its `LocalLog.submit_pending`."""
 
 
 class Backlog:
+    """The queue of one log directory's logs that bulk writes have changed and that wait to be flushed."""
+
     def __init__(self, flusher: Flusher, directory: Syncable) -> None:
         self._flusher = flusher
         self._directory = directory
@@ -29,13 +31,13 @@ class Backlog:
         self._is_syncing = False
 
     def add(self, bulk: Hashable, submit: Submit) -> None:
-        """Submit the log later. `bulk` identifies the request or fetcher that wrote to it."""
+        """Queue a log for the flusher. `bulk` identifies the request or fetcher that wrote to it."""
         self._waiting.setdefault(bulk, OrderedDict())[submit] = None
         if not self._is_syncing:
             self._submit_some()
 
     def clear(self) -> None:
-        """Submit nothing more: the directory has failed, or its logs are about to be closed."""
+        """Drop the queue, because the directory has failed or its logs are about to be closed."""
         self._waiting.clear()
 
     def _submit_some(self) -> None:

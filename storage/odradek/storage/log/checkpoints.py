@@ -1,8 +1,7 @@
-"""Small text files beside the logs, as Kafka writes them: their names and formats.
+"""Reads and writes Kafka's offset checkpoint files (one offset per partition) and `partition.metadata`.
 
-Decides: the format of offset checkpoints (one offset per partition) and of `partition.metadata`; the leader
-epoch checkpoint is `leader_epoch_cache`'s. All of them are replaced whole and atomically. A damaged one
-reads as None: each can be rebuilt from the logs, or be done without.
+Each file is replaced whole and atomically. A damaged one reads as None: it can be rebuilt from the logs, or is not
+needed. The format of the leader epoch checkpoint is in `leader_epoch_cache`.
 
     offset checkpoints         partition.metadata
     0                          version: 0
@@ -37,7 +36,7 @@ _NUMBER: Final = re.compile(r"-?[0-9]{1,19}")
 
 
 def _lines(data: bytes) -> dict[str, str] | None:
-    """The lines of an offset checkpoint by partition name, None if it is damaged.
+    """Return the lines of an offset checkpoint by partition name, or None if it is damaged.
 
     It has no loop in Python, because a start reads up to three lines for each partition.
     """
@@ -51,7 +50,7 @@ def _lines(data: bytes) -> dict[str, str] | None:
 
 
 def encode_partition_metadata(topic_id: bytes) -> bytes:
-    """File content for the 16 bytes of a topic id."""
+    """Return the content of `partition.metadata` for the 16 bytes of a topic id."""
     text = base64.urlsafe_b64encode(topic_id).decode().rstrip("=")
     return f"version: 0\ntopic_id: {text}\n".encode()
 
@@ -109,7 +108,7 @@ class OffsetFile(MutableMapping[str, int]):
         return len(self._lines)
 
     def read(self) -> bool:
-        """False if the file is missing or damaged. Raises DiskError."""
+        """Load the entries from the file. Returns False if it is missing or damaged. Raises DiskError."""
         try:
             lines = _lines(self._disk.read(self._path))
         except MissingFileError:
@@ -118,7 +117,7 @@ class OffsetFile(MutableMapping[str, int]):
         return lines is not None
 
     def write(self) -> MaintenanceSteps:
-        """Replace the file, durably. Only `do_now` may run another write meanwhile. Raises DiskError."""
+        """Replace the file durably. Only `do_now` may run another write while this one pauses. Raises DiskError."""
         disk, temporary = self._disk, f"{self._path}.tmp"
         self._writes = number = self._writes + 1
         text = "\n".join([_VERSION, str(len(self)), *self._lines.values(), ""])

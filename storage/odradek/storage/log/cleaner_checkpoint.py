@@ -1,4 +1,4 @@
-"""How far a log is compacted: the file `cleaner-checkpoint` in its directory.
+"""The file `cleaner-checkpoint` in a log's directory, which records how far the log is compacted.
 
 It has one line: the first dirty offset, the earliest delete horizon below it, and the CRC-32C of both. An old, damaged
 or missing file only means that more is compacted again.
@@ -17,10 +17,12 @@ CLEANER_CHECKPOINT: Final = "cleaner-checkpoint"
 
 
 class CleanerCheckpoint(NamedTuple):
+    """The progress of compaction in one log: its first dirty offset and its earliest delete horizon."""
+
     first_dirty: int = 0
-    """Below it, a key has one record at most. Segments that begin below it have no aborted records."""
+    """The first offset not compacted. Below it a key has one record at most, and segments have no aborted records."""
     horizon_ms: int = NEVER
-    """When the next tombstone or marker may go."""
+    """The earliest time at which a tombstone or transaction marker may be removed."""
 
     def encode(self) -> bytes:
         fields = b"%d %d" % self
@@ -31,7 +33,7 @@ NOTHING_CLEANED: Final = CleanerCheckpoint()
 
 
 def read_cleaner_checkpoint(disk: Disk, directory: str) -> CleanerCheckpoint:
-    """Raises DiskError."""
+    """Read a log's checkpoint. A missing or damaged file gives NOTHING_CLEANED. Raises DiskError."""
     try:
         data = disk.read(f"{directory}/{CLEANER_CHECKPOINT}")
         first_dirty, horizon_ms, _ = map(int, data.split())
@@ -42,7 +44,7 @@ def read_cleaner_checkpoint(disk: Disk, directory: str) -> CleanerCheckpoint:
 
 
 def after_cut(disk: Disk, directory: str, cleaned: CleanerCheckpoint, active_base: int) -> CleanerCheckpoint:
-    """A log that was cut inside its compacted part is dirty again, before anything is appended. Raises DiskError."""
+    """Remove the checkpoint if a truncation reached into the compacted part, before any append. Raises DiskError."""
     if cleaned.first_dirty <= active_base:
         return cleaned
     disk.remove(f"{directory}/{CLEANER_CHECKPOINT}")

@@ -1,7 +1,7 @@
-"""What happens to a partition log that lost a part: the rules, and how a loss is noticed.
+"""Detects records that were synced and are now corrupt or missing, and lists what the log does in each case.
 
-A power cut takes what was not synced. That is no damage: the log ends where it begins (`recovery`). Whatever else is
-missing or not whole was acknowledged once. The log keeps everything that is left, and tells where the first loss begins
+A power cut takes only what was not synced. That is no damage: `recovery` truncates the log there. Anything else that is
+missing or corrupt was acknowledged once. The log keeps all that is left, and reports where the first loss begins
 (`PartitionLog.damaged_offset`):
 
     lost                                noticed                                     the log
@@ -16,11 +16,11 @@ missing or not whole was acknowledged once. The log keeps everything that is lef
                                         a follower does not take what it was sent
     indexes, epochs, snapshots, ids     missing, or not what the batches say        makes them anew
 
-A read of what is missing gives CORRUPT_MESSAGE. No start reads more for this than it would otherwise.
+A read of lost records gives CORRUPT_MESSAGE. No start reads more for these checks than it would otherwise.
 
 Not noticed: the loss of an end that was written after the last recovery point, which is written once a minute.
-Nor a batch at the border of two leader epochs that has got the other one, until a follower's fetch ends with it or the
-start after a crash compares it with the epoch file, which a power cut may take.
+Nor is a batch at the border of two leader epochs whose epoch has changed to the neighbouring one, until a follower's
+fetch ends with it or the start after a crash compares it with the epoch file, which a power cut may take.
 
 The replica decides what comes of the damage (`odradek.node.partition.damaged`): it has the log cut at the first loss
 (`PartitionLog.repair`) once another replica has the records, and it fetches them again.
@@ -55,11 +55,14 @@ _SCAN_BYTES: Final = 1 << 20
 _MIN_BATCH_LENGTH: Final = HEADER_SIZE - LOG_OVERHEAD
 EXAMINED_BATCHES_MAX: Final = 128
 EXAMINED_BYTES_MAX: Final = 256 * 1024
-"""A follower appends no more at a time, so what it refuses lies within these limits."""
+"""How much `examine` checks. A follower appends no more at a time, so a batch that it refuses lies within it."""
 
 
 def find_gaps(segments: Sequence[Segment], strays: Collection[int]) -> Steps[list[int]]:
-    """Where a data file is missing between two others. `strays`: offsets that other files are named by. DiskError."""
+    """Return the offsets at which a segment file is missing between two others. Raises DiskError.
+
+    `strays` are the offsets in the names of index and snapshot files that have no segment file.
+    """
     gaps = []
     for before, after in pairwise(segments):
         if any(before.base_offset < stray < after.base_offset for stray in strays):
@@ -81,9 +84,9 @@ def _last_entry(segment: Segment) -> int:
 
 
 def find_bit_rot(log_dir: LogDirectory, segments: Sequence[Segment], recovery_point: int) -> Steps[int]:
-    """The base offset of the first batch before the recovery point that is not whole, among the youngest bytes.
+    """Check the newest synced bytes of a log. Returns the base offset of the first corrupt batch, or -1.
 
-    -1 for none. Raises DiskError.
+    It reads below the recovery point, within the budget `log_dir.unchecked_bytes`. Raises DiskError.
     """
     found = -1
     for segment in reversed(segments):
@@ -116,7 +119,7 @@ def examine(segment: Segment, offset: int) -> tuple[list[tuple[int, BatchHeader]
     """
     if offset < segment.base_offset:  # the files before the first are lost
         return [], offset
-    # From an entry earlier, because a wrong leader epoch shows only between two others.
+    # Begin one index entry earlier, because a wrong leader epoch shows only between two other batches.
     entry = segment.offsets.lookup(offset)
     position = segment.offsets.position_before(entry - 1)
     if not _is_indexed(segment, position):
@@ -154,9 +157,9 @@ def _is_indexed(segment: Segment, position: int) -> bool:
 
 
 def end_of_whole_batches(segment: Segment, position: int) -> Steps[int]:
-    """The offset after the last batch from the position on that is whole and intact.
+    """Return the offset at which the run of intact batches that begins at `position` ends.
 
-    The checksum does not cover a batch's offset, but each begins where the one before ends, as in `_scan`.
+    The CRC does not cover a batch's offset, so each batch must also begin where the one before ends.
     """
     end = segment.base_offset
     for found in scan_checked(segment, position):
@@ -173,10 +176,10 @@ def end_of_whole_batches(segment: Segment, position: int) -> Steps[int]:
 def scan_checked(
     segment: Segment, position: int, synced_offset: int = 0
 ) -> Iterator[tuple[int, BatchHeader] | None]:
-    """Position and header of each batch from `position` on, up to the first that is not whole and intact.
+    """Yield position and header of each batch from `position` on, up to the first that is incomplete or corrupt.
 
-    Below `synced_offset` the checksum does not end it: what was synced is rot, not a torn tail, if it is wrong now.
-    None ends a step inside a large batch.
+    A wrong CRC below `synced_offset` does not end the scan: in synced bytes it is bit rot, not a torn tail. A yielded
+    None lets the caller pause inside a large batch.
     """
     segment.open()  # again for each read, because readers of other segments may close it during a pause
     size, wanted = segment.size, WALK_BYTES

@@ -1,10 +1,8 @@
-"""The leader epochs of a loaded log together with their file.
+"""Keeps the file `leader-epoch-checkpoint` of a loaded log up to date with its leader epoch cache.
 
-Decides: when `leader-epoch-checkpoint` follows. Does not decide what is in it (`leader_epoch_cache`).
-
-The file is replaced at a change, without a sync, for epochs are in the batches as well: recovery notices a missing,
+The file is replaced at each change without a sync, because the batches have the epochs too: recovery notices a missing,
 damaged or old file and reads them there. The epoch of the first batch waits until the indexes are written, because
-recovery reads all batches until then. A clean end makes the file durable, since nothing is read then.
+recovery reads all batches until then. A clean shutdown syncs the file, since the next start reads no batches.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ from odradek.storage.log.local_log import LocalLog
 
 
 class StoredEpochs:
-    """`cache` as of the log end. Every method that changes it may raise DiskError."""
+    """A log's leader epoch cache and the state of its checkpoint file. Methods that change it may raise DiskError."""
 
     __slots__ = ("cache", "is_durable", "is_saved")
 
@@ -28,7 +26,7 @@ class StoredEpochs:
         self.cache = cache
 
     def assign(self, local: LocalLog, epoch: int, offset: int) -> None:
-        """The batch that is about to be appended at `offset` has `epoch`. After DiskError nothing is different."""
+        """Record the epoch of the batch that is about to be appended at `offset`. A DiskError changes nothing."""
         if self.cache.assign(epoch, offset):
             self.is_saved = self.is_durable = False
             try:
@@ -39,13 +37,13 @@ class StoredEpochs:
                 raise
 
     def truncate_from_end(self, local: LocalLog, end_offset: int) -> None:
-        """The log ends earlier."""
+        """Drop the epochs that begin at or after the new log end offset."""
         if self.cache.truncate_from_end(end_offset) and local.has_directory:
             self.is_saved = self.is_durable = False
             self.save(local)
 
     def truncate_from_start(self, local: LocalLog, start_offset: int) -> None:
-        """The log starts later. A full disk keeps the older epochs, which do no harm: what is deleted makes room."""
+        """Drop the epochs before the new log start offset. On a full disk the file keeps them, which does no harm."""
         if self.cache.truncate_from_start(start_offset) and local.has_directory and self.is_saved:
             self.is_saved = self.is_durable = False
             with suppress(DiskFullError):

@@ -1,4 +1,4 @@
-"""What a Fetch needs of a log beside `PartitionLog.read`: reads for consumers, and a check for followers."""
+"""The reads that a Fetch needs besides `PartitionLog.read`: for consumers, for aborted transactions, for damage."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def read_for_consumer(
     on_ready: Callable[[], None] | None = None,
     copied_max: int | None = None,
 ) -> Buffer | Region | ErrorCode | None:
-    """Reads like `PartitionLog.read`, without empty batches. If it finds no others, it returns the last one."""
+    """Read like `PartitionLog.read`, but leave out empty batches. If there are no others, the last one is returned."""
     if (local := log.load()) is None:
         return ErrorCode.KAFKA_STORAGE_ERROR
     return local.read(
@@ -43,7 +43,7 @@ def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[
 
 
 def check_refused(log: PartitionLog, offset: int) -> None:
-    """Checks the batches from `offset` on, which a follower did not keep. If they are damaged, notes the loss."""
+    """Check the batches from `offset` on, which a follower did not keep, and record the loss if they are damaged."""
     if (local := log.load()) is not None:
         for header in local.check(offset):
             # At an end of a segment or an epoch, no neighbour shows a changed epoch. The follower cuts it off again

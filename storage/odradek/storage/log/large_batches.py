@@ -1,4 +1,4 @@
-"""Appends of batches that are too large to check and write in one turn of the event loop.
+"""Appends batches that are too large to check and write in one turn of the event loop.
 
 The batch is written behind the log end in pieces (`LocalLog.write_ahead`). The log changes only in the last step,
 by an ordinary append. So the caller may close the work at any pause.
@@ -42,6 +42,6 @@ def write_then(log: PartitionLog, batch: Buffer, now_ms: int, append: Callable[[
 
 
 def append_as_follower(log: PartitionLog, batch: Buffer, now_ms: int) -> Steps[AppendResult]:
-    """`PartitionLog.append_as_follower` of exactly one batch."""
+    """Run `PartitionLog.append_as_follower` in steps for exactly one large batch."""
     crc = yield from crc_steps(batch)
     return (yield from write_then(log, batch, now_ms, lambda: log.append_as_follower(batch, now_ms, crc=crc)))

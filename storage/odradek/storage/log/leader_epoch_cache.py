@@ -1,7 +1,4 @@
-"""Which leader epoch began at which offset: what followers and consumers compare histories by.
-
-Decides: the epoch of an offset and the end offset of an epoch. Does not decide: when to truncate, or
-where the checkpoint lives. Pure.
+"""The leader epoch cache: the offset at which each epoch began, by which followers and consumers detect divergence.
 
 Invariants: epochs and start offsets both ascend strictly. An entry is made by the first batch of its
 epoch, never by becoming leader alone, so every entry has records unless they were deleted.
@@ -23,25 +20,27 @@ _VERSION: Final = "0"
 
 
 class EpochEntry(NamedTuple):
+    """A leader epoch and the offset of its first record."""
+
     epoch: int
     start_offset: int
 
 
 class EpochEndOffset(NamedTuple):
-    """The answer to "where does this epoch end?": the largest epoch not above it, and its end (exclusive)."""
+    """The answer to OffsetForLeaderEpoch: the largest epoch not above the one asked for, and its end offset."""
 
     epoch: int
     end_offset: int
 
 
 class CorruptCheckpoint(NamedTuple):
-    """The checkpoint text cannot be used; the cache has to be rebuilt from the log."""
+    """The reason why a leader epoch checkpoint cannot be used, so that the cache is rebuilt from the log."""
 
     reason: str
 
 
 class LeaderEpochCache:
-    """The epochs of one partition log."""
+    """The leader epochs of one partition's log with their start offsets, in memory. It does no I/O."""
 
     __slots__ = ("_epochs", "_starts", "latest_epoch")
 
@@ -59,10 +58,10 @@ class LeaderEpochCache:
         return [EpochEntry(epoch, start) for epoch, start in zip(self._epochs, self._starts, strict=True)]
 
     def assign(self, epoch: int, start_offset: int) -> bool:
-        """The batch at `start_offset` has `epoch`. True when that made an entry, to be checkpointed.
+        """Record that the batch at `start_offset` has `epoch`. Returns True if that added an entry.
 
-        Entries that contradict the new one (an epoch or an offset not below it) are what a former
-        leader wrote and this log no longer holds: they go.
+        Entries that contradict the new one (an epoch or an offset not below it) are dropped: a former leader wrote
+        those records, and this log no longer holds them.
         """
         epochs, starts = self._epochs, self._starts
         if epochs and epochs[-1] == epoch and starts[-1] <= start_offset:
@@ -108,10 +107,7 @@ class LeaderEpochCache:
         return EpochEndOffset(epochs[index - 1] if index else epoch, starts[index])
 
     def truncate_from_end(self, end_offset: int) -> bool:
-        """The log now ends at `end_offset`: entries that begin there or later go.
-
-        True when there were any.
-        """
+        """Drop the entries that begin at or after the new log end offset. Returns True if there were any."""
         keep = bisect_left(self._starts, max(end_offset, 0))
         if keep == len(self._starts):
             return False
@@ -120,10 +116,7 @@ class LeaderEpochCache:
         return True
 
     def truncate_from_start(self, start_offset: int) -> bool:
-        """The log now starts at `start_offset`: epochs that end before it go, its own one starts there.
-
-        True when that changed anything.
-        """
+        """Drop the epochs before the new log start offset, and let the first start there. True if anything changed."""
         index = bisect_right(self._starts, start_offset) - 1
         if index < 0 or (index == 0 and self._starts[0] == start_offset):
             return False
@@ -142,7 +135,7 @@ class LeaderEpochCache:
 
 
 def decode(text: bytes) -> LeaderEpochCache | CorruptCheckpoint:
-    """A cache from the text of a checkpoint file."""
+    """Parse the text of a `leader-epoch-checkpoint` file."""
     try:
         lines = text.decode("ascii").splitlines()
         if text and not text.endswith(b"\n"):

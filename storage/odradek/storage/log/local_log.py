@@ -1,13 +1,11 @@
-"""The files of one loaded log, and how far they are flushed.
+"""The segment files of one loaded log, and how far they are flushed, like Kafka's LocalLog.
 
-Decides: which files exist, in which order they are made durable, and what has been handed to the flusher.
-Does not decide what is appended or dropped, or when (`log`). Every method but `read` and `check` may
-raise DiskError.
+`PartitionLog` decides what is appended or deleted, and when. This module creates and removes the files, and submits
+them to the flusher in the order in which they must become durable.
 
-Invariants: durable end <= submitted offset <= log end. What an offset needs (a rolled segment, the
-directory entry of a new file, a checkpoint) is submitted before the offset is, so the durable end never
-covers a record that a power cut can take. A generation ends where the log gets shorter: reports of an older
-one are ignored. Source: Kafka's LocalLog.
+Invariants: durable end <= submitted offset <= log end. What an offset needs (a rolled segment, the directory entry of a
+new file, a checkpoint) is submitted before the offset is, so the durable end never covers a record that a power cut can
+take. Each truncation begins a new generation, and the flusher's reports for older ones are ignored.
 """
 
 from __future__ import annotations
@@ -45,7 +43,11 @@ _COPIED_BYTES_MIN: Final = 4096
 
 
 class LocalLog:
-    """See the module. `on_flush` is called on the loop thread when the durable end has moved."""
+    """Writes, reads, flushes and deletes the segments of one partition's log.
+
+    `on_flush` is called on the loop thread when the durable end has moved. Every method but `read` and `check` may
+    raise DiskError.
+    """
 
     __slots__ = (
         "_submitted",
@@ -87,25 +89,25 @@ class LocalLog:
         self.offsets.log_end = self.offsets.durable_end = self._submitted = self.active.next_offset
         self.has_directory = not found.is_new
         self.damaged_offset = found.damaged_offset
-        """Where the first loss begins, -1 for none that is known; see `damage`."""
+        """The offset of the first record known to be lost or corrupt (see `damage`), or -1."""
         self.on_flush = on_flush
         self.flush_due_ms = NEVER
-        """When records that are not submitted yet have to be (`flush.ms`)."""
+        """The time by which `flush.ms` requires the unsubmitted records to be submitted to the flusher."""
         self._unsynced: dict[Syncable, None] = {}
         self.ahead: Buffer | None = None
-        """The batch whose beginning is in the active file, behind the log end."""
+        """The large batch that `write_ahead` has partly written behind the log end, if any."""
         self.cleaned = found.cleaned
         may_be_purged = is_compacted or found.was_compacted
         self.purge_point = found.purge_point or (
             PurgePoint(self.end_offset) if may_be_purged else NOTHING_PURGED
         )
         self.needs_purge_file = may_be_purged and found.purge_point is None
-        """Then the next append writes it, or a later load would count the new records as purged too."""
+        """Whether the next append must write `purge-point`, or a later load would count new records as purged."""
         self.is_compacting = False
         self.swaps = 0
         """How often compaction has replaced segments."""
         self.swap_mark: str | None = None
-        """The path of the mark while a swap is under way: see `segment_swap`."""
+        """The path of the `.swap` file while compaction replaces segments: see `segment_swap`."""
         if not found.names_are_synced:
             self.sync_names()
 
@@ -132,7 +134,8 @@ class LocalLog:
         self.offsets.log_end, self.ahead = headers[-1].last_offset + 1, None
 
     def write_ahead(self, batch: Buffer) -> Steps[None]:
-        """Write a batch behind the log end, so that its `append` is short. Any other change drops these bytes.
+        """Write most of a large batch behind the log end, so that its `append` is short. Other changes drop these
+        bytes.
 
         The header and the last byte are left out, so recovery cuts the batch off as a torn tail. A power failure must
         not leave a header with a provisional leader epoch, which the CRC does not cover.
@@ -148,7 +151,7 @@ class LocalLog:
                 return
 
     def _rest_of(self, records: Buffer) -> Buffer:
-        """What an append of `records` still has to write."""
+        """Return the part of `records` that `write_ahead` has not written yet."""
         file, view = self.active.open(), memoryview(records)
         written = file.size - self.active.size
         if records is not self.ahead or not written:
@@ -188,21 +191,21 @@ class LocalLog:
         disk.makedirs(self.path)
         metadata = f"{self.path}/{PARTITION_METADATA}"
         write_file(disk, metadata, encode_partition_metadata(self.topic_id))
-        # Synced with the first records: a power cut may undo a deletion, and then it tells whose records these are.
+        # Synced with the first records: if a power cut undoes a deletion, the topic id tells whose they are.
         self._unsynced[PathSync(disk, metadata)] = None
         self._unsynced[PathSync(disk, self.log_dir.path, is_directory=True)] = None
         self.log_dir.names.add(name)
         self.has_directory = True
 
     def write_file(self, name: str, data: bytes, *, durable: bool = True) -> None:
-        """Replace a small file; durable before the next offset counts as flushed, unless it can be rebuilt."""
+        """Replace a small file of the log. If `durable`, it is synced before the next offset counts as flushed."""
         self.create_directory()
         replace_file(self.log_dir.disk, f"{self.path}/{name}", data, sync=False)
         if durable:
             self.sync_file(name)
 
     def write_purge_point(self, point: PurgePoint, *, sync: bool = False) -> None:
-        """Replace the file; durable on return with `sync`, else before the next offset counts as flushed."""
+        """Replace `purge-point`. It is durable on return with `sync`, else before the next offset counts as flushed."""
         self.create_directory()
         replace_file(self.log_dir.disk, f"{self.path}/{PURGE_POINT}", point.encode(), sync=sync)
         if not sync:
@@ -210,16 +213,16 @@ class LocalLog:
         self.needs_purge_file = False
 
     def sync_file(self, name: str) -> None:
-        """A small file and its name are durable before the next offset counts as flushed."""
+        """Have a small file and its directory entry synced before the next offset counts as flushed."""
         self._unsynced[PathSync(self.log_dir.disk, f"{self.path}/{name}")] = None
         self.sync_names()
 
     def sync_names(self) -> None:
-        """The names of the log's files are durable before the next offset counts as flushed."""
+        """Have the log's directory synced before the next offset counts as flushed."""
         self._unsynced[PathSync(self.log_dir.disk, self.path, is_directory=True)] = None
 
     def finish_active(self) -> None:
-        """Complete the index files of the active segment, to be closed or rolled."""
+        """Complete the index files of the active segment, which is about to be closed or rolled."""
         self.drop_ahead()
         active = self.active
         active.finish_indexes()
@@ -227,9 +230,10 @@ class LocalLog:
         self._unsynced |= {PathSync(self.log_dir.disk, path): None for path in active.index_paths}
 
     def begin_segment(self, now_ms: int, bulk: Hashable) -> None:
-        """Roll: the finished active segment is submitted, and a new one begins at the end.
+        """Submit the finished active segment to the flusher, and begin a new one at the log end.
 
-        Its file is made at once: when the older segments go, its name is what tells where the log ends.
+        The new file is created at once: when retention deletes the older segments, only its name tells where the log
+        ends.
         """
         file = self.active.open()
         if bulk is None or self._submitted < self.offsets.log_end:
@@ -243,7 +247,7 @@ class LocalLog:
     # flushing
 
     def submit(self) -> None:
-        """Hand everything up to the end to the flusher."""
+        """Submit everything up to the log end to the flusher."""
         flusher = self.log_dir.flusher
         generation = self.segments.generation
         self.flush_due_ms = NEVER
@@ -257,14 +261,14 @@ class LocalLog:
             flusher.submit(self, end, generation, file)
 
     def submit_pending(self) -> tuple[int, Syncable | None]:
-        """`submit`, if there is anything to submit. Returns the number of syncs that it takes, and the active file."""
+        """Submit to the flusher if anything is unsubmitted. Returns the number of syncs, and the active file."""
         if count := len(self._unsynced) + (self._submitted < self.offsets.log_end):
             self.submit()
             return count, self.active.file
         return 0, None
 
     def submit_if_due(self, config: LogConfig, now_ms: int) -> int:
-        """Submit after `flush.messages` records; before, a new time by which to submit, NEVER for none."""
+        """Submit if `flush.messages` records are waiting. Returns a newly set `flush.ms` deadline, else NEVER."""
         if self.offsets.log_end - self._submitted >= config.flush_messages:
             self.submit()
         elif self.flush_due_ms == NEVER and config.flush_ms < NEVER - now_ms:
@@ -274,7 +278,7 @@ class LocalLog:
 
     @property
     def layout(self) -> int:
-        """Changes with the generation, and when compaction replaces segments."""
+        """A number that changes whenever truncation or compaction replaces bytes of the log."""
         return self.segments.generation + self.swaps
 
     @property
@@ -282,7 +286,7 @@ class LocalLog:
         return bool(self._unsynced) or self.offsets.durable_end < self.offsets.log_end
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
-        """See `FlushedLog.on_flushed`."""
+        """Advance the durable end to what the flusher reports, unless the log was truncated since."""
         if generation == self.segments.generation and end_offset > self.offsets.durable_end:
             self.offsets.durable_end = end_offset
             self.on_flush()
@@ -296,7 +300,7 @@ class LocalLog:
     # reading
 
     def unless_changed(self, steps: Steps[T], otherwise: T) -> Steps[T]:
-        """Do work on the segments, but give it up if the log loses records or goes offline during a pause."""
+        """Run `steps` on the segments. Returns `otherwise` if the log loses records or goes offline during a pause."""
         while True:
             try:
                 next(steps)
@@ -353,7 +357,7 @@ class LocalLog:
     def _read_intact(
         self, offset: int, max_bytes: int, end: int, min_one_batch: bool, skips_empty: bool, error: DiskError
     ) -> Buffer | ErrorCode:
-        """The batches before the damage that a read may have met, or the error if there are none."""
+        """After a read has met damage, return the intact batches before it, or the error if there are none."""
         try:
             segment, intact = self._examine(offset)
             if not intact:
@@ -371,7 +375,7 @@ class LocalLog:
         return without_empty(data, empty) if empty and skips_empty else data
 
     def _examine(self, offset: int) -> tuple[Segment, list[tuple[int, BatchHeader]]]:
-        """`damage.examine`, which also notes a loss that was not known."""
+        """Run `damage.examine` on the segment that holds `offset`, and record any loss that it finds."""
         segment = self.segments[self.segments.number_of(offset)]
         self.segments.use(segment)
         intact, lost = examine(segment, offset)
@@ -396,15 +400,15 @@ class LocalLog:
             return []
 
     def on_unreadable(self, offset: int, error: DiskError) -> ErrorCode:
-        """A read at `offset` has failed: what it means for the caller, and perhaps a loss that was not known."""
+        """Return the error code for a failed read at `offset`. After a corrupt read, look for the damage."""
         if isinstance(error, CorruptSegmentError):
             self.check(offset)
         return self.log_dir.on_error(error)
 
-    # both ends
+    # truncation and deletion
 
     def truncate_to(self, offset: int) -> None:
-        """Drop every batch that reaches `offset` or beyond; `end_offset` is where the rest ends."""
+        """Drop every batch that reaches `offset` or beyond. `end_offset` is then the end of what is left."""
         self.drop_ahead()
         self.drop_swap_mark()
         self._remove_now(self.segments.take_from(offset))
@@ -426,7 +430,7 @@ class LocalLog:
         self.open_active()
 
     def drop_swap_mark(self) -> None:
-        """Before segments go: a load must not complete a swap that compaction has begun. The files stay as they are."""
+        """Remove compaction's `.swap` file before segments are deleted, so that no later load completes that swap."""
         if self.swap_mark is not None:
             self.log_dir.disk.sync_dir(self.path)
             self.log_dir.disk.remove(self.swap_mark)
@@ -465,21 +469,21 @@ class LocalLog:
             self.sync_names()
 
     def summary(self, segment: Segment) -> SegmentSummary:
-        """What retention looks at; a segment without timestamps counts as old as its file."""
+        """Describe a segment for retention. A segment without timestamps counts as old as its file."""
         newest = segment.max_timestamp
         if newest < 0 and segment.size:
             newest = self.log_dir.disk.stat(segment.log_path).modified_ms
         return SegmentSummary(segment.base_offset, segment.next_offset, segment.size, newest)
 
     def close(self, *, submit: bool) -> None:
-        """Submit what is left, if asked, and give the descriptors back; a closed file is synced all the same."""
+        """Close the files, after submitting what is unflushed if asked. The flusher also syncs a closed file."""
         self.drop_ahead()
         if submit and self.needs_flush:
             self.submit()
         self.segments.close()
 
     def abandon(self) -> None:
-        """Give the descriptors back of a log that is being deleted; nothing of it is reported any more."""
+        """Close the files of a log that is deleted or unloaded, and ignore the flusher's further reports."""
         self.segments.generation += 1
         self.ahead = None
         self.segments.close()

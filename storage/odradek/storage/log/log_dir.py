@@ -1,18 +1,11 @@
-"""One entry of `log.dirs`: its checkpoints, its flusher, and whether it can still be trusted.
+"""One entry of `log.dirs`: its lock, its checkpoint files, its flusher, and whether it is online.
 
-Decides: what is remembered about the logs in it that are not loaded, and when the checkpoint files are due.
-Does not decide anything about a single log (`log`) or about several directories (`log_dirs`).
+The checkpoint entries of a deleted log must never apply to a later log of the same name. So they are removed before
+such a log gets its directory, or at the next maintenance. One write serves all logs that were deleted meanwhile.
 
-What the checkpoint files say of a log that is deleted must never be believed of a later one of the same name: it
-is taken out of them before a log of such a name gets its directory, or at the next maintenance. One write
-serves all names that were deleted meanwhile.
-
-Invariants: once `error` is set it stays until the process ends, nothing in the directory is acknowledged or
-answered again and nothing is synced again. `.kafka_cleanshutdown` is on disk only while no log is open,
-and names the logs whose end is not known to be clean.
-
-A failed sync leaves a warning (`failed_sync`); where it is found, recovery writes all that it checks once more before
-it syncs.
+Invariants: once `error` is set it stays until the process ends, and nothing in the directory is acknowledged, served or
+synced again. `.kafka_cleanshutdown` is on disk only while no log is open, and names the logs whose end is not known to
+be clean. After a failed sync (`failed_sync`), the next recovery rewrites all that it checks before it syncs.
 """
 
 from __future__ import annotations
@@ -59,22 +52,22 @@ from odradek.storage.segment.segment import CorruptSegmentError
 logger = logging.getLogger(__name__)
 
 LOCK_FILE: Final = ".lock"
-CHECKED_BYTES: Final = 64 << 20  # half a second when batches are small
+CHECKED_BYTES: Final = 64 << 20  # checked for bit rot after a crash: half a second if batches are small
 DELETE_SUFFIX: Final = "-delete"
 STRAY_SUFFIX: Final = "-stray"
 FUTURE_SUFFIX: Final = "-future"
 MOVED: Final = ".odradek-moved"
-"""In the copy of a log that holds everything: it may become the log once that is gone. See `future_log`."""
+"""The file that marks a future log as complete: it may become the log once the old one is gone. See `future_log`."""
 SYNCED: Final = " synced"
-"""Follows a name in the mark of a clean end. See `clean_stop`."""
+"""Follows a log's name in `.kafka_cleanshutdown` if the log is synced but needs recovery. See `clean_stop`."""
 RETRY_MS: Final = 1000
-"""After which a checkpoint that found the disk full is tried again."""
+"""The delay before a checkpoint that found the disk full is tried again."""
 _FILES_PER_JOB: Final = 256
 _MAX_NAME: Final = 255
 
 
 class LogDirectory:
-    """See the module. Partition names are those of their directories, `topic-3`."""
+    """One log directory and the state that its logs share. It knows a log only by its name, such as `topic-3`."""
 
     def __init__(
         self,
@@ -95,35 +88,36 @@ class LogDirectory:
         self.warnings = RateLimitedLog(logger)
         self._on_failure = on_failure
         self.on_damage: Callable[[str], None] = lambda name: None
-        """Hears of a log, by name, of which a read has found that it lost a part."""
+        """Called with a log's name when a read finds damage in that log."""
         self.on_full: Callable[[], None] | None = None
-        """Hears that the disk has become full."""
+        """Called when the disk has become full."""
         self._writability = Writability(disk, path)
         self.on_new_log: Callable[[str, bytes], Sequence[Syncable]] = lambda name, topic_id: ()
-        """Hears of a log, by name and topic id, before it comes here. The answer is synced before any record counts as
-        flushed. Raises DiskError."""
+        """Called with name and topic id before a log is created here or moves here. It may raise DiskError. What it
+        returns is synced before any record of the log counts as flushed.
+        """
         self.names: set[str] = set()
         self.moved: list[str] = []
-        """Complete copies that a process left which ended before they became logs."""
+        """The directories of complete future logs that the last process did not rename before it ended."""
         self.is_unknown = False
-        """Whether it failed before `names` were known: any log may be in it."""
+        """Whether the directory failed before its `names` were listed, so that any log may be in it."""
         self.log_count = 0
         self.clean_names: set[str] = set()
         """Logs that were closed cleanly and have not been touched since."""
         self.synced_names: set[str] = set()
-        """Logs that a clean end synced and left to recovery, and that have not been touched since."""
+        """Logs that a clean shutdown synced but left to recovery, and that have not been touched since."""
         self.lost_names: set[str] = set()
         """Logs that the checkpoints knew at the start, and that have no directory."""
         self.suspects: set[str] = set()
-        """Logs that may be in the page cache alone, until they are loaded."""
+        """Logs whose bytes may be only in the page cache because a sync failed, until they are loaded."""
         self.has_lost_names = False
-        """Whether logs may have been here of which nothing is left."""
+        """Whether whole logs may have vanished from this directory with the page cache."""
         self.shortened: set[str] = set()
-        """Logs that may lack what was written last and never synced."""
+        """Logs that may have lost their last, unsynced writes with the page cache."""
         self.is_synced = False
         """Whether everything that was here at the start is durable."""
         self.unchecked_bytes = CHECKED_BYTES
-        """So many are still looked at for rot below the recovery points."""
+        """How many more bytes below the recovery points may be checked for bit rot."""
         self.recovery_points = OffsetFile(disk, path, RECOVERY_POINTS)
         self.log_start_offsets = OffsetFile(disk, path, LOG_START_OFFSETS)
         self.high_watermarks = OffsetFile(disk, path, HIGH_WATERMARKS)
@@ -135,16 +129,16 @@ class LogDirectory:
         """The logs that have grown since their indexes were last written."""
         self.changed_bytes = 0
         self.checkpointed_bytes = 0
-        """Of the changed ones, those that the recovery points cover."""
+        """The part of `changed_bytes` that the recovery point checkpoint covers already."""
         self._start_offsets_due_ms: int | None = None
         self._stale_names: set[str] = set()
-        """Logs that are gone, and still in the checkpoint files."""
+        """Deleted logs that are still in the checkpoint files."""
         self.checkpoint_due_ms = 0
         self._moved_starts: dict[str, tuple[int, Callable[[], None]]] = {}
-        """Logs whose start offset is not on disk yet."""
+        """Logs whose new log start offset is not on disk yet, with the offset and what to call once it is."""
 
     def open(self, now_ms: int) -> None:
-        """Lock the directory and read what is known about its logs; looks into none. Raises DiskError."""
+        """Lock the directory, list its logs and read its checkpoint files. Loads no log. Raises DiskError."""
         disk = self.disk
         make_directory(disk, self.path)
         self._lock = disk.lock(f"{self.path}/{LOCK_FILE}")
@@ -182,15 +176,17 @@ class LogDirectory:
                 note_boot(disk, self.path)
         if is_marked:
             disk.remove(marker)
-        disk.sync_dir(self.path)  # for the mark's removal, and for what a killed process has made
+        disk.sync_dir(
+            self.path
+        )  # for the marker's removal, and for the entries that a killed process left unsynced
         self.is_synced = bool(self.synced_names) and self.names == self.clean_names | self.synced_names
         if self.names and not (self.is_synced or self.clean_names or self.suspects):
-            # A killed process leaves what it wrote in the page cache alone: once for all logs, not log by log.
+            # A killed process leaves unsynced writes in the page cache. One sync serves all logs.
             self.is_synced = disk.sync_volume(self.path)
 
     @property
     def has_lost_writes(self) -> bool:
-        """Whether something may be missing that was written and never synced."""
+        """Whether writes that were never synced may have been lost with the page cache."""
         return self.has_lost_names or bool(self.shortened)
 
     def fail(self, error: DiskError) -> None:
@@ -203,7 +199,7 @@ class LogDirectory:
             self._on_failure(self, error)
 
     def on_error(self, error: DiskError) -> ErrorCode:
-        """What an error of one log means for its caller: damage concerns the log alone, a full disk passes."""
+        """Map a disk error to an error code. Any but corruption or a full disk takes the directory offline."""
         if isinstance(error, CorruptSegmentError):
             self.warnings.warn(error.path, "%s; clients that read it get CORRUPT_MESSAGE", error)
             return ErrorCode.CORRUPT_MESSAGE
@@ -214,24 +210,24 @@ class LogDirectory:
         return ErrorCode.KAFKA_STORAGE_ERROR
 
     def on_write_error(self, error: DiskError) -> ErrorCode:
-        """`on_error`, of an append that another replica may have room for."""
+        """Like `on_error`, but also report a newly full disk, so that a replica with room can become the leader."""
         if isinstance(error, DiskFullError) and self._writability.on_refused() and self.on_full is not None:
             self.on_full()
         return self.on_error(error)
 
     def unwritable_reason(self, monotonic_ms: int) -> str | None:
-        """Why this directory takes no writes at present, though it did not fail; None if it does."""
+        """Return why this directory takes no writes now although it is online (full or hanging), or None."""
         if self.error is not None:
             return None
         return self._writability.unwritable_reason(self.flusher, monotonic_ms, self.worker.step)
 
     @property
     def responds(self) -> bool:
-        """It did not fail, and does not hang: the thread of the loop may use it for what can wait."""
+        """Whether the directory is online and does not hang, so that the event loop may do maintenance in it."""
         return self.error is None and not self._writability.hangs
 
     def warm(self, miss: NotCachedError, done: Callable[[], None]) -> None:
-        """Read a missed range beside the loop, then call `done`, also if the file is gone or cannot be read.
+        """Have the worker read a range into the page cache, then call `done`, also if the file is gone or unreadable.
 
         The caller then reads with `pread`. That reports an error, and succeeds even if the pages were evicted again.
         """
@@ -240,39 +236,41 @@ class LogDirectory:
     # what logs report
 
     def on_log_start_offset(self, name: str, offset: int, on_saved: Callable[[], None]) -> None:
-        """The start of a log moved; on disk at the next maintenance, and then the log is looked after again."""
+        """Record a new log start offset. The next maintenance checkpoints it, and then calls `on_saved`."""
         self.log_start_offsets[name] = offset
         self._moved_starts[name] = offset, on_saved
         if self._start_offsets_due_ms is None:
             self._start_offsets_due_ms = 0
 
     def may_drop_files(self, name: str) -> bool:
-        """Whether its start offset is on disk. Files that go before would look like lost ones after a crash."""
+        """Whether the log's start offset is checkpointed. Segments deleted earlier would look lost after a crash."""
         return name not in self._moved_starts
 
     def before_truncation(self, name: str, offset: int, end_min: int, *, fully: bool = False) -> None:
-        """A log will be cut at `offset`, or at the batch that holds it: not below `end_min`. Raises DiskError.
+        """Update the checkpoints before a log is truncated at `offset`, to an end not below `end_min`. Raises
+        DiskError.
 
-        What is appended then must be checked after a crash. Why before: a log that ends below its recovery point counts
-        as damaged. So does one whose files begin after its start, and one that is cut `fully` begins at `offset`.
+        Recovery must check what is appended afterwards. The checkpoints change first, because a log that ends below its
+        recovery point counts as damaged. So does one whose files begin after its log start offset, and a log that is
+        truncated `fully` begins at `offset`.
         """
         if fully and name in self.names and self.log_start_offsets.get(name, 0) < offset:
             self.log_start_offsets[name] = offset
-            with suppress(DiskFullError):  # what is cut makes room
+            with suppress(DiskFullError):  # the truncation will free space
                 do_now(self.log_start_offsets.write())
         if self.recovery_points.get(name, 0) > offset:
             self.recovery_points[name] = end_min
             do_now(self.recovery_points.write())
 
     def before_repair(self, name: str, offset: int) -> None:
-        """A damaged log is about to be loaded again and to end at `offset`, where its first loss begins."""
+        """Lower the recovery point of a damaged log that is about to be reloaded and truncated at `offset`."""
         try:
             self.before_truncation(name, offset, offset)
         except DiskError as error:
             self.on_error(error)
 
     def forget(self, name: str) -> None:
-        """The log of that name is deleted, or was another topic's; the checkpoint files follow soon."""
+        """Forget a log that is deleted or belonged to another topic. The checkpoint files are rewritten soon."""
         self.names.discard(name)
         self.suspects.discard(name)
         self.clean_names.discard(name)
@@ -285,13 +283,13 @@ class LogDirectory:
                 self._stale_names.add(name)
 
     def before_directory(self, name: str) -> None:
-        """A log is about to get its directory: no older one of that name is in the checkpoints. DiskError."""
+        """Before a log gets its directory, take an older log of that name out of the checkpoints. Raises DiskError."""
         self.lost_names.discard(name)
         if name in self._stale_names:
             do_now(self.write_checkpoints())
 
     def write_checkpoints(self) -> MaintenanceSteps:
-        """Write all three files. Raises DiskError."""
+        """Write the checkpoints of recovery points, high watermarks and log start offsets. Raises DiskError."""
         stale, written = self._stale_names, self._stale_names.copy()
         yield from self.recovery_points.write()
         yield from self.high_watermarks.write()
@@ -302,7 +300,7 @@ class LogDirectory:
     def checkpoint_incoming(
         self, name: str, end_offset: int, log_start_offset: int, high_watermark: int
     ) -> None:
-        """The log `name` is about to come here, durable up to its end; the checkpoints know it. Raises DiskError."""
+        """Checkpoint the offsets of a log that is about to move here, durable up to its end. Raises DiskError."""
         self.recovery_points[name] = end_offset
         self.log_start_offsets[name] = log_start_offset
         if high_watermark >= 0:
@@ -310,7 +308,7 @@ class LogDirectory:
         do_now(self.write_checkpoints())
 
     def promote_future(self, directory: str) -> None:
-        """A complete copy becomes the log, durably. Raises DiskError."""
+        """Durably rename a complete future log, so that it becomes the log. Raises DiskError."""
         name = log_name_of_future(directory)
         self.disk.rename(f"{self.path}/{directory}", f"{self.path}/{name}")
         self.disk.sync_dir(self.path)
@@ -318,7 +316,7 @@ class LogDirectory:
         self.disk.remove(f"{self.path}/{name}/{MOVED}")
 
     def discard_future(self, directory: str, now_ms: int) -> None:
-        """A complete copy is not needed: the log is where it was. It is removed soon. Raises DiskError."""
+        """Schedule the removal of a complete future log, because the old log still exists. Raises DiskError."""
         name = log_name_of_future(directory)
         if name not in self.names:
             self._forget_offsets(name)
@@ -326,14 +324,14 @@ class LogDirectory:
         self.remove_later(now_ms, f"{self.path}/{directory}")
 
     def unmark_future(self, directory: str) -> None:
-        """The copy in `directory` is none any more, not even after a power cut. Raises DiskError."""
+        """Durably remove the file that marks the future log in `directory` as complete. Raises DiskError."""
         mark = f"{self.path}/{directory}/{MOVED}"
         if self.disk.exists(mark):
             self.disk.remove(mark)
             self.disk.sync_dir(f"{self.path}/{directory}")
 
     def move_away(self, name: str, unique: str, suffix: str) -> str:
-        """Rename a partition's directory so that no log has it any more; the new path. Raises DiskError."""
+        """Rename a log's directory with `suffix`, which frees its name, and return the new path. Raises DiskError."""
         ending = f".{unique}{suffix}"
         topic, _, partition = name.rpartition("-")
         keep = _MAX_NAME - len(ending) - len(partition) - 1
@@ -346,7 +344,7 @@ class LogDirectory:
         return moved
 
     def discard(self, name: str, unique: str, due_ms: int) -> None:
-        """The log of that name is deleted: renamed now, if it has a directory, and removed at `due_ms`. DiskError."""
+        """Delete a log: rename its directory now, if it has one, and remove it at `due_ms`. Raises DiskError."""
         try:
             if name in self.names and self.error is None:
                 self.remove_later(due_ms, self.move_away(name, unique, DELETE_SUFFIX))
@@ -356,7 +354,7 @@ class LogDirectory:
             self.forget(name)
 
     def next_deadline_ms(self, never: int) -> int:
-        """When `maintain` has something to do."""
+        """Return when the next removal or checkpoint is due, or `never`."""
         due = self.removals[0][0] if self.removals else never
         if self._start_offsets_due_ms is not None:
             due = min(due, self._start_offsets_due_ms)
@@ -365,7 +363,7 @@ class LogDirectory:
         return due
 
     def maintain(self, now_ms: int, budget: int) -> MaintenanceSteps:
-        """Remove up to `budget` files or directories, and write the checkpoints that are due. DiskError."""
+        """Remove up to `budget` deleted files or logs, and checkpoint log starts and deletions. Raises DiskError."""
         # Removals first: where the disk is full, they make the room that the checkpoints need.
         if paths := [path for due_ms, path in self.removals[:budget] if due_ms <= now_ms]:
             del self.removals[: len(paths)]
@@ -377,14 +375,14 @@ class LogDirectory:
                 for path in list(paths):
                     self.remove_later(again_ms, path)
         if self._start_offsets_due_ms is not None and self._start_offsets_due_ms <= now_ms:
-            # A full disk must neither lose this nor make it spin.
+            # Set first, so that a full disk leads to a later retry and not to a busy loop.
             self._start_offsets_due_ms = now_ms + RETRY_MS
             yield from self.write_start_offsets()
         if self._stale_names:
             yield from self.write_checkpoints()
 
     def _removing(self, paths: list[str]) -> Steps[None]:
-        """The worker's job, a file a step. It ends at a directory with many files, and leaves the rest in `paths`."""
+        """Remove `paths` in the worker, one file a step. A large directory ends the job; the rest stays listed."""
         while paths:
             path = paths[0]
             if path.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)):
@@ -402,15 +400,15 @@ class LogDirectory:
             yield
 
     def remove_later(self, due_ms: int, path: str) -> None:
-        """Remove a file or directory that nothing uses any more."""
+        """Schedule the removal of a file or directory that nothing uses any more."""
         insort(self.removals, (due_ms, path), key=itemgetter(0))
 
     def write_start_offsets(self) -> MaintenanceSteps:
-        """Write the log start offsets, and let the logs drop the files below them. Raises DiskError."""
+        """Checkpoint the log start offsets, and let the logs delete the segments below them. Raises DiskError."""
         moved, full = self._moved_starts.copy(), None
         try:
             yield from self.log_start_offsets.write()
-        except DiskFullError as error:  # what the logs drop makes room
+        except DiskFullError as error:  # the logs delete their segments anyway, which frees space
             full = error
         for name, (offset, on_saved) in moved.items():
             if self._moved_starts.get(name) == (offset, on_saved):
@@ -422,7 +420,7 @@ class LogDirectory:
         self._start_offsets_due_ms = 0 if self._moved_starts else None
 
     def _first_offset(self, name: str) -> int:
-        """Where the oldest file of a log begins."""
+        """Return the base offset of a log's oldest segment file."""
         files = self.disk.listdir(f"{self.path}/{name}")
         stems = [file.removesuffix(".log") for file in files if file.endswith(".log")]
         return min((int(stem) for stem in stems if stem.isdecimal()), default=0)
@@ -434,7 +432,9 @@ class LogDirectory:
             self._lock = None
 
     def stat_log(self, name: str) -> Steps[tuple[int, int]]:
-        """(ms of the oldest segment's last write, bytes of all) of a log that need not be loaded. DiskError."""
+        """Return when a log's oldest segment was last written (ms) and the log's size, from its files. Raises
+        DiskError.
+        """
         path, found = f"{self.path}/{name}", {}
         with suppress(MissingFileError):
             for file in self.disk.scandir(path) if name in self.names else ():
@@ -446,5 +446,5 @@ class LogDirectory:
 
 
 def log_name_of_future(directory: str) -> str:
-    """The log whose copy is in `directory`."""
+    """Return the name of the log (`topic-3`) for the directory name of its future log."""
     return directory.rpartition(".")[0]

@@ -1,12 +1,11 @@
-"""The log of one partition: append, read, truncate, and the offsets where it starts and ends.
+"""The log of one partition: appends, reads, truncation and retention, like Kafka's UnifiedLog.
 
-An append validates the batch, checks the producer's sequence, begins a new segment if the last one is full, and
-writes to the page cache. It is durable when `flush_listener` reports a `flushed_offset` beyond it. A failed append
-changes nothing. The replica decides who may append and up to where clients read, `log_schedule` when maintenance runs.
-A log is loaded at its first use, and one that was never written has no directory.
+An append validates the batch, checks the producer's sequence, rolls the active segment if it is full, and writes to the
+page cache. The records are durable when `flush_listener` reports a `flushed_offset` beyond them. A failed append
+changes nothing. The node's replica decides who may append and up to where clients read. `LocalLog` has the files.
 
-Errors are values. A full disk gives KAFKA_STORAGE_ERROR, which is retriable. Any other failed write takes the whole
-log directory offline, and every later call gives that error. Damage that a read finds gives CORRUPT_MESSAGE.
+Errors are returned as values. A full disk gives KAFKA_STORAGE_ERROR, which is retriable. Any other failed write takes
+the whole log directory offline, and every later call gives that error. A read that finds damage gives CORRUPT_MESSAGE.
 
 Source: Kafka's UnifiedLog; KIP-101, KIP-107, KIP-320.
 """
@@ -59,9 +58,9 @@ _FIRST_PRODUCE_OF_TRANSACTIONS_V2: Final = 12
 
 @dataclass(slots=True)
 class AppendResult:
-    """One produced batch, or what was replicated at once. Offsets are -1 unless `error` is NONE.
+    """The result of an append by a leader or a follower: its offsets, or an error and offsets of -1.
 
-    Never changed. It is not frozen, because that triples the cost of making one.
+    It is never changed, but not frozen, because that triples the cost of making one.
     """
 
     error: ErrorCode
@@ -75,11 +74,14 @@ class AppendResult:
 
 
 _UNAVAILABLE: Final = AppendResult(ErrorCode.KAFKA_STORAGE_ERROR)
-"""The log directory is offline."""
+"""The result of an append to a log that is offline."""
 
 
 class PartitionLog:
-    """See the module. All calls come from the loop thread; times are wall clock ms."""
+    """The log of one partition, loaded at its first use. A log that was never written has no directory.
+
+    All calls come from the event loop's thread, and times are wall-clock ms.
+    """
 
     __slots__ = (
         "_is_released",
@@ -120,7 +122,7 @@ class PartitionLog:
         self.topic_id = topic_id
         self.name = f"{topic}-{partition}"
         self._scheduler = scheduler
-        """Asks for a call of `maintain` at a time (ms)."""
+        """Asks `LogSchedule` to call a log's `maintain` at a time (ms)."""
         self.flush_listener: Callable[[PartitionLog], None] | None = None
         self.offsets = PartitionOffsets()
         self._stored_high_watermark = log_dir.high_watermarks.get(self.name, -1)
@@ -151,7 +153,7 @@ class PartitionLog:
         return self._local is None and self.name not in self.log_dir.names
 
     def _found(self) -> LocalLog | None:
-        """The log, loaded; None for a blank or an offline one."""
+        """Return the loaded log, or None if it has no files or is offline."""
         return None if self.is_blank else self.load()
 
     @property
@@ -161,14 +163,14 @@ class PartitionLog:
 
     @property
     def damaged_offset(self) -> int:
-        """Where the first loss begins that is known, -1 for none: see `damage`. Loads nothing."""
+        """The offset of the first record known to be lost or corrupt (see `damage`), or -1. Loads nothing."""
         if self._local is None:
             return 0 if self.name in self.log_dir.lost_names else -1
         return self._local.damaged_offset
 
     @property
     def log_start_offset(self) -> int:
-        """As in `offsets`, like the next two, for callers that do not know whether the log is loaded."""
+        """The log start offset. Unlike `offsets`, this and the next two properties load the log if necessary."""
         return self.offsets.log_start if self._local or self._found() else 0
 
     @property
@@ -181,7 +183,7 @@ class PartitionLog:
 
     @property
     def high_watermark(self) -> int:
-        """The replica's, or without one that of the last checkpoint (-1: none). Retention stays below it."""
+        """The replica's high watermark, else the checkpointed one, else -1. Retention deletes only below it."""
         known = self.offsets.high_watermark
         return known if known >= 0 else self._stored_high_watermark
 
@@ -191,7 +193,7 @@ class PartitionLog:
         return finish(self.size_steps())
 
     def size_steps(self) -> Steps[int]:
-        """`size_bytes` in steps."""
+        """Compute `size_bytes` in steps."""
         local, sizes = self._local, None
         if local is not None:
             sizes = yield from local.unless_changed(collect(one.size for one in local.segments), None)
@@ -207,7 +209,7 @@ class PartitionLog:
         return local.purge_point if (local := self._local or self._found()) else NOTHING_PURGED
 
     def update_first_unstable(self) -> None:
-        """The producer state has changed, or the high watermark may have passed a marker."""
+        """Recompute the first unstable offset after the producer state or the high watermark has changed."""
         self.offsets.first_unstable = self.producers.state.first_unstable_offset(self.offsets.high_watermark)
 
     def epoch_at(self, offset: int) -> int:
@@ -215,28 +217,28 @@ class PartitionLog:
         return self.epochs.cache.epoch_for(offset) if self._found() is not None else -1
 
     def end_offset_for_epoch(self, epoch: int) -> EpochEndOffset:
-        """(epoch, end offset): the largest known epoch not above `epoch`, and where it ends; (-1, -1)."""
+        """Return the largest known leader epoch not above `epoch` and its end offset, or (-1, -1)."""
         end = self.log_end_offset
         return self.epochs.cache.end_offset_for(epoch, end) if self._local else EpochEndOffset(-1, -1)
 
     def active_producers(self) -> Iterable[ActiveProducer]:
-        """Every known producer id."""
+        """Return every producer that the log knows, for DescribeProducers."""
         return self.producers.state.active_producers() if self._found() is not None else []
 
     def producer(self, producer_id: int) -> ProducerEntry | None:
-        """The state of one producer id, to be read only."""
+        """Return the state of one producer id, which the caller must not change."""
         return self.producers.state.entry(producer_id) if self._found() is not None else None
 
-    # life
+    # loading and closing
 
     def load(self, now_ms: int = 0) -> LocalLog | None:
-        """Load and recover, if that was not done; None if the log is offline. May have to scan."""
+        """Load and recover the log if necessary, which may scan segments. Returns None if the log is offline."""
         if self._local is None:
             finish(self.load_steps(now_ms))
         return self._local if self.log_dir.error is None else None
 
     def load_steps(self, now_ms: int) -> Steps[None]:
-        """`load` in steps. All callers advance the same load. A small log is loaded without a pause."""
+        """Load the log in steps. All callers advance the same load. A small log is loaded without a pause."""
         if self._local is not None or self.is_offline:
             return
         self._loading = self._loading or self._load(now_ms)
@@ -276,7 +278,7 @@ class PartitionLog:
         self._schedule_retention(now_ms)
 
     def repair(self) -> bool:
-        """Cut the log at its first loss: the leader has the rest. False if nothing is lost."""
+        """Truncate a damaged log at its first lost record, to fetch the rest from the leader. False if undamaged."""
         self.log_dir.lost_names.discard(self.name)
         local = self._found()
         if local is None or local.damaged_offset < 0:
@@ -290,12 +292,12 @@ class PartitionLog:
         return self.truncate_to(end) is _NONE  # the load does not see a wrong leader epoch
 
     def give_up_lost_start(self) -> None:
-        """Start the log at its first file, because no replica has the records before that."""
+        """Move the log start offset to the first segment, because no replica has the lost records before it."""
         if (local := self._found()) is not None:
             self.advance_log_start_offset(local.segments[0].base_offset)
 
     def update_config(self, config: LogConfig) -> None:
-        """Use other settings from now on."""
+        """Apply a changed topic configuration."""
         self._configure(config)
         if self._local is not None:
             if self.offsets.waits_for_sync and self._local.needs_flush:
@@ -316,7 +318,7 @@ class PartitionLog:
         return self._local is not None and self.producers.unsaved_bytes <= _QUICK_BYTES
 
     def checkpoint(self) -> None:
-        """Let the indexes, and from time to time a producer snapshot, follow the log. Raises DiskError."""
+        """Write the epoch file, the active segment's indexes and, if due, a producer snapshot. Raises DiskError."""
         local = self._local
         if local is not None:
             self.epochs.save(local)
@@ -334,7 +336,10 @@ class PartitionLog:
             log_dir.high_watermarks[name] = self.high_watermark
 
     def close(self, *, submit: bool = True, clean: bool = True) -> None:
-        """Write what a `clean` start needs, and close the files. Durable after the next sync. Raises DiskError."""
+        """Close the files. With `clean`, first write all that spares the next start a recovery. Raises DiskError.
+
+        What it writes is durable after the next sync.
+        """
         local = self._local
         if local is None or self.log_dir.error is not None:
             return
@@ -370,9 +375,10 @@ class PartitionLog:
         bulk: Hashable = None,
         checked: Validated | Rejected | None = None,
     ) -> AppendResult:
-        """Append a produced batch, stamped in place: `records` is writable. `gaps`: `ProducerState.check`.
+        """Validate a produced batch, assign its offsets in place (so `records` must be writable), and append it.
 
-        `bulk`: see `Backlog.add`. `checked`: the result of `validate_steps`, if the caller ran it.
+        `gaps` is passed to `ProducerState.check`, and `bulk` to `Backlog.add`. `checked` is the result of
+        `validate_steps`, if the caller has run it.
         """
         local = self._local if self._local and self.log_dir.error is None else self.load(now_ms)
         if local is None:
@@ -416,7 +422,7 @@ class PartitionLog:
         now_ms: int,
         bulk: Hashable = None,
     ) -> AppendResult:
-        """End the producer's transaction in this partition, if `ProducerState.check_marker` permits."""
+        """Append a commit or abort marker for the producer, if `ProducerState.check_marker` permits it."""
         if self.load(now_ms) is None:
             return _UNAVAILABLE
         batch = build_end_txn_marker(
@@ -435,10 +441,11 @@ class PartitionLog:
     def append_as_follower(
         self, records: Buffer, now_ms: int, bulk: Hashable = None, crc: int | None = None
     ) -> AppendResult:
-        """Append whole batches fetched from the leader; `base_offset` is -1 if there was none.
+        """Append whole batches fetched from the leader, with the leader's offsets and epochs.
 
         Batches that are here already, or that would leave a hole, are refused with INVALID_RECORD. An empty log begins
-        where the first batch does, even if earlier: the leader's log may start inside the batch.
+        where the first batch does, even if earlier: the leader's log may start inside the batch. If `records` has no
+        whole batch, the result's `base_offset` is -1.
         """
         local = self.load(now_ms)
         if local is None:
@@ -474,7 +481,7 @@ class PartitionLog:
         return AppendResult(_NONE, first.base_offset, last.last_offset, -1, self.offsets.log_start)
 
     def set_purge_point(self, point: PurgePoint) -> ErrorCode:
-        """Give the log the purge point under which it copies the next records. Waits for the disk."""
+        """Durably set the leader's purge point, under which a follower copies the next records. Waits for the disk."""
         local = self.load()
         if local is None:
             return ErrorCode.KAFKA_STORAGE_ERROR
@@ -489,7 +496,7 @@ class PartitionLog:
         return ErrorCode.NONE
 
     def make_room(self, local: LocalLog, size: int, last_offset: int, newest: int, now_ms: int) -> None:
-        """An active segment with a file and room for the batch. Raises DiskError, nothing changed then."""
+        """Roll if the batch needs a new segment, and open the active file. A DiskError changes nothing."""
         if must_roll(local.active, self.config, size, last_offset, newest, now_ms, self._jitter_ms):
             self.epochs.save(local)
             self.roll(local, now_ms)
@@ -499,7 +506,7 @@ class PartitionLog:
             local.write_purge_point(local.purge_point)
 
     def roll(self, local: LocalLog, now_ms: int, bulk: Hashable = None) -> None:
-        """Begin a new segment at the log end, unless the active one is empty. DiskFullError: nothing changed."""
+        """Begin a new segment at the log end, unless the active one is empty. A DiskFullError changes nothing."""
         if local.active.size:
             local.finish_active()
             self.producers.save()
@@ -535,32 +542,32 @@ class PartitionLog:
         on_ready: Callable[[], None] | None = None,
         copied_max: int | None = None,
     ) -> Buffer | Region | ErrorCode | None:
-        """Whole batches from the one that holds `offset` on, in at most `max_bytes`, all below `end_offset`.
+        """Read whole batches below `end_offset`, from the one that holds `offset` on, in at most `max_bytes`.
 
-        With `min_one_batch` the first comes even if it is larger (KIP-74). The records come from one segment.
-        With `on_ready`, a read that would wait for the disk is pending: it returns None, and calls that later.
-        More than `copied_max` bytes come as a `Region`.
+        With `min_one_batch` the first batch comes even if it is larger (KIP-74). The records come from one segment.
+        With `on_ready`, a read that would wait for the disk returns None, and `on_ready` is called when the records are
+        in the page cache. More than `copied_max` bytes are not copied but returned as a `Region`.
         """
         if (local := self.load()) is None:
             return _STORAGE_ERROR
         return local.read(offset, max_bytes, end_offset, min_one_batch, on_ready, copied_max)
 
-    # both ends
+    # truncation and the log start offset
 
     def truncate_to(self, offset: int) -> ErrorCode:
-        """Drop every batch that reaches `offset` or beyond. The end may come out lower than `offset`."""
+        """Drop every batch that reaches `offset` or beyond. The new log end offset may be lower than `offset`."""
         local = self.load()
         if local is None or offset >= local.end_offset:
             return _STORAGE_ERROR if local is None else _NONE
         return self._truncate(local, offset, fully=offset <= self.offsets.log_start)
 
     def truncate_fully_to(self, offset: int) -> ErrorCode:
-        """Drop everything and go on, empty, at `offset`: the leader's log starts after this one ends."""
+        """Drop all records and continue at `offset`, as a follower does whose log ends before the leader's starts."""
         local = self.load()
         return _STORAGE_ERROR if local is None else self._truncate(local, offset, fully=True)
 
     def _truncate(self, local: LocalLog, offset: int, *, fully: bool = False) -> ErrorCode:
-        """Cut the log at `offset`. One that is cut `fully` goes on there, empty."""
+        """Truncate checkpoints, segments, leader epochs and producer state, in that order. `fully` empties the log."""
         try:
             self.log_dir.before_truncation(self.name, offset, local.segments.base_of(offset), fully=fully)
             if fully:
@@ -583,9 +590,9 @@ class PartitionLog:
         return _NONE
 
     def truncate_step(self, offset: int, *, fully: bool) -> bool:
-        """Remove one of many segments that a truncation to `offset` would remove. False if the rest is short work.
+        """Remove one of the many segments that a truncation to `offset` would remove. False if few are left.
 
-        The log is whole after each call, so the caller may pause or give up there.
+        The log is consistent after each call, so the caller may pause or give up there.
         """
         local = self.load()
         if local is None or len(local.segments) <= _FEW_SEGMENTS or local.damaged_offset >= 0:
@@ -606,7 +613,7 @@ class PartitionLog:
             return False
 
     def advance_log_start_offset(self, offset: int) -> ErrorCode:
-        """Records below `offset` are gone; their segments go at the next maintenance. OFFSET_OUT_OF_RANGE."""
+        """Raise the log start offset, at most to the log end. The next maintenance deletes the segments below it."""
         local = self.load()
         if local is None:
             return _STORAGE_ERROR
@@ -621,7 +628,7 @@ class PartitionLog:
         return _NONE
 
     def _set_start(self, local: LocalLog, offset: int) -> None:
-        self.epochs.truncate_from_start(local, offset)  # this alone can fail; nothing is changed then
+        self.epochs.truncate_from_start(local, offset)  # the only call that can fail, so it comes first
         if 0 <= local.damaged_offset < offset:
             local.damaged_offset = offset if offset < local.segments[0].base_offset else -1
         self.offsets.log_start = offset
@@ -636,7 +643,7 @@ class PartitionLog:
         self._scheduler(self, due_ms)
 
     def request_maintenance(self) -> None:
-        """Have `maintain` called soon, because files that retention had to keep may go now."""
+        """Have `maintain` called soon, because segments that retention had to keep may be deleted now."""
         self._scheduler(self, 0)
 
     def _schedule_retention(self, now_ms: int) -> None:
@@ -650,7 +657,7 @@ class PartitionLog:
             self._schedule(now_ms)
 
     def maintain(self, now_ms: int) -> Steps[int]:
-        """Do what is due: flush, retention, producers that expired. When to come again (ms)."""
+        """Apply `flush.ms`, producer expiry and retention as far as they are due. Returns when to run again (ms)."""
         self.is_scheduled = False
         local, log_dir = self.load() if self.is_loaded else None, self.log_dir
         if local is None:
@@ -669,14 +676,17 @@ class PartitionLog:
         return due
 
     def _run_retention(self, local: LocalLog, now_ms: int) -> Steps[int]:
-        """Delete what is no longer wanted; when to look again."""
+        """Delete the segments that retention no longer keeps, and return when to check again. Raises DiskError.
+
+        A failure or a crash between any two steps leaves a consistent log.
+        """
         interval = self.log_dir.retention_check_interval_ms
         next_check_ms = self.retention_checked_ms + interval
         if now_ms >= next_check_ms:
             config = None
         elif self.offsets.log_start <= local.segments[0].base_offset:
             return next_check_ms
-        else:  # records were deleted by offset: only what lies below goes now, age and size have their own time
+        else:  # after DeleteRecords, only segments below the log start go: age and size wait for their check
             config = replace(self.config, retention_ms=-1, retention_bytes=-1)
         summaries: list[SegmentSummary] = []
         while len(summaries) < len(local.segments) - 1:  # the log may roll during a pause
@@ -701,7 +711,7 @@ class PartitionLog:
         return NEVER if local.end_offset <= start else next_check_ms
 
     def _drop_oldest(self, local: LocalLog, start: int, due_ms: int) -> bool:
-        """Take out the oldest segment if it ends at or below `start`; its files are removed at `due_ms`."""
+        """Drop the oldest segment if it ends at or below `start`. Its files are removed at `due_ms`."""
         if len(local.segments) < 2 or local.segments[1].base_offset > start:
             return False
         self.producers.on_removed(local.segments[0].base_offset, local.segments[1].base_offset)
@@ -710,7 +720,7 @@ class PartitionLog:
 
 
 def _not_appended(verdict: Duplicate | ErrorCode, config: LogConfig, log_start_offset: int) -> AppendResult:
-    """The answer to a batch that the producer state does not want: a duplicate is a success with its old offsets."""
+    """Build the result for a batch that the producer state stops. A duplicate succeeds, with its original offsets."""
     if isinstance(verdict, ErrorCode):
         return AppendResult(verdict)
     stamp_ms = verdict.timestamp if config.message_timestamp_type == "LogAppendTime" else -1
@@ -720,9 +730,9 @@ def _not_appended(verdict: Duplicate | ErrorCode, config: LogConfig, log_start_o
 
 
 def _roll_jitter_ms(topic: str, partition: int, config: LogConfig) -> int:
-    """What is added to the age of a segment, so that logs made together do not roll together.
+    """Return what is added to a segment's age, so that logs created together do not roll together.
 
-    Less than the age at which a segment is rolled: one that has just begun is never old enough.
+    It is less than the age at which a segment rolls, so a segment that has just begun is never old enough.
     """
     jitter = min(config.segment_jitter_ms, config.max_segment_ms)
     # Any fixed number per partition spreads the rolls; no random generator is needed.

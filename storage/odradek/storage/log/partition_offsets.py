@@ -1,4 +1,4 @@
-"""The offsets of one partition on this node. Its log and its replica share this object, and each field has one writer.
+"""The offsets of one partition on this node, which its log and its replica share. Each field has one writer.
 
 Invariants: log_start <= log_end and durable_end <= log_end. The values hold once the log is loaded, or while it has no
 files.
@@ -11,12 +11,14 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class PartitionOffsets:
+    """The log start offset, log end offset, flushed offset, high watermark and last stable offset of a replica."""
+
     log_start: int = 0
     """The first offset that may be read. Written by `PartitionLog`."""
     log_end: int = 0
     """The offset of the next record. Written by `LocalLog`."""
     durable_end: int = 0
-    """Every record below it is on stable storage. Written by `LocalLog`."""
+    """The flushed offset: every record below it is on stable storage. Written by `LocalLog`."""
     high_watermark: int = -1
     """Every record below it is committed. Written by the node's `Replica`; -1 until there is one."""
     first_unstable: int | None = None
@@ -26,12 +28,12 @@ class PartitionOffsets:
 
     @property
     def last_stable(self) -> int:
-        """Where a read_committed consumer stops."""
+        """The last stable offset, at which a read_committed consumer stops."""
         if self.first_unstable is None:
             return self.high_watermark
         return min(self.first_unstable, self.high_watermark)
 
     @property
     def acknowledgeable_end(self) -> int:
-        """Up to where this node may tell a producer or its leader that it has the records."""
+        """The offset up to which this node may tell a producer or the partition's leader that it has the records."""
         return self.durable_end if self.waits_for_sync else self.log_end

@@ -1,7 +1,4 @@
-"""Producer state and aborted transactions from what is on disk: the newest good snapshot, and the batches behind it.
-
-Decides which batches are looked at. Does not decide when a snapshot is written (`producer_snapshots`).
-"""
+"""Rebuilds a log's producer state and aborted transactions from its newest good snapshot and the batches after it."""
 
 from __future__ import annotations
 
@@ -34,9 +31,9 @@ def load_producers(
     snapshots: Sequence[int],
     log_start_offset: int,
 ) -> Steps[tuple[ProducerState, TxnIndex]]:
-    """Producer state at the end of `segments`: the newest good one of `snapshots` and what follows it.
+    """Return the producer state and the transaction index as of the end of `segments`. Raises DiskError.
 
-    `snapshots` are offsets, ascending, none past the end. Raises DiskError.
+    `snapshots` are the offsets of the snapshot files, ascending, and none lies past the end.
     """
     producers, aborts = ProducerState(), TxnIndex(log_dir.disk, path)
     replay_from = 0  # a producer stays known when the log start passes its batches
@@ -72,10 +69,7 @@ def load_producers(
 def _headers_before(
     segments: Sequence[Segment], end: int, log_start_offset: int, limits: StorageLimits
 ) -> Steps[list[BatchHeader]]:
-    """Headers of the last batches below `end`, oldest first, as far back as the limits allow.
-
-    Raises DiskError.
-    """
+    """Return the headers of the last batches below `end`, oldest first, within the limits. Raises DiskError."""
     found: list[BatchHeader] = []
     budget = limits.replay_bytes
     earlier = [segment for segment in segments if segment.base_offset < end]

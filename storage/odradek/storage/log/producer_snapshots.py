@@ -1,11 +1,9 @@
-"""The producer state and the aborted transactions of a loaded log, together with their files.
+"""Writes a loaded log's producer snapshots and transaction index, and restores both after truncation or loss.
 
-Decides: when a snapshot is due inside a segment, which old one a new one replaces, and how the state comes
-back after a truncation or the loss of a transaction index. Does not decide what is in it (`producer_state`).
+Invariant: every closed segment has a snapshot as of its end, named by the next segment's base offset, and at most one
+more lies inside the active segment. Compaction removes all snapshots before the end of what it has cleaned.
 
-Invariant: every closed segment has a snapshot as of its end (the name is the next segment's base offset);
-at most one more lies inside the active segment. Compaction removes all before the end of what it has cleaned.
- Source: Kafka's ProducerStateManager.
+Source: Kafka's ProducerStateManager.
 """
 
 from __future__ import annotations
@@ -29,11 +27,11 @@ log = logging.getLogger(__name__)
 
 _EXPIRY_CHECK_MS: Final = 600_000
 SNAPSHOT_BYTES: Final = 4 * 1024 * 1024
-"""Appended bytes after which a checkpoint writes a snapshot: recovery replays them, also after `clean_stop`."""
+"""Appended bytes after which a checkpoint writes a producer snapshot. This bounds what recovery has to replay."""
 
 
 class StoredProducers:
-    """`state` as of the log end. `unsaved_bytes` are those behind the newest snapshot."""
+    """A log's producer state and its files. `unsaved_bytes` counts what was appended since the newest snapshot."""
 
     __slots__ = ("_local", "_rebuild_error", "_rebuilding", "_snapshots", "aborts", "state", "unsaved_bytes")
 
@@ -48,7 +46,7 @@ class StoredProducers:
 
     @property
     def offset(self) -> int:
-        """Of the newest snapshot, -1 for none."""
+        """The offset of the newest snapshot, or -1."""
         return self._snapshots[-1] if self._snapshots else -1
 
     def _measure(self) -> None:
@@ -62,13 +60,13 @@ class StoredProducers:
             self.unsaved_bytes = active.size - active.offsets.lookup(max(self.offset, active.base_offset))
 
     def expire(self, now_ms: int, expiration_ms: int) -> int:
-        """Forget who has sent nothing for so long; when to look again (ms)."""
+        """Forget the producers that have been idle for `expiration_ms`, and return when to check again (ms)."""
         self.state.expire(now_ms, expiration_ms)
         next_ms = self.state.next_deadline(expiration_ms)
         return NEVER if next_ms is None else max(next_ms, now_ms + _EXPIRY_CHECK_MS)
 
     def take_in(self, records: Buffer, headers: tuple[tuple[int, BatchHeader], ...], now_ms: int) -> None:
-        """Batches with their positions in `records` were appended: markers, or what came from the leader."""
+        """Update the producer state with appended markers or replicated batches, given by position and header."""
         for position, header in headers:
             if header.producer_id >= 0:
                 ended = self.state.update(header, parse_marker(records, position, header), now_ms)
@@ -77,7 +75,9 @@ class StoredProducers:
         self._write_index()
 
     def aborted(self, start: int, end: int) -> list[tuple[int, int, int]] | None:
-        """The aborted transactions in the range. None if a file is lost, until `rebuild_index`. Raises DiskError."""
+        """Return the range's aborted transactions, or None until `rebuild_index` replaces a lost file. Raises
+        DiskError.
+        """
         try:
             return list(self.aborts.overlapping(start, end))
         except StaleIndexError as stale:
@@ -88,7 +88,7 @@ class StoredProducers:
             return None
 
     def rebuild_index(self) -> Steps[None]:
-        """Rebuilds the file that `aborted` has missed. All callers advance the same work, and any may give up."""
+        """Rebuild the index file that `aborted` found lost. All callers advance the same work, and any may give up."""
         for _ in self._rebuilding or ():
             yield
 
@@ -101,7 +101,7 @@ class StoredProducers:
             self._rebuilding = None
 
     def _replay_segment(self, offset: int) -> Steps[None]:
-        """Takes the entries of the segment that holds `offset` from its batches and the snapshot before it."""
+        """Rebuild the index entries of the segment that holds `offset` from its batches and the snapshot before it."""
         local = self._local
         if not local.segments[0].base_offset <= offset < local.end_offset or local.log_dir.error is not None:
             return
@@ -122,7 +122,7 @@ class StoredProducers:
         self._write_index()
 
     def _write_index(self) -> None:
-        """Entries that find no room stay in memory, and go with the next ones."""
+        """Write new entries of the transaction index. On a full disk they stay in memory until the next write."""
         try:
             if self.aborts.runs:
                 self.aborts.write()
@@ -133,7 +133,7 @@ class StoredProducers:
 
     @property
     def is_due(self) -> bool:
-        """Whether enough was appended since the last snapshot."""
+        """Whether enough was appended since the last snapshot to write another."""
         return self.unsaved_bytes >= SNAPSHOT_BYTES
 
     def save(self) -> None:
@@ -150,16 +150,16 @@ class StoredProducers:
                 local.remove_snapshots([self._snapshots.pop(-2)])
 
     def on_removed(self, start: int, end: int) -> list[int]:
-        """The segments between two offsets are gone or compacted. Returns the offsets of their snapshots."""
+        """Forget the deleted or compacted segments between two offsets. Returns the offsets of their snapshots."""
         place = slice(bisect_left(self._snapshots, start), bisect_left(self._snapshots, end))
         removed, self._snapshots[place] = self._snapshots[place], []
         self.aborts.replace(start, end)
         return removed
 
     def on_truncated(self, *, fully: bool) -> None:
-        """The log ends earlier: later snapshots go, a state that has seen more is replayed. DiskError.
+        """After a truncation, remove later snapshots and rebuild the producer state if necessary. Raises DiskError.
 
-        `fully`: nothing of the log is left, so no snapshot is of its history.
+        A log that was truncated `fully` keeps no snapshot.
         """
         local, kept = self._local, self._snapshots
         end, had_aborts = local.end_offset, bool(self.aborts.runs)

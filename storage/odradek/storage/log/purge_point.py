@@ -1,4 +1,4 @@
-"""How far compaction has purged a log of tombstones and transaction markers: the file `purge-point` in its directory.
+"""The file `purge-point`, which records up to which offset compaction has removed a log's tombstones and markers.
 
 A replica that has a record, and then copies a log that lacks the record's tombstone or marker, would keep a deleted
 key, or never learn how a transaction ended. So a follower may copy the offsets below the leader's purge point only into
@@ -22,12 +22,15 @@ OWN: Final = -1
 
 
 class PurgePoint(NamedTuple):
-    """How far a log was purged. Logs with equal points, of the same node, lack the same tombstones and markers."""
+    """The offset up to which compaction has removed tombstones and transaction markers from a log.
+
+    Logs with equal purge points, of the same node, lack the same tombstones and markers.
+    """
 
     offset: int = 0
     """No tombstone or marker at this offset or later was purged."""
     time_ms: int = 0
-    """Of the last purge."""
+    """The time of the last purge."""
     node_id: int = OWN
     """The node whose log had this purge point first."""
 
@@ -46,7 +49,7 @@ NOTHING_PURGED: Final = PurgePoint()
 
 
 def read_purge_point(disk: Disk, directory: str) -> PurgePoint | None:
-    """Reads the file. None if it is missing or damaged. Raises DiskError."""
+    """Read a log's purge point, or None if its file is missing or damaged. Raises DiskError."""
     try:
         data = disk.read(f"{directory}/{PURGE_POINT}")
         offset, time_ms, node_id, _ = map(int, data.split())

@@ -1,20 +1,18 @@
-"""Loading a log: what its directory holds, and what of it survived.
+"""Loads a log from its directory at its first use, and recovers it after a crash, like Kafka's LogLoader.
 
-Decides: which bytes are kept after a crash, from where they are checked, and how indexes, leader epochs and
-producer state are brought up to them. Does not decide when a log is loaded (`log`, at first use).
+After a clean shutdown only the headers behind the active segment's last index entry are scanned, and the producer state
+comes from the snapshot at the log end.
 
-After a clean end nothing is scanned but the headers behind the last index entry of the active segment, and
-the producer state comes from the snapshot at the log end. After a crash every segment that reaches past the
-recovery point is checked, from the last index entry before that point on: headers, order of offsets, CRC.
-The first batch that is not whole ends the log: the file is cut there, and later segments are removed. So does a
-closed segment that ends before the next one begins: its batches are gone, and whatever came after them was not
-acknowledged, for they would have been synced first. The
-indexes from there on are made anew, and what was found is synced: from here on it counts as flushed. An epoch file
-that is missing, damaged or contradicts the batches is rebuilt from all headers, a missing snapshot from those after
-the last good one. A snapshot knows one batch per producer: up to four more come from the headers before it, so that
-after a clean end a producer's retries are recognized as well as before.
+After a crash, every segment that reaches past the recovery point is checked from the last index entry before that point
+on: headers, order of offsets, CRC. The first invalid batch ends the log: the file is truncated there, and later
+segments are removed. So does a closed segment that ends before the next one begins: what came after its lost batches
+was never acknowledged, because they would have been synced first. The indexes are rebuilt for the checked part, which
+is then synced and counts as flushed. Nothing is truncated below the recovery point: `damage` has the rules for that
+part.
 
-What lies before the recovery point was synced and whole once, so nothing is cut there: `damage` has the rules.
+An epoch file that is missing, damaged or contradicts the batches is rebuilt from all headers, and a missing snapshot
+from those after the last good one. A snapshot has one batch per producer. Up to four more come from the headers before
+it, so that a producer's retries are recognized after a restart as well as before.
 
 Source: Kafka's LogLoader and LogSegment.recover; "Protocol-Aware Recovery" (Alagappan and others, FAST 2018).
 """
@@ -62,7 +60,7 @@ _LEFTOVERS: Final = (".deleted", ".cleaned", ".tmp")
 
 
 class LoadedLog(NamedTuple):
-    """State of a log after loading; `is_new`: it has no directory yet."""
+    """The segments, leader epochs and producer state of a log after loading. If `is_new`, it has no directory yet."""
 
     segments: Segments
     epochs: LeaderEpochCache
@@ -76,23 +74,25 @@ class LoadedLog(NamedTuple):
     is_new: bool
     cut_bytes: int
     names_are_synced: bool = True
-    """False after a kill: files may be there whose names a power cut would still take."""
+    """False if a killed process may have left directory entries that a power cut would still take."""
     damaged_offset: int = -1
-    """Where the first loss begins, -1 for none that was found; see `damage`."""
+    """The offset of the first record found to be lost or corrupt (see `damage`), or -1."""
     was_clean: bool = False
     cleaned: CleanerCheckpoint = NOTHING_CLEANED
     purge_point: PurgePoint | None = None
-    """None without an intact file."""
+    """The content of the file `purge-point`, or None if that is missing or damaged."""
     was_compacted: bool = False
     """Whether the directory has a file of the cleaner."""
 
 
 class _Listing(NamedTuple):
+    """The files found in a log's directory, with segments and snapshots given by their offsets."""
+
     bases: list[int]
     snapshots: list[int]
     has_epochs: bool
     strays: Collection[int]
-    """Offsets by which files are named that have no data file beside them."""
+    """The offsets in the names of index and snapshot files that have no segment file."""
     txn_indexes: Collection[int]
     cleaned: CleanerCheckpoint
     was_compacted: bool
@@ -107,9 +107,9 @@ def load_log(
     *,
     is_repairing: bool = False,
 ) -> Steps[LoadedLog]:
-    """Load the log in `log_dir`'s directory `name`; an empty one if there is none. Raises DiskError.
+    """Load the log `name` from `log_dir`, or return an empty log if it is not there. Raises DiskError.
 
-    `is_repairing`: it is to end at the first loss, which lies at the recovery point.
+    With `is_repairing` the log is truncated at its first loss, which lies at the recovery point.
     """
     path = f"{log_dir.path}/{name}"
     log_dir.synced_names.discard(name)
@@ -144,7 +144,7 @@ def load_log(
 
 
 def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing | None]:
-    """What is in the directory; None if there is none, or if it belonged to another topic of that name."""
+    """List a log's files and remove leftovers. None if it has no directory, or one of another topic with that name."""
     if name not in log_dir.names:
         return None
     path = f"{log_dir.path}/{name}"
@@ -192,7 +192,7 @@ def _list(log_dir: LogDirectory, name: str, topic_id: bytes) -> Steps[_Listing |
 
 
 def _complete_swap(disk: Disk, path: str, mark: str, files: list[str]) -> list[str]:
-    """See `segment_swap`. The new segment's indexes are rebuilt when they are used. Returns the files that are left."""
+    """Finish a swap that compaction began (`segment_swap`), and return the files left. Indexes are rebuilt on use."""
     base, end, _ = mark.split(".")
     new, cleaned = f"{base}.log", f"{base}.log.cleaned"
     disk.sync_dir(path)  # a killed process may not have made the mark durable
@@ -208,7 +208,7 @@ def _complete_swap(disk: Disk, path: str, mark: str, files: list[str]) -> list[s
 
 
 class _Loader:
-    """One load of one log."""
+    """Loads one log that has segment files, and recovers it if it was not closed cleanly."""
 
     def __init__(
         self,
@@ -326,7 +326,7 @@ class _Loader:
                 if self._is_suspect:
                     segment.rewrite(start)
                 if cut or not self._is_synced:
-                    segment.open().sync()  # a killed process leaves what it wrote in the page cache alone
+                    segment.open().sync()  # a killed process leaves its writes unsynced in the page cache
                     self._must_sync_names = True
             if segment is active:
                 return
@@ -348,9 +348,9 @@ class _Loader:
                 active.next_offset = base_offset
 
     def _continue_after(self, damaged: Segment) -> None:
-        """The last segment ends before what was synced there: its bytes stay, and new ones get another segment.
+        """Keep a last segment that ends before the recovery point, and begin a new segment at that point.
 
-        The log must not end earlier: a leader would have its followers cut what they have, and use offsets again.
+        The log must not end earlier: a leader would make its followers truncate, and would use offsets again.
         """
         log.error(
             "%s: damaged at offset %d; the log continues at offset %d",
@@ -366,10 +366,10 @@ class _Loader:
         self._segments.append(active)
 
     def _recover(self, segment: Segment) -> Steps[tuple[int, int]]:
-        """Check the segment behind the recovery point and cut what is not whole: (from where, bytes cut off)."""
+        """Check a segment past the recovery point and cut off an invalid tail. Returns (first position, bytes cut)."""
         position = segment.start_recovery(self._recovery_point)
         end = yield from self._scan(segment, position)
-        if end == position and position:  # what the index says of this place is wrong, or it has rotted
+        if end == position and position:  # the index entry is wrong, or its batch is corrupt
             position = segment.start_recovery(0)
             end = yield from self._scan(segment, 0)
         cut = segment.size - end
@@ -389,9 +389,9 @@ class _Loader:
         return position, cut
 
     def _scan(self, segment: Segment, position: int) -> Steps[int]:
-        """Take in all whole batches from `position` on; where they end."""
+        """Index all valid batches from `position` on, and return the position where they end."""
         is_first, start = True, position
-        # Beside what is damaged there may be more: what is kept of this segment is fetched by nothing else.
+        # A wrong CRC below the recovery point ends the scan only in a repair, which fetches the rest again.
         synced_offset = 0 if self._is_repairing else self._recovery_point
         for found in scan_checked(segment, position, synced_offset):
             yield
@@ -427,7 +427,7 @@ class _Loader:
     # leader epochs
 
     def _read_epochs(self) -> bytes | None:
-        """The content of the file, None if it cannot be used."""
+        """Load the leader epoch checkpoint and return its content, or None if it cannot be used."""
         if not self._listing.has_epochs:
             return None
         data = self._disk.read(f"{self._path}/{LEADER_EPOCHS}")
@@ -443,10 +443,10 @@ class _Loader:
             self._epochs.assign(header.partition_leader_epoch, header.base_offset)
 
     def _rebuild_epochs(self, file: bytes | None) -> Steps[None]:
-        """Takes the epochs from the batches. An old `file` differs from them up to the end of the log.
+        """Rebuild the leader epochs from the batches, and detect a batch whose epoch is damaged.
 
-        So a single batch that differs is damage, which the CRC does not cover. With its epoch, this log would let a
-        former leader keep other records at these offsets.
+        An outdated `file` differs from the batches up to the log end. So a single batch that differs is damage, which
+        the CRC does not cover. With its epoch, this log would let a former leader keep other records at these offsets.
         """
         stored = LeaderEpochCache() if file is None else decode(file)
         assert isinstance(stored, LeaderEpochCache), stored
@@ -469,9 +469,9 @@ class _Loader:
                 yield
 
     def _epochs_fit(self, end: int) -> Steps[bool]:
-        """Whether every entry begins and ends with batches of its epoch. A file that was cut off may still be text.
+        """Whether each epoch entry begins and ends with batches of its epoch. A file that was cut off may still parse.
 
-        A clean end has synced the file. What lies between two batches of one epoch has that epoch too.
+        A clean shutdown has synced the file. What lies between two batches of one epoch has that epoch too.
         """
         entries = [] if self._clean else self._epochs.entries
         first = self._segments[0].base_offset
@@ -489,7 +489,7 @@ class _Loader:
         return True
 
     def _epoch_at(self, offset: int) -> int:
-        """Of the batch that holds the offset, or of the next one; -1 when there is none."""
+        """Return the leader epoch of the batch that holds the offset, or of the next batch, or -1."""
         for segment in reversed(self._segments):
             if segment.base_offset <= offset:
                 found = segment.open().pread(segment.locate(offset), HEADER_SIZE)

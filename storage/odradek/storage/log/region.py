@@ -1,10 +1,10 @@
-"""Batches that a read has found but not copied. They stay in their file until a socket has room for them.
+"""A range of batches that a read has found but not copied, and that stays in its file until a socket has room.
 
-A region has no descriptor, and does not keep its segment from being truncated or deleted. Then the rest is gone.
+A region has no file descriptor, and does not keep its segment from being truncated or deleted. Then its rest is lost.
 
-The order of its batches is checked while they are taken, which needs no read of its own. If that fails, the rest is
-gone too, and the reader has to ask again. In such a segment, and for consumers in a compacted log, a region looks at
-its headers first, and ends before a batch that it could not serve.
+The order of its batches is checked while they are taken, which needs no extra read. If that check fails, the rest is
+lost too, and the client has to fetch again. In such a segment, and for consumers in a compacted log, a region reads its
+headers first, and ends before a batch that it could not serve.
 """
 
 from __future__ import annotations
@@ -24,11 +24,14 @@ _LOOKED_AT_BATCHES_MAX: Final = 256
 
 
 class RegionGoneError(Exception):
-    """The rest of a region cannot be read."""
+    """The rest of a `Region` cannot be read, because its segment was truncated, deleted or found damaged."""
 
 
 class Region:
-    """Its length is that of the bytes which have not been taken."""
+    """A byte range of a segment that a Fetch response sends piece by piece, like Kafka's FileRecords.
+
+    Its length is the number of bytes that have not been taken yet.
+    """
 
     __slots__ = (
         "_end",
@@ -60,7 +63,7 @@ class Region:
         return self._stop - self._position
 
     def shorten(self, may_block: bool, *, has_gaps: bool) -> bool:
-        """Ends the region where `take` would fail, before the first one. Whether it did. Errors: `Segment.read`."""
+        """Before the first `take`, end the region where one would fail. True if it did. Raises as `Segment.read`."""
         segment, at = self._segment, self._position
         if not segment.is_irregular and not (self._skips_empty and has_gaps):
             return False
@@ -94,9 +97,9 @@ class Region:
             return -1
 
     def take(self, bytes_max: int, on_ready: Callable[[], None] | None = None) -> Buffer:
-        """The next bytes. Raises RegionGoneError.
+        """Read and return the next bytes of the region. Raises RegionGoneError.
 
-        With `on_ready`, a read that would wait for the disk returns no bytes, and calls that later.
+        With `on_ready`, a read that would wait for the disk returns no bytes, and `on_ready` is called later.
         """
         size = min(bytes_max, len(self))
         with_header = min(size + PREFIX_SIZE, self._end - self._position)

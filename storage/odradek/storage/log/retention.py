@@ -1,6 +1,4 @@
-"""Which segments of a log are no longer wanted. Pure.
-
-Decides: the number of oldest segments to delete, and when to look again. Does not delete.
+"""Computes how many of a log's oldest segments retention deletes, and when to check again. It does no I/O.
 
 Rules (Kafka's UnifiedLog.deleteOldSegments): only from the oldest on, without holes, and never a segment with
 records at or above the high watermark. A segment goes when its newest record is older than `retention.ms`,
@@ -20,7 +18,7 @@ NEVER: Final = 0x7FFFFFFFFFFFFFFF
 
 
 class SegmentSummary(NamedTuple):
-    """`end_offset` is one past the last record; `max_timestamp` in ms, -1 if there is no record with one."""
+    """What retention needs to know of a segment. `end_offset` is exclusive, and `max_timestamp` is in ms or -1."""
 
     base_offset: int
     end_offset: int
@@ -29,7 +27,7 @@ class SegmentSummary(NamedTuple):
 
 
 class RetentionPlan(NamedTuple):
-    """Delete the oldest `delete_count` segments (all of them: roll before); look again at `next_check_ms`."""
+    """The number of oldest segments to delete, and when to check again. To delete all, the log must roll first."""
 
     delete_count: int
     next_check_ms: int
@@ -42,7 +40,7 @@ def plan_retention(
     high_watermark: int,
     now_ms: int,
 ) -> RetentionPlan:
-    """See the module. `segments` oldest first; the last one is active, and may be empty."""
+    """Apply the retention rules to `segments`, oldest first. The last one is active, and may be empty."""
     deletable = 0
     for segment in segments:
         if segment.end_offset > high_watermark or not segment.size:
@@ -68,7 +66,7 @@ def _by_start_offset(segments: Sequence[SegmentSummary], log_start_offset: int) 
 def _by_age(
     segments: Sequence[SegmentSummary], deletable: int, retention_ms: int, now_ms: int
 ) -> tuple[int, int]:
-    """(segments past their age, when the next one will be)."""
+    """Return how many segments are older than `retention.ms`, and when the next one will be."""
     if retention_ms < 0:
         return 0, NEVER
     for count, segment in enumerate(segments):

@@ -1,8 +1,7 @@
-"""Finding records by time, for ListOffsets.
+"""Finds records by timestamp for ListOffsets: the first at or after a time, or the one with the largest timestamp.
 
-Decides: which record answers "the first at or after this time" and "the newest". Batches are found by
-segment and time index, then by the largest timestamp in their headers; only the one batch that answers is
-looked into. A search that meets damage gets CORRUPT_MESSAGE, not a later record.
+A search narrows by segment, by time index, and by the largest timestamp in the batch headers, and decodes only the
+batch that has the answer. A search that meets damage gets CORRUPT_MESSAGE, not a later record.
 
 The first match is the first in offset order, whatever the order of timestamps. Source: KIP-33, KIP-734;
 Kafka's LogSegment.findOffsetByTimestamp and UnifiedLog.fetchOffsetByTimestamp.
@@ -25,7 +24,7 @@ _READ_BYTES: Final = 1 << 20
 
 
 class TimestampOffset(NamedTuple):
-    """A record: its timestamp in ms, its offset, and the leader epoch of its batch."""
+    """The result of a search by time: a record's timestamp in ms, its offset, and the leader epoch of its batch."""
 
     timestamp: int
     offset: int
@@ -72,7 +71,7 @@ def _find_timestamp(local: LocalLog, timestamp: int, start_offset: int) -> Steps
 
 
 def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
-    """Whether the segment may reach the time. Times behind damage count as no later than the next segment's first."""
+    """Whether the segment may reach the time. Lost records count as no later than the next segment's first."""
     if segment.max_timestamp >= timestamp:
         return True
     if not segment.base_offset <= local.damaged_offset < segment.next_offset:
@@ -83,7 +82,7 @@ def _may_reach(local: LocalLog, segment: Segment, timestamp: int) -> bool:
 
 
 def _scan(local: LocalLog, segment: Segment, offset: int) -> Iterator[tuple[int, BatchHeader]]:
-    """Position and header of each batch from that of `offset` on, once the next is known to follow it. DiskError."""
+    """Yield position and header of each batch from `offset` on, once the next one confirms it. Raises DiskError."""
     if offset >= segment.next_offset:
         return
     held = None
@@ -117,7 +116,7 @@ def _find_in(
 
 
 def _find_newest(local: LocalLog, start_offset: int, end_offset: int) -> Steps[TimestampOffset | None]:
-    """The first record with the largest timestamp of those from `start_offset` to before `end_offset`. DiskError."""
+    """Find the first record with the largest timestamp in [start_offset, end_offset). Raises DiskError."""
     newest: Segment | None = None
     timestamp = -2
     for segment in local.segments:
@@ -167,7 +166,7 @@ def _find_record(
 
 
 def _records(segment: Segment, position: int, header: BatchHeader) -> Iterator[list[Record]]:
-    """As `record_runs`. Only offsets and timestamps count."""
+    """Yield a batch's records in runs, like `record_runs`. Only their offsets and timestamps are valid."""
     if not header.last_offset_delta and header.size > _READ_BYTES:
         yield [Record(header.base_offset, header.max_timestamp, None, None)]
         return

@@ -1,8 +1,8 @@
-"""Closing a log directory: every record becomes durable, then the checkpoints, then the mark of a clean end.
+"""Shuts a log directory down cleanly: syncs every record, then the checkpoints, then `.kafka_cleanshutdown`.
 
 A log that is closed cleanly needs up to four small files, which takes many seconds for thousands of logs. So when many
-have changed, only those with the most new bytes get them. The mark names the others, which are recovered at their first
-use. A second line for each says that it is synced, so that a reboot does not count as a loss of its last records.
+have changed, only those with the most new bytes get them. The marker file names the others, which are recovered at
+their first use. A second line for each says that it is synced, so that a reboot does not count as a loss of records.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _CLEAN_LOGS_MAX: Final = 400
 
 
 def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None:
-    """Raises DiskError. After DiskFullError all logs are closed and flushed, but the end is not a clean one."""
+    """Close a directory's logs. Raises DiskError. After DiskFullError all are flushed, but the stop is not clean."""
     log_dir.worker.close()
     log_dir.backlog.clear()
     loaded = {log: local for log in logs if log.is_loaded and (local := log.load()) is not None}
@@ -35,7 +35,7 @@ def close_directory(log_dir: LogDirectory, logs: Sequence[PartitionLog]) -> None
     unsynced = (changed - left).union(log for log, local in loaded.items() if local.needs_flush)
     full: DiskFullError | None = None
     try:
-        # Many logs are made durable together: most of it here, while their last files are still to come.
+        # Sync the whole volume instead of many logs: most of it here, and their last files below.
         is_together = len(unsynced) > MANY_LOGS and log_dir.disk.sync_volume(log_dir.path)
         for log in loaded:
             try:

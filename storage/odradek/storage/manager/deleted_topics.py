@@ -1,4 +1,4 @@
-"""The deleted topics whose logs are not all renamed yet, so that the next start can complete the deletion.
+"""Records the deleted topics whose logs are not all renamed yet, so that the next start completes the deletion.
 
 The metadata forgets a deleted topic, and a node keeps logs that the metadata does not know. So each log directory has a
 file with the names and ids of these topics. A start deletes a log only if its `partition.metadata` has such an id.
@@ -20,14 +20,16 @@ _FILE: Final = ".odradek-deleted"
 
 
 class DeletedTopics:
+    """Reads and writes the file `.odradek-deleted` of each log directory, and deletes the logs that it names."""
+
     def __init__(self, dirs: Sequence[LogDirectory]) -> None:
         self._dirs = dirs
         self._with_file: dict[LogDirectory, None] = {}
         self.inherited: dict[str, list[str]] = {}
-        """What earlier processes noted: the ids in hexadecimal, by topic name."""
+        """The topics that earlier processes recorded as deleted: their ids in hexadecimal, by topic name."""
 
     def read(self, log_dir: LogDirectory) -> None:
-        """Raises DiskError."""
+        """Add the topics in a directory's file to `inherited`. Raises DiskError."""
         with suppress(MissingFileError):
             for line in log_dir.disk.read(f"{log_dir.path}/{_FILE}").decode(errors="replace").splitlines():
                 name, _, topic_id = line.partition(" ")
@@ -35,7 +37,7 @@ class DeletedTopics:
             self._with_file[log_dir] = None
 
     def note(self, topics: Iterable[tuple[str, bytes]]) -> bool:
-        """Add names and ids, durable with the next group commit. False if a disk is full."""
+        """Record deleted topics by name and id, durably with the next group commit. Returns False if a disk is full."""
         # The line break comes first, because a power failure may have torn the last line.
         lines = "".join([f"\n{name} {topic_id.hex()}" for name, topic_id in topics]).encode()
         for log_dir in [log_dir for log_dir in self._dirs if log_dir.names and log_dir.responds]:
@@ -53,7 +55,7 @@ class DeletedTopics:
         return True
 
     def discard(self, name: str) -> None:
-        """Delete the log of that name if it belongs to an inherited topic."""
+        """Delete the log of that name if an earlier process recorded its topic as deleted."""
         ids = self.inherited.get(name.rpartition("-")[0], ())
         for log_dir in self._dirs:
             if ids and name in log_dir.names and log_dir.error is None:
@@ -79,7 +81,7 @@ class DeletedTopics:
         self.inherited.clear()
 
     def clear(self) -> None:
-        """Remove the files, because all logs are renamed."""
+        """Remove the `.odradek-deleted` files, once the logs of all deleted topics are renamed."""
         while self._with_file:
             log_dir = self._with_file.popitem()[0]
             try:

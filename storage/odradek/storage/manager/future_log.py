@@ -1,17 +1,13 @@
-"""A log on its way to another log directory: the copy that becomes the log once it holds everything.
+"""Moves a log to another log directory by copying its files while it is in use (KIP-113).
 
-Decides: what is copied when, and when the copy is complete. Does not decide how fast (the caller), nor
-how the two change places (`log_dirs`).
+The files are copied byte by byte into `topic-partition.<unique>-future`, as Kafka names it: the closed segments, then
+the active one, again and again as it grows. The flusher of the target directory syncs the copies. When little is
+missing, `complete` copies the rest at once, with the indexes, leader epochs and producer snapshot of a clean close, and
+marks the copy as complete. That blocks for about ten small syncs. `LogDirs.finish_move` then swaps the two logs.
 
-The files of the log are copied byte by byte into `topic-partition.<unique>-future`, as Kafka names it, while the log is
-written and read as before: closed segments, then the active one, again and again as it grows. The copies are synced by
-the flusher of their directory. When little is missing, `complete` takes the rest in one go, with what a clean end
-writes beside the segments (indexes, leader epochs, producers), and leaves a mark that all is there and durable. That
-blocks for about ten small syncs.
-
-Invariants: the copy of a segment is a prefix of it; a copy without the mark is worth nothing, and is removed at the
-next start; while the log exists, the mark says nothing either (see `log_dirs.LogDirs.start`). A log that was truncated
-or compacted is copied anew; segments that retention has dropped go from the copy too.
+Invariants: the copy of a segment is a prefix of it. The next start removes a copy without the mark, and also a marked
+one if the old log still exists. A log that was truncated or compacted is copied anew. Segments that retention has
+deleted go from the copy too.
 
 Source: KIP-113; Kafka's ReplicaAlterLogDirsThread copies records instead.
 """
@@ -35,7 +31,7 @@ from odradek.storage.segment.segment import Segment, segment_name
 
 NAME_MAX: Final = 255
 TAIL_BYTES_MAX: Final = 256 * 1024
-"""What may be missing when `complete` is called."""
+"""The most bytes that the copy may lack when `complete` is called."""
 _CHUNK_BYTES: Final = 256 * 1024
 _SEGMENTS_PER_STEP: Final = 4
 _SMALL_FILES: Final = (*SEGMENT_FILES[1:], ".snapshot")
@@ -47,12 +43,12 @@ class SourceGoneError(Exception):
 
 
 def future_name(name: str, unique: str) -> str:
-    """Directory of the copy of the log `name`."""
+    """Return the directory name of the future log for the log `name`."""
     return f"{name}.{unique}{FUTURE_SUFFIX}"
 
 
 class FutureLog:
-    """See the module. All calls come from the loop thread."""
+    """The copy of a log that is being moved to another log directory. All calls come from the loop thread."""
 
     def __init__(self, source: PartitionLog, target: LogDirectory, unique: str) -> None:
         self.source = source
@@ -60,7 +56,7 @@ class FutureLog:
         self.directory = future_name(source.name, unique)
         self.path = f"{target.path}/{self.directory}"
         self.is_over = False
-        """Whether it was given up, or has become the log."""
+        """Whether the move was given up, or the copy has become the log."""
         self._woken = asyncio.Event()  # a sync or a cold read has ended, or the move is over
         self._disk = target.disk
         self._sizes: dict[int, int] = {}  # bytes copied, by the base offset of the segment
@@ -74,7 +70,7 @@ class FutureLog:
         self._attempt = 0
         self._is_completing = False
 
-    # what there is
+    # progress
 
     @property
     def size_bytes(self) -> int:
@@ -83,11 +79,11 @@ class FutureLog:
 
     @property
     def is_synced(self) -> bool:
-        """Everything that was copied is durable."""
+        """Whether everything that was copied is durable."""
         return self._synced == self._total
 
     def is_ready(self) -> bool:
-        """Whether little is missing, and the rest is durable. Raises SourceGoneError, DiskError."""
+        """Whether the copy lacks little and is synced, as `complete` requires. Raises SourceGoneError, DiskError."""
         local = self._local()
         is_current = self.is_synced and local.layout == self._layout
         is_near = len(local.segments) - len(self._whole) <= _SEGMENTS_PER_STEP
@@ -99,7 +95,7 @@ class FutureLog:
         return sum(segment.size - self._sizes.get(segment.base_offset, 0) for segment in segments)
 
     def offset_lag(self) -> int:
-        """Records not copied yet, about; 0 where the log is gone. Raises DiskError."""
+        """Estimate how many records are not copied yet; 0 if the log is gone. Raises DiskError."""
         local = None if self.is_over else self.source.load()
         if local is None:
             return 0
@@ -135,7 +131,7 @@ class FutureLog:
         await self._woken.wait()
 
     def step(self, budget: int, *, may_block: bool = True, segments: int | None = None) -> int:
-        """Copy up to `budget` bytes more, of at most so many `segments`; how many it were.
+        """Copy up to `budget` more bytes from at most `segments` segments, and return how many were copied.
 
         Raises SourceGoneError, DiskError, and NotCachedError unless it `may_block`.
         """
@@ -162,7 +158,7 @@ class FutureLog:
         self.target.flusher.submit(
             self, self._submitted, self._attempt, PathSync(self._disk, f"{stem}.snapshot")
         )
-        self._total += 1  # not `is_synced` before the next `submit` is
+        self._total += 1  # so that `is_synced` waits for the next `submit`
         self._whole.add(segment.base_offset)
 
     def _local(self) -> LocalLog:
@@ -219,7 +215,7 @@ class FutureLog:
         return done - begun
 
     def _close(self) -> None:
-        """The segment that was being copied is whole: it is synced, and closed."""
+        """Close the copy of the current segment, and have it synced."""
         if self._file is not None:
             if self._is_completing:
                 self._file.sync()
@@ -235,24 +231,23 @@ class FutureLog:
     # syncing
 
     def submit(self) -> None:
-        """Have what was copied made durable."""
+        """Submit what was copied to the target directory's flusher."""
         self._submitted = self._total
         names = PathSync(self._disk, self.path, is_directory=True)
         self.target.flusher.submit(self, self._total, self._attempt, self._file or names)
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
-        """See `FlushedLog.on_flushed`."""
         if generation == self._attempt and end_offset > self._synced:
             self._synced = end_offset
         if self._synced >= self._submitted:
             self._woken.set()
 
-    # the end
+    # completion
 
     def complete(self) -> None:
-        """Everything is here, durable and marked. Only where it `is_ready`.
+        """Copy the rest, sync it, and mark the copy as complete. The copy must be ready (`is_ready`).
 
-        Raises SourceGoneError, DiskError; the log goes on as before then, unless the error is its own.
+        Raises SourceGoneError or DiskError. The old log then stays in use, unless the error is its own.
         """
         assert self.is_ready(), f"{self.path}: {self._total - self._synced} bytes may be lost"
         self._is_completing = True
@@ -294,13 +289,13 @@ class FutureLog:
             file.close()
 
     def give_up(self) -> None:
-        """Nothing is copied any more, and what was is removed soon. Raises DiskError."""
+        """Stop copying, and schedule the removal of the copy. Raises DiskError."""
         self.stop()
         self.target.unmark_future(self.directory)
         self.target.remove_later(0, self.path)
 
     def stop(self) -> None:
-        """Nothing more is copied; what is there is the caller's. Idempotent."""
+        """Stop copying, and leave the copied files to the caller. Idempotent."""
         self.is_over = True
         self._let_go()
         self._woken.set()

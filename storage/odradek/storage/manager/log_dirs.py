@@ -1,17 +1,12 @@
-"""All log directories of a node, and the logs in them.
+"""Opens, deletes, moves and describes the logs in all log directories of a node, like Kafka's LogManager.
 
-Decides: in which directory a new log goes, and which log has a name now. Does not decide anything inside a log (`log`)
-nor when logs are looked after (`log_schedule`).
+A directory that could not be opened at the start may hold any partition. While there is one, a partition that no other
+directory has is offline rather than created empty elsewhere, unless the caller knows that it is new.
 
-A directory that could not be opened at the start may hold any partition: while there is one, a partition that no
-other directory has is offline rather than made anew, empty, somewhere else, unless the caller knows that it is new.
+The cost per partition is small: a start lists each directory once, and opening a log makes one object.
 
-Nothing here grows with the number of partitions except what each one needs: opening a node lists each
-directory once, opening a log makes one object.
-
-Invariants: one log object per topic and partition; a log that belonged to another topic id is moved aside
-before one with the new id is loaded, so a recreated topic never sees old records. Source: Kafka's
-LogManager; KIP-112.
+Invariants: there is one log object per topic and partition. A log of another topic id is moved aside before one with
+the new id is loaded, so a recreated topic never sees old records. Source: Kafka's LogManager; KIP-112.
 """
 
 from __future__ import annotations
@@ -40,8 +35,10 @@ log = logging.getLogger(__name__)
 
 
 class DescribedDir(NamedTuple):
-    """One log directory for DescribeLogDirs: bytes, and `(topic, partition, bytes)` of its logs. `futures` are the
-    logs that are being moved here: `(topic, partition, bytes, records that are missing)`."""
+    """One log directory in a DescribeLogDirs response, with `(topic, partition, bytes)` for each of its logs.
+
+    `futures` are the logs that are being moved here: `(topic, partition, bytes, offset lag)`.
+    """
 
     path: str
     online: bool
@@ -52,7 +49,10 @@ class DescribedDir(NamedTuple):
 
 
 class LogDirs:
-    """See the module. All calls come from the loop thread."""
+    """Manages all log directories of a node and the logs in them. All calls come from the loop thread.
+
+    `post` runs a callable on that thread soon. `on_log_dir_failure` is called once for a directory that fails.
+    """
 
     def __init__(
         self,
@@ -66,7 +66,6 @@ class LogDirs:
         retention_check_interval_ms: int = 300_000,
         producer_expiration_ms: int = 86_400_000,
     ) -> None:
-        """`post` runs a callable on the loop thread soon; `on_log_dir_failure` is called once a directory."""
         assert paths, "a node without a log directory"
         self._disk = disk
         self._on_log_dir_failure = on_log_dir_failure
@@ -83,10 +82,10 @@ class LogDirs:
             log_dir.retention_check_interval_ms = retention_check_interval_ms
             log_dir.producer_expiration_ms = producer_expiration_ms
 
-    # life
+    # start and stop
 
     def start(self, now_ms: int) -> None:
-        """Take the directories. DiskLockedError if another process has one; a broken one goes offline."""
+        """Lock and open the directories. A broken one goes offline. Raises DiskLockedError if one is in use."""
         for log_dir in self.dirs:
             try:
                 log_dir.open(now_ms)
@@ -102,7 +101,7 @@ class LogDirs:
         self.schedule.start(now_ms)
 
     def _settle_moves(self, log_dir: LogDirectory, now_ms: int) -> None:
-        """A complete copy becomes the log where that is gone; see `finish_move`."""
+        """Finish the moves that the last process left: a complete copy becomes the log if the old log is gone."""
         try:
             for directory in log_dir.moved:
                 name = log_name_of_future(directory)
@@ -118,12 +117,12 @@ class LogDirs:
             log_dir.fail(error)
 
     def release_locks(self) -> None:
-        """Let go of the directories without closing anything: for a start that failed."""
+        """Unlock the directories without closing anything, after a start that failed."""
         for log_dir in self.dirs:
             log_dir.release_lock()
 
     def close(self) -> None:
-        """Flush and close every log, and leave the marks of a clean end."""
+        """Flush and close every log, and write each directory's clean shutdown marker."""
         for future in self._futures.values():
             future.stop()
         self._futures.clear()
@@ -161,7 +160,7 @@ class LogDirs:
         return (_key(name) for log_dir in self.dirs if log_dir.error is None for name in list(log_dir.names))
 
     def where(self, topic: str, partition: int) -> tuple[str, bool] | None:
-        """The path of the directory of a log that was opened or is on disk, and whether it is on disk."""
+        """Return the path of a log's log directory and whether the log has files there, or None for an unknown log."""
         found = self._logs.get((topic, partition))
         if found is not None:
             return found.log_dir.path, not found.is_blank
@@ -182,11 +181,11 @@ class LogDirs:
         *,
         is_new: bool = False,
     ) -> PartitionLog:
-        """The log of a partition, found or new; it loads at its first use.
+        """Return the log of a partition, existing or new. It is loaded at its first use.
 
-        A new one goes to the log directory `path`, or to the one with the fewest logs. A log of another
-        topic id that has the name gives way. Unless `is_new` says that the partition never had records here, one
-        that is not found while a directory's names are unknown is offline, for it may be there.
+        A new log goes to the log directory `path`, or to the one with the fewest logs. An open log with the same name
+        and another topic id is deleted. While a directory could not be listed, a log that is not found is offline,
+        because it may be there, unless `is_new` says that the partition never had records on this node.
         """
         key = (topic, partition)
         found = self._logs.get(key)
@@ -231,10 +230,7 @@ class LogDirs:
         return min(online or self.dirs, key=lambda log_dir: log_dir.log_count)
 
     def last_high_watermark(self, topic: str, partition: int) -> int:
-        """What the last checkpoint knows of a log, for whoever must not load it; -1 for nothing.
-
-        One that is nowhere on disk was never written.
-        """
+        """Return a log's checkpointed high watermark without loading it: -1 if unknown, 0 if it was never written."""
         name = f"{topic}-{partition}"
         is_known = True
         for log_dir in self.dirs:
@@ -245,11 +241,11 @@ class LogDirs:
 
     @property
     def have_lost_writes(self) -> bool:
-        """Whether something may be missing that was written and never synced: see `lost_cache`."""
+        """Whether writes that were never synced may have been lost with the page cache: see `lost_cache`."""
         return any(log_dir.has_lost_writes for log_dir in self.dirs)
 
     def may_lack_records(self, topic: str, partition: int) -> bool:
-        """Whether the last records of a log may be missing for that reason, or all of it."""
+        """Whether a log may have lost its last records, or all of them, with the page cache."""
         name = f"{topic}-{partition}"
         found_in = [log_dir for log_dir in self.dirs if name in log_dir.names]
         if found_in:
@@ -262,7 +258,7 @@ class LogDirs:
         return any(name in log_dir.lost_names for log_dir in self.dirs) and self._log_dir_of(name) is None
 
     def on_losses_known(self) -> None:
-        """The cluster knows what may be missing: the next start does not tell it again."""
+        """Record that the cluster knows of the lost writes, so that the next start does not report them."""
         for log_dir in self.dirs:
             if log_dir.has_lost_writes and log_dir.error is None:
                 try:
@@ -271,7 +267,7 @@ class LogDirs:
                     log_dir.fail(error)
 
     def delete(self, topic: str, partition: int, now_ms: int = 0) -> None:
-        """The partition is no longer here: its directory is renamed now, and removed some time later."""
+        """Delete a partition's log: its directory is renamed now, and removed after `file.delete.delay.ms`."""
         found = self._logs.pop((topic, partition), None)
         self.cancel_move(topic, partition)
         name = f"{topic}-{partition}"
@@ -292,10 +288,7 @@ class LogDirs:
             log_dir.fail(error)
 
     def describe(self, wanted: Collection[tuple[str, int]] | None = None) -> Steps[list[DescribedDir]]:
-        """Every directory, with the logs asked for (None: all); looks at the files of logs not loaded.
-
-        Logs on disk are there whether they were opened or not.
-        """
+        """Describe every directory with the `wanted` logs (None: all), including logs on disk that were not opened."""
         described = []
         for log_dir in self.dirs:
             try:
@@ -332,11 +325,11 @@ class LogDirs:
     # moves
 
     def future(self, topic: str, partition: int) -> FutureLog | None:
-        """The move of a log that is under way."""
+        """Return the future log of a partition that is being moved, or None."""
         return self._futures.get((topic, partition))
 
     def begin_move(self, source: PartitionLog, target: LogDirectory, unique: str) -> FutureLog:
-        """Move a log to another directory: to be stepped until `finish_move` can end it. One at a time per log."""
+        """Begin a log's move to another directory. The caller copies until `finish_move`. One move per log at most."""
         key = (source.topic, source.partition)
         assert key not in self._futures, f"{source.name} is being moved"
         assert target is not source.log_dir, f"{source.name} is in {target.path}"
@@ -353,7 +346,7 @@ class LogDirs:
                 future.target.fail(error)
 
     def relocate_blank(self, source: PartitionLog, target: LogDirectory) -> PartitionLog:
-        """A log that is not on disk is to be in another directory: what takes its place from now on."""
+        """Assign a log without files to another directory, and return the log object that replaces it."""
         assert source.is_blank, f"{source.name} is on disk in {source.log_dir.path}"
         self.cancel_move(source.topic, source.partition)
         source.release()
@@ -370,7 +363,7 @@ class LogDirs:
         return placed
 
     def finish_move(self, future: FutureLog, now_ms: int) -> PartitionLog:
-        """The copy becomes the log: what takes its place from now on. Blocks for about a dozen small syncs.
+        """Swap a log for its future log, and return the new log object. Blocks for about a dozen small syncs.
 
         A crash leaves one of the two: the old log until its directory is renamed, from then on the copy, which is
         complete and marked by then. Nothing is appended in between, so they hold the same.
@@ -399,7 +392,7 @@ class LogDirs:
             log_dir.discard(name, source.topic_id.hex(), now_ms + delay_ms)
             self._disk.sync_dir(log_dir.path)
         except DiskError as error:
-            log_dir.fail(error)  # which of the two is the log is seen at the next start
+            log_dir.fail(error)  # the next start sees whether the old log or the copy counts
             raise
         try:
             target.promote_future(future.directory)
@@ -411,7 +404,7 @@ class LogDirs:
         return moved
 
     def on_move_failed(self, future: FutureLog, error: DiskError) -> None:
-        """An error while a log was copied: the directory at fault goes offline, unless it is only full."""
+        """Give up a move after a disk error. The directory at fault goes offline, unless it is only full."""
         if not isinstance(error, DiskFullError):
             at_target = error.path == future.target.path or error.path.startswith(f"{future.target.path}/")
             (future.target if at_target else future.source.log_dir).fail(error)
@@ -420,7 +413,7 @@ class LogDirs:
     # maintenance
 
     def run_maintenance(self, now_ms: int) -> None:
-        """`schedule.maintain` without a pause, for a program that serves no requests meanwhile."""
+        """Run all due maintenance without a pause, for a program that serves no requests meanwhile."""
         do_now(self.schedule.maintain(now_ms))
 
     def _find_by_name(self, name: str) -> PartitionLog | None:

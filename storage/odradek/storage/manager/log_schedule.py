@@ -1,4 +1,4 @@
-"""Which logs and directories are looked after when. The caller owns the timer, and asks `next_deadline_ms`.
+"""Schedules retention, flushes and checkpoints for a node's logs. The caller owns the timer: see `next_deadline_ms`.
 
 Maintenance touches only logs that are due. Logs that were not used since the node started have no deadline. A cursor
 over the names on disk visits a few of them each second, so that they are deleted and compacted too.
@@ -20,9 +20,9 @@ from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
 
 CHECKPOINT_BYTES: Final = 64 * 1024 * 1024
-"""Appended bytes after which the indexes follow the logs: what a start after `kill -9` may have to scan."""
+"""Appended bytes after which a checkpoint also writes indexes. This bounds what a start after `kill -9` scans."""
 MANY_LOGS: Final = 64
-"""With more changed logs, checkpoints and a clean end write no files for those that are quick to recover."""
+"""With more changed logs than this, checkpoints and a clean stop write no files for those that recover quickly."""
 _REMOVALS_PER_CALL: Final = 64
 _VISIT_INTERVAL_MS: Final = 1000
 _VISITS_PER_CYCLE: Final = 300
@@ -31,17 +31,17 @@ _MIN_VISITS: Final = 4
 
 
 class LogSchedule:
-    """`find` opens a log by its name, if the metadata knows it."""
+    """Keeps the maintenance deadlines of all logs, and runs what is due. `find` opens a known log by its name."""
 
     def __init__(self, dirs: Sequence[LogDirectory], find: Callable[[str], PartitionLog | None]) -> None:
         self.dirs = dirs
         self._find = find
         self.on_deadline: Callable[[int], None] | None = None
-        """Hears of every deadline (ms) earlier than all before it."""
+        """Called with each new deadline (ms) that is earlier than all others."""
         self.compacted: dict[PartitionLog, int] = {}
-        """The loaded logs that have been compacted ones, each with a time before which the cleaner leaves it alone."""
+        """The loaded logs that are or were compacted, each with the time before which the cleaner skips it."""
         self.on_compacted: Callable[[], None] | None = None
-        """Hears that `compacted` has another log."""
+        """Called when a log is added to `compacted`."""
         self._due: list[tuple[int, int, PartitionLog]] = []
         self._due_ms: dict[PartitionLog, list[int]] = {}
         """Times at which a log is in `_due`, the earliest last."""
@@ -50,11 +50,11 @@ class LogSchedule:
         self._visits: Iterator[tuple[LogDirectory, str]] = iter(())
 
     def start(self, now_ms: int) -> None:
-        """Begin the visits."""
+        """Begin to visit the logs that are not loaded."""
         self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
 
     def clear(self) -> None:
-        """All logs are closed."""
+        """Forget all logs, because they are closed."""
         self._due.clear()
         self._due_ms.clear()
         self.compacted.clear()
@@ -62,34 +62,34 @@ class LogSchedule:
             log_dir.changed.clear()
 
     def add(self, log: PartitionLog, due_ms: int) -> None:
-        """Look after the log at that time or earlier."""
+        """Schedule the log's maintenance for `due_ms` at the latest."""
         if log.config.is_compacted and log not in self.compacted:
             self.compacted[log] = 0
             if self.on_compacted is not None:
                 self.on_compacted()
         times = self._due_ms.setdefault(log, [])
         if times and times[-1] <= due_ms:
-            return  # it is looked after before that, and asks again then
+            return  # the log is maintained earlier, and sets its next deadline then
         times.append(due_ms)
         if self.on_deadline is not None and (not self._due or due_ms < self._due[0][0]):
             self.on_deadline(due_ms)
         heapq.heappush(self._due, (due_ms, next(self._order), log))
 
     def forget(self, log: PartitionLog) -> None:
-        """The log is deleted."""
+        """Forget a log that is deleted or moved."""
         self._due_ms.pop(log, None)
         self.compacted.pop(log, None)
 
     def next_deadline_ms(self) -> int:
-        """When `maintain` has something to do; `retention.NEVER` for never."""
+        """Return when `maintain` next has something to do, or `retention.NEVER`."""
         due = min(self._next_visit_ms, self._due[0][0] if self._due else NEVER)
         for log_dir in self.dirs:
-            if log_dir.responds:  # one that hangs is looked at again with the next visits
+            if log_dir.responds:  # a hanging directory is tried again with the next visits
                 due = min(due, log_dir.next_deadline_ms(NEVER))
         return due
 
     def maintain(self, now_ms: int) -> MaintenanceSteps:
-        """Look after the logs that are due, the checkpoints, and a few unused logs. One run at a time."""
+        """Maintain the logs that are due, a few unloaded logs, and the directories. Only one run may be under way."""
         yield from self._maintain_logs(now_ms)
         if now_ms >= self._next_visit_ms:
             self._next_visit_ms = now_ms + _VISIT_INTERVAL_MS
@@ -106,7 +106,7 @@ class LogSchedule:
                 )
             except DiskError as error:
                 log_dir.fail(error)
-        yield from self._maintain_logs(now_ms)  # files may go once the checkpoints tell of it
+        yield from self._maintain_logs(now_ms)  # segments may be deleted once the log start is checkpointed
 
     def maintain_directory(self, log_dir: LogDirectory, now_ms: int) -> MaintenanceSteps:
         """Remove deleted files, and write the checkpoint files that are due. Raises DiskError."""
@@ -173,7 +173,7 @@ class LogSchedule:
 
 
 def _may_have_expired(log: PartitionLog, now_ms: int) -> Steps[bool]:
-    """Whether retention may want something of a log that is not loaded, by its files. Raises DiskError."""
+    """Whether the files of an unloaded log suggest that retention would delete a segment. Raises DiskError."""
     config = log.config
     if not config.is_deleted or (config.retention_ms < 0 and config.retention_bytes < 0):
         return False

@@ -1,4 +1,4 @@
-"""What a log knows of its producers: sequence numbers, open transactions and aborted ones.
+"""The producer state of a partition's log: sequence numbers, open transactions and aborted ones.
 
 Start with `producer_state`.
 """

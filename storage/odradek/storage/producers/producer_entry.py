@@ -1,7 +1,6 @@
-"""What a partition remembers of one producer id: its epoch and last batches, and how they lie in a snapshot file.
+"""The state of one producer id in a partition, and the format of the producer snapshot file.
 
-Decides: whether a batch goes on where the producer was, or leaves some out. Does not decide: what is answered then
-(`producer_state`). Invariant: the last 5 batches are known, all of one epoch.
+Invariant: an entry has the producer's last 5 batches, all of one epoch.
 
 Source: ProducerStateEntry of Kafka 4.3, and its ProducerSnapshot (version 1): int16 version, uint32 CRC-32C of all that
 follows, int32 count, and 46 bytes for each producer with its last batch only. Once a log has a transaction marker, a
@@ -34,23 +33,25 @@ _UNREPLICATED: Final = struct.Struct(">qq")
 
 
 class CorruptSnapshot(NamedTuple):
-    """The snapshot cannot be used; the state has to be rebuilt from an older one, or from the log."""
+    """The reason why a producer snapshot cannot be used, so that an older one or the log has to serve."""
 
     reason: str
 
 
 class SnapshotTrailer(NamedTuple):
-    """What a snapshot knows of the transactions that have ended."""
+    """The data on ended transactions that follows Kafka's entries in a producer snapshot."""
 
     last_marker_offset: int = NO_OFFSET
     unreplicated: Sequence[tuple[int, int]] = ()
-    """First offset and marker offset of those that held the last stable offset back."""
+    """First offset and marker offset of each ended transaction whose marker was not below the high watermark."""
     index_summary: bytes = b""
-    """See `txn_index`."""
+    """The checksums and positions of the transaction index's entries: see `txn_index`."""
 
 
 @dataclass(slots=True)
 class RetainedBatch:
+    """The sequence numbers and offsets of one of a producer's last batches, kept to recognize a retry."""
+
     last_sequence: int
     last_offset: int
     offset_delta: int
@@ -62,7 +63,7 @@ class RetainedBatch:
 
     @property
     def first_sequence(self) -> int:
-        """Counted back from the last one, below 0 to the top of the range."""
+        """The sequence number of the batch's first record, allowing for wraparound."""
         return (self.last_sequence - self.offset_delta) & MAX_SEQUENCE
 
     @classmethod
@@ -71,7 +72,7 @@ class RetainedBatch:
 
 
 class ProducerEntry:
-    """State of one producer id. Changed only by `ProducerState`."""
+    """The epoch, last batches and open transaction of one producer id. Only `ProducerState` changes it."""
 
     __slots__ = (
         "batches",
@@ -91,14 +92,14 @@ class ProducerEntry:
         self.coordinator_epoch = NO_COORDINATOR_EPOCH
         self.last_timestamp = -1
         self.seen_ms = -1
-        """Last append as far as expiry counts: the batch's timestamp, or the clock where that was later."""
+        """The time from which expiry counts: the last batch's timestamp, or the time of its append if later."""
         self.txn_first_offset = NO_OFFSET
         self.batches: list[RetainedBatch] = []
-        """Oldest first, at most BATCHES_RETAINED."""
+        """The producer's last batches, oldest first, at most BATCHES_RETAINED."""
         self.last_offset = NO_OFFSET
-        """Of the newest batch or marker that changed this entry. A snapshot knows only that of the batch."""
+        """The last offset of the producer's newest batch or marker. A snapshot has only that of the batch."""
         self.marker_offset = NO_OFFSET
-        """No marker of this producer lies behind it. A snapshot knows only the last marker of all producers."""
+        """No marker of this producer lies past this offset. A snapshot has only the last marker of all producers."""
 
     @property
     def last_sequence(self) -> int:
@@ -111,7 +112,7 @@ class ProducerEntry:
         return None
 
     def is_next(self, header: BatchHeader, first_sequence_is_zero: bool) -> bool:
-        """Whether a batch of this epoch or a later one goes on where the producer was."""
+        """Whether a batch of this epoch or a later one continues the producer's sequence."""
         first = header.base_sequence
         is_sparse = self.producer_id >= FIRST_SPARSE_PRODUCER_ID
         if header.producer_epoch != self.epoch:
@@ -124,7 +125,7 @@ class ProducerEntry:
         return first == last + 1 or (first == 0 and last == MAX_SEQUENCE)
 
     def is_ahead(self, header: BatchHeader) -> bool:
-        """Whether it leaves some out before it, of this epoch or of the one it begins."""
+        """Whether the batch skips sequence numbers, in the current epoch or in the new one that it begins."""
         if self.producer_id >= FIRST_SPARSE_PRODUCER_ID:
             return False
         if header.producer_epoch != self.epoch:
@@ -138,7 +139,7 @@ class ProducerEntry:
 
 
 def encode_snapshot(entries: Iterable[ProducerEntry], trailer: SnapshotTrailer | None = None) -> bytes:
-    """Kafka's ProducerSnapshot, version 1."""
+    """Encode the entries as Kafka's ProducerSnapshot, version 1."""
     out = bytearray(_SNAPSHOT_HEAD.size)
     count = 0
     for entry in entries:
@@ -163,7 +164,7 @@ def encode_snapshot(entries: Iterable[ProducerEntry], trailer: SnapshotTrailer |
 
 
 def decode_snapshot(data: bytes) -> list[ProducerEntry] | CorruptSnapshot:
-    """The entries of a snapshot file; CorruptSnapshot for anything that its CRC or its size gives away."""
+    """Parse a snapshot file. Returns CorruptSnapshot if its version, CRC or size is wrong."""
     if len(data) < _SNAPSHOT_HEAD.size:
         return CorruptSnapshot(f"{len(data)} bytes are no snapshot")
     version, crc, count = _SNAPSHOT_HEAD.unpack_from(data)
@@ -191,7 +192,7 @@ def decode_snapshot(data: bytes) -> list[ProducerEntry] | CorruptSnapshot:
 
 
 def decode_trailer(data: bytes) -> SnapshotTrailer:
-    """Of a snapshot that `decode_snapshot` has accepted."""
+    """Parse the trailer of a snapshot that `decode_snapshot` has accepted."""
     start = _entries_end(data) + _TRAILER_HEAD.size
     if start > len(data):
         return SnapshotTrailer()

@@ -1,20 +1,18 @@
-"""What a partition remembers of idempotent and transactional producers.
+"""Tracks the idempotent and transactional producers of one partition, like Kafka's ProducerStateManager.
 
-Decides: whether a client's batch is new, a duplicate, out of order or fenced; which transactions are
-open, and so which offset is the first whose fate is not settled. Does not decide: when snapshots are
-written, where the high watermark is, or whether a transaction's coordinator agrees. Pure.
+It decides whether a client's batch is new, a duplicate, out of order or fenced, and it knows the open transactions and
+so the first unstable offset. It does no I/O, and does not ask a transaction's coordinator.
 
-Invariants: per producer id the last 5 batches are known, all of one epoch; offsets in one partition
-only grow, so open transactions are in the order of their first offset. `check` never changes anything;
-`update` never refuses anything, which makes it fit for replicated batches and for replay. At most `max_producers`
-ids are kept: beyond that the one that has been silent longest is forgotten, as if it had expired.
+Invariants: the last 5 batches of each producer id are known, all of one epoch. Open transactions are in the order of
+their first offsets. `check` never changes anything. `update` never refuses anything, so it also serves replication and
+replay. At most `max_producers` ids are kept: beyond that, the one idle longest is forgotten as if it had expired.
 
 Sparse producers: ids from `FIRST_SPARSE_PRODUCER_ID` on belong to senders that number their records themselves and
-spread them over partitions. A partition sees only some of the numbers, so a batch is in sequence if it lies behind
-the last one, or in a later epoch; one from before that is not among the last is refused, never taken for written.
+spread them over partitions. A partition sees only some of the numbers, so a batch is in sequence if it has a higher
+number or a later epoch. An older batch that is not among the last five is refused, never reported as written.
 
-Expiry: Kafka counts from the newest timestamp in the batches. A producer of old timestamps would expire while it
-writes, so here `update` may be told the time of the append, and the later of the two counts.
+Expiry: Kafka counts from the newest timestamp in the batches, so a producer of old timestamps would expire while it
+writes. Here `update` may be told the time of the append, and the later of the two counts.
 
 Source: KIP-98, KIP-360, KIP-890; ProducerStateManager, ProducerAppendInfo, ProducerStateEntry of Kafka 4.3. A snapshot
 has the last batch of each producer only; `refill` brings back the other four from the headers in the log.
@@ -44,14 +42,14 @@ from odradek.storage.producers.producer_entry import (
 )
 
 DEFAULT_MAX_PRODUCERS: Final = 20_000
-"""Producer ids per partition, about 600 bytes each."""
+"""The most producer ids that a partition keeps, at about 600 bytes each."""
 
 _MAX_EPOCH: Final = 32767
 _EVICTION_TRIES: Final = 16
 
 
 class Duplicate(NamedTuple):
-    """The batch is in the log already: answer success with these and append nothing."""
+    """The offsets of a retried batch that is in the log already. The Produce succeeds with them, without an append."""
 
     base_offset: int
     last_offset: int
@@ -60,19 +58,19 @@ class Duplicate(NamedTuple):
 
 
 class CompletedTxn(NamedTuple):
-    """A marker has ended a transaction that has records in this partition."""
+    """A transaction with records in this partition that a commit or abort marker has ended."""
 
     producer_id: int
     first_offset: int
     last_offset: int
-    """The marker's own offset."""
+    """The offset of the marker."""
     is_aborted: bool
     last_stable_offset: int
-    """Once this transaction is settled; belongs in the transaction index entry of an aborted one."""
+    """The last stable offset once this transaction is complete, for the transaction index entry of an abort."""
 
 
 class ActiveProducer(NamedTuple):
-    """One producer as DescribeProducers shows it."""
+    """The state of one producer as a DescribeProducers response shows it."""
 
     producer_id: int
     producer_epoch: int
@@ -83,14 +81,14 @@ class ActiveProducer(NamedTuple):
 
 
 class SequenceGapPolicy(Protocol):
-    """Whom to ask again for what leaves some out. It may remember that it did."""
+    """Decides whether a batch that skips sequence numbers gets a retriable error. It may remember its answers."""
 
     def ask_again(self, header: BatchHeader, last_offset: int) -> bool:
-        """`last_offset`: of the producer's last batch here, -1 if it is not known."""
+        """Whether the producer should retry the batch. `last_offset` is that of its last batch here, or -1."""
 
 
 class ProducerState:
-    """All producers of one partition."""
+    """The sequence numbers, epochs and open transactions of all producers of one partition."""
 
     __slots__ = (
         "_entries",
@@ -107,7 +105,9 @@ class ProducerState:
         self._entries: dict[int, ProducerEntry] = {}  # least recently changed first
         self._open: OrderedDict[int, int] = OrderedDict()  # first offset -> producer id, ascending
         self._unreplicated: list[tuple[int, int]] = []
-        """First offset and marker offset, both ascending. A transaction inside a longer one is left out."""
+        """First offset and marker offset of ended transactions that may lie above the high watermark, both ascending. A
+        transaction inside a longer one is left out.
+        """
         self._last_marker_offset = NO_OFFSET
         self._log_start_offset = 0
         self._oldest_seen_ms: int | None = None  # no entry that may expire has been seen before this
@@ -116,10 +116,10 @@ class ProducerState:
         return len(self._entries)
 
     def entry(self, producer_id: int) -> ProducerEntry | None:
-        """State of one producer, to be read only."""
+        """Return the state of one producer, which the caller must not change."""
         return self._entries.get(producer_id)
 
-    # ---- judging a client's batch
+    # ---- checking a client's batch
 
     def check(
         self,
@@ -128,12 +128,13 @@ class ProducerState:
         first_sequence_is_zero: bool = False,
         gaps: SequenceGapPolicy | None = None,
     ) -> Duplicate | ErrorCode | None:
-        """Judge a data batch from a client; None when it may be appended. Changes nothing here.
+        """Check epoch and sequence of a client's data batch. Returns None if it may be appended. Changes nothing.
 
-        `first_sequence_is_zero`: the producer follows transactions V2, which start every epoch at
-        sequence 0, so a producer that is not known here may not start elsewhere.
-        `gaps` may have a batch that leaves some out, as one does of a producer that is not known here and does not
-        begin at sequence 0, asked for again (NOT_LEADER_OR_FOLLOWER). Without it, it is out of order, or taken.
+        `first_sequence_is_zero`: the producer follows transactions V2, which start every epoch at sequence 0, so an
+        unknown producer may not start elsewhere.
+
+        For a batch that skips sequence numbers, such as an unknown producer's that does not begin at 0, `gaps` may ask
+        for a retry (NOT_LEADER_OR_FOLLOWER). Otherwise it is out of order, or accepted if the producer is unknown.
         """
         if header.producer_id < 0:
             return None
@@ -163,17 +164,14 @@ class ProducerState:
     def check_marker(
         self, header: BatchHeader, marker: EndTxnMarker, *, transaction_version: int = 1
     ) -> ErrorCode | None:
-        """Judge a transaction marker from a coordinator.
-
-        Transactions V2 end an epoch, so its marker has a new one.
-        """
+        """Check the epochs of a transaction marker. Under transactions V2 a marker has a bumped producer epoch."""
         entry = self._entries.get(header.producer_id)
         if entry is None:
             return None
         epoch = header.producer_epoch
         if epoch < entry.epoch:
             return ErrorCode.INVALID_PRODUCER_EPOCH
-        # The same marker once more is fine; with a transaction open it would end one that is not its own.
+        # A repeated marker is fine, unless a transaction is open: it would end one that is not its own.
         is_stale = transaction_version >= 2 and epoch == entry.epoch and epoch != _MAX_EPOCH
         if is_stale and entry.txn_first_offset != NO_OFFSET:
             return ErrorCode.INVALID_PRODUCER_EPOCH
@@ -186,11 +184,11 @@ class ProducerState:
     def update(
         self, header: BatchHeader, marker: EndTxnMarker | None = None, now_ms: int = -1
     ) -> CompletedTxn | None:
-        """Take in a batch that is in the log, with its final offsets in `header`, whoever wrote it.
+        """Apply a batch that is in the log, with its final offsets in `header`, whoever wrote it.
 
-        `marker` is the parsed record of a control batch, None for data and for other control batches.
-        `now_ms` is the time of the append where it is known. Returns the transaction that a marker has
-        ended: unless it is about nothing, for an aborted one an entry belongs in the transaction index.
+        `marker` is the parsed record of a transaction marker, else None. `now_ms` is the time of the append, if known.
+        Returns the transaction that a marker has ended, if it has records here. An aborted one belongs in the
+        transaction index.
         """
         producer_id = header.producer_id
         if producer_id < 0 or (header.attributes & CONTROL and marker is None):
@@ -281,17 +279,17 @@ class ProducerState:
             del self._unreplicated[: bisect_left(self._unreplicated, high_watermark, key=itemgetter(1))]
 
     def advance_log_start_offset(self, offset: int) -> None:
-        """Records below `offset` are gone. Producers stay known: they go on where they were."""
+        """Note a new log start offset. Producers stay known, and continue their sequences."""
         self._log_start_offset = offset  # a truncation may lower it
         self._forget_replicated(offset)
 
     # ---- truncation
 
     def truncate_to(self, offset: int) -> bool:
-        """The log now ends at `offset`. True when the state is right as it is: nothing in it lay behind.
+        """Handle a truncation to `offset`. Returns True if the state has nothing at or past it, and so stays valid.
 
-        Otherwise what came before a removed batch cannot be known from here; everything is forgotten, and the
-        caller loads the newest snapshot at or below `offset` and replays the log from there.
+        Otherwise the state is cleared, because it cannot be rolled back. The caller then loads the newest snapshot at
+        or below `offset`, and replays the log from there.
         """
         if self._last_marker_offset < offset and all(e.last_offset < offset for e in self._entries.values()):
             return True
@@ -309,15 +307,12 @@ class ProducerState:
     # ---- expiry
 
     def next_deadline(self, producer_id_expiration_ms: int) -> int | None:
-        """When `expire` may next find something; it may find nothing then, but never anything before."""
+        """Return the earliest time at which a producer may expire, or None."""
         oldest = self._oldest_seen_ms
         return None if oldest is None else oldest + producer_id_expiration_ms
 
     def expire(self, now_ms: int, producer_id_expiration_ms: int) -> int:
-        """Forget producers that have been silent for so long, except those with a transaction open.
-
-        How many.
-        """
+        """Forget the producers that have been idle for so long and have no open transaction. Returns how many."""
         deadline = self.next_deadline(producer_id_expiration_ms)
         if deadline is None or deadline > now_ms:
             return 0
@@ -381,9 +376,9 @@ class ProducerState:
         return None
 
     def refill(self, headers: Sequence[BatchHeader]) -> None:
-        """Add the batches before the one that a snapshot has: `headers` are the last in the log, oldest first.
+        """Restore each producer's batches before the one in the snapshot, from the log's last `headers`, oldest first.
 
-        Nothing that the snapshot says changes. A gap in the sequence of a producer ends what is taken of it.
+        Nothing that the snapshot says changes. For each producer it stops at a gap in the sequence.
         """
         for header in reversed(headers):
             entry = self._entries.get(header.producer_id)

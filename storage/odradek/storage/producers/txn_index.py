@@ -1,4 +1,4 @@
-"""The aborted transactions of one log, in Kafka's `.txnindex` files.
+"""Stores the aborted transactions of one log in Kafka's `.txnindex` files, and looks them up for Fetch.
 
 An entry lies in the file of the segment that holds its marker. It has 34 bytes: version, producer id, first offset,
 offset of the marker, and the last stable offset after the marker.
@@ -36,7 +36,7 @@ _last_marker = attrgetter("last_marker")
 
 
 class StaleIndexError(Exception):
-    """The file lacks entries of the segment that holds `offset`, or has others."""
+    """A `.txnindex` file is missing or does not match its checksums, for the segment that holds `offset`."""
 
     def __init__(self, offset: int) -> None:
         super().__init__(offset)
@@ -45,8 +45,10 @@ class StaleIndexError(Exception):
 
 @dataclass(slots=True, eq=False)
 class _Run:
+    """The position, CRC and offset range of up to 256 consecutive entries of one `.txnindex` file."""
+
     base_offset: int
-    """Of the segment."""
+    """The base offset of the segment whose file has the entries."""
     position: int
     size: int
     crc: int
@@ -54,11 +56,14 @@ class _Run:
     last_marker: int
     last_stable: int
     data: bytes = b""
-    """Empty while the entries are only in the file."""
+    """The encoded entries, or empty while they are only in the file."""
 
 
 class TxnIndex:
-    """`summary` comes from a producer snapshot. Methods that use files raise DiskError, reads also StaleIndexError."""
+    """The index of one log's aborted transactions, which a read_committed Fetch lists.
+
+    `summary` comes from a producer snapshot. Methods that use files raise DiskError, and reads also StaleIndexError.
+    """
 
     __slots__ = ("_cached", "_directory", "_disk", "_unwritten", "runs")
 
@@ -86,7 +91,7 @@ class TxnIndex:
     # changes
 
     def add(self, base_offset: int, txn: CompletedTxn) -> None:
-        """An abort marker was appended to the segment at `base_offset`. The file follows at `write`."""
+        """Add a transaction whose abort marker is in the segment at `base_offset`. `write` updates the file."""
         position = self._end_in(base_offset)
         if not position or not 0 < len(self.runs[-1].data) < RUN_ENTRIES * _ENTRY.size:
             self.runs.append(_Run(base_offset, position, 0, 0, txn.first_offset, 0, 0))
@@ -99,7 +104,7 @@ class TxnIndex:
         run.last_marker, run.last_stable = txn.last_offset, txn.last_stable_offset
 
     def write(self) -> None:
-        """Bring the files up to the entries, without a sync."""
+        """Write the new entries to their files, without a sync."""
         for run, written in list(self._unwritten.items()):
             with closing(self._disk.open(self._path(run.base_offset), create=True)) as file:
                 end = min(file.size, run.position + written)
@@ -111,7 +116,7 @@ class TxnIndex:
             self._cache(run)
 
     def trim(self, base_offset: int) -> None:
-        """Take the entries of markers that were cut off out of the file of the newest segment."""
+        """Remove the entries of truncated markers from the file of the newest segment."""
         size, path = self._end_in(base_offset), self._path(base_offset)
         if not size:
             self._disk.remove(path)
@@ -129,7 +134,7 @@ class TxnIndex:
         self._unwritten |= dict.fromkeys(runs, 0)
 
     def forget_segments_before(self, offset: int) -> None:
-        """A snapshot may be older than the deletion or compaction of the segments that begin before `offset`."""
+        """Forget the entries of segments before `offset`, which were deleted or compacted after the snapshot."""
         if count := bisect_left(self.runs, offset, key=attrgetter("base_offset")):
             self.replace(0, self.runs[count - 1].last_marker + 1)
 

@@ -1,4 +1,4 @@
-"""Whether the batches of a read follow each other. Pure.
+"""Checks that the batches of a read follow each other, which detects damage to the fields outside the CRC.
 
 The CRC covers neither base offset, length, magic nor leader epoch, and some clients do not check it at all. So a batch
 is served only if the next one begins where it ends, in bytes and in offsets, and has no lower epoch. One changed field
@@ -14,11 +14,11 @@ from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENG
 from odradek.storage.disk.port import Buffer
 
 _FIELDS: Final = struct.Struct(">qiiB6xi")
-"""Base offset, batch length, leader epoch, magic, last offset delta: `PREFIX_SIZE` bytes."""
+"""The header fields that are checked: base offset, batch length, leader epoch, magic and last offset delta."""
 
 
 class BatchOrder:
-    """Checks that batches follow each other, in pieces of any size. `end_offset` is that of their segment."""
+    """Checks that `size` bytes of batches follow each other, piece by piece. `end_offset` is their segment's end."""
 
     __slots__ = ("_at", "_end_offset", "_epoch", "_offset", "empty", "left")
 
@@ -26,13 +26,13 @@ class BatchOrder:
         self.left = size
         """Bytes that were not taken yet."""
         self.empty: list[int] = []
-        """Where batches without records begin, each within its piece."""
+        """The positions of the batches without records, each relative to the piece in which it begins."""
         self._end_offset = end_offset
         self._at = 0
         self._offset = self._epoch = -1
 
     def take(self, data: Buffer, size: int) -> bool:
-        """Whether the next `size` bytes keep the order. `data` has them, and `PREFIX_SIZE` more if the segment has."""
+        """Check the next `size` bytes. `data` has them, and `PREFIX_SIZE` more unless the segment ends there."""
         unpack, at, offset, epoch = _FIELDS.unpack_from, self._at, self._offset, self._epoch
         self.left -= size
         try:
@@ -56,7 +56,7 @@ class BatchOrder:
         return self._is_next(data, size)
 
     def take_header(self, header: Buffer) -> bool:
-        """Whether the next header keeps the order. The last call gets what lies behind the batches."""
+        """Check the next batch by its header alone. The last call gets the bytes that follow the batches."""
         self.left -= self._at
         self._at = 0
         return self.take(header, 1) if self.left else self._is_next(header, 0)

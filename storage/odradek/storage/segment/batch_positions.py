@@ -1,7 +1,7 @@
-"""Where batches lie in the bytes of a segment, by four fields of their headers. Pure.
+"""Finds the boundaries of batches in a segment's bytes, from four fields of their headers.
 
-Decides: whether a batch can begin at a place that an index, or the batch before, leads to. Inserted, lost or
-overwritten bytes lead to places where none can. Does not look at checksums: those are for the readers.
+An index entry or the batch before leads to a position, and these functions tell whether a batch can begin there. After
+bytes were inserted, lost or overwritten, none can. CRCs are left to the readers.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENG
 from odradek.storage.disk.port import Buffer
 
 _PREFIX: Final = struct.Struct(">qi4xB6xi")
-"""Base offset, batch length, magic, last offset delta."""
+"""The header fields that locate a batch: base offset, batch length, magic and last offset delta."""
 PREFIX_SIZE: Final = _PREFIX.size
-"""Bytes of a header that have to be there."""
+"""How many bytes of a batch header `measure` needs."""
 WALK_BYTES: Final = 4096
-"""Read at a time to find headers."""
+"""How many bytes are read at a time to find batch headers."""
 Read = Callable[[int, int], Buffer]
-"""Takes a position and a size."""
+"""A function that reads from a segment file, given a position and a size."""
 
 
 def scan_bytes(batch_size: int) -> int:
@@ -37,9 +37,10 @@ def measure(data: Buffer, at: int = 0) -> tuple[int, int, int]:
 
 
 def follow(pread: Read, start: int, stop: int, offsets: range, end_offset: int) -> tuple[int, int]:
-    """Where the whole batches between two positions end that lie below `end_offset`, and their last offset or -1.
+    """Walk the whole batches between two positions that lie below `end_offset`. Returns their end and last offset.
 
-    They begin within `offsets`. Damage ends them too; (-1, -1) where it is at `start` itself.
+    The batches must begin within `offsets`. The last offset is -1 if there is none. Damage ends the walk too, and
+    damage at `start` itself gives (-1, -1).
     """
     at, last = start, -1
     first, beyond = offsets.start, offsets.stop
@@ -66,7 +67,7 @@ def read_ahead(pread: Read, start: int, stop: int) -> Read:
 
 
 def walk(pread: Read, position: int, size: int, offset: int) -> tuple[int, bool]:
-    """The position of the first batch that reaches `offset`, or `size`. With False, that of damage before it."""
+    """Return the position of the first batch that reaches `offset` (or `size`) and True, or of damage and False."""
     while position < size:
         chunk = pread(position, min(WALK_BYTES, size - position))
         at = 0

@@ -1,4 +1,4 @@
-"""Batches without records, which stand where compaction has removed some. Pure.
+"""Builds and removes the empty batches that stand for the offsets which compaction has removed.
 
 Kafka leaves holes between offsets. Here one empty batch spans each hole, so every batch still begins where the one
 before ends. Recovery and `damage` rely on that, because the CRC does not cover a base offset. A gap never spans two
@@ -29,13 +29,13 @@ def gap_batch(start: int, end: int, leader_epoch: int) -> bytearray:
 
 
 def emptied(header: BatchHeader) -> bytearray:
-    """What is left of a batch that only its producer's state needs."""
+    """Return the batch without its records, for a batch that compaction keeps only for its producer's state."""
     attributes = header.attributes & TRANSACTIONAL
     return assemble(header._replace(attributes=attributes, base_timestamp=NO_TIMESTAMP, record_count=0), b"")
 
 
 def from_offset(batches: Buffer, offset: int) -> Buffer:
-    """`batches` from the leader. If `offset` lies inside a leading gap, they begin there: a follower has the rest."""
+    """Shorten a leading gap batch from the leader so that it begins at `offset`, the follower's log end."""
     if len(batches) >= HEADER_SIZE:
         header = parse_header(batches)
         start, end, epoch = header.base_offset, header.last_offset + 1, header.partition_leader_epoch

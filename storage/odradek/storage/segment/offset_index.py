@@ -1,8 +1,7 @@
-"""The offset index of one segment: where in the log file to begin looking for an offset.
+"""The sparse offset index of one segment, which tells where in the log file to begin looking for an offset.
 
-Decides: entry layout and lookups. Does not decide when an entry is due (`segment`) nor when the file is
-written: entries live in two arrays and the file only follows at roll, close and checkpoint, for it can
-always be rebuilt from the log.
+The entries are kept in two arrays. The file is written only at a roll, a close and a checkpoint, because it can always
+be rebuilt from the log. `Segment` decides when an entry is due.
 
 An entry is (last offset of a batch - base offset, position of that batch), both big-endian int32: 8 bytes in
 `<base offset>.index`. Invariant: both columns grow strictly. The file is never preallocated.
@@ -20,7 +19,7 @@ ENTRY_SIZE: Final = 8
 
 
 class OffsetIndex:
-    """Entries in memory, the first `written` of which are in the file."""
+    """Maps offsets to positions in a segment's file. The first `written` entries are also in the index file."""
 
     __slots__ = ("_offsets", "_positions", "base_offset", "written")
 
@@ -39,13 +38,13 @@ class OffsetIndex:
         self._positions.append(position)
 
     def lookup(self, offset: int) -> int:
-        """A position at or before the batch that holds `offset`, or the batch after it if none does."""
-        # The batch of an entry ends with the entry's offset, so an equal one may be used, a larger one not.
+        """Return a position at or before the batch that holds `offset`, or the batch after it if none does."""
+        # An entry has its batch's last offset, so an entry equal to `offset` may be used, a larger one not.
         found = bisect_right(self._offsets, offset - self.base_offset) - 1
         return self._positions[found] if found >= 0 else 0
 
     def offset_before(self, offset: int) -> int:
-        """An offset of the batch to which `lookup` leads."""
+        """Return an offset of the batch at the position that `lookup` gives."""
         found = bisect_right(self._offsets, offset - self.base_offset) - 1
         return self.base_offset + (self._offsets[found] if found >= 0 else 0)
 
@@ -80,7 +79,7 @@ class OffsetIndex:
         self.written = min(self.written, keep)
 
     def encode(self, start: int = 0) -> bytes:
-        """File content of the entries from number `start` on."""
+        """Return the bytes of the index file from entry number `start` on."""
         pairs = array("I", bytes(ENTRY_SIZE * (len(self._offsets) - start)))
         pairs[0::2] = self._offsets[start:]
         pairs[1::2] = self._positions[start:]
@@ -90,7 +89,7 @@ class OffsetIndex:
 
     @classmethod
     def decode(cls, base_offset: int, data: bytes, log_size: int) -> OffsetIndex | None:
-        """The index in a file of this content; None if it cannot belong to a log of `log_size` bytes."""
+        """Parse an index file. Returns None if it cannot belong to a segment of `log_size` bytes."""
         if len(data) % ENTRY_SIZE:
             return None
         pairs = array("I", data)

@@ -1,4 +1,4 @@
-"""One segment of a partition log: a data file and its two indexes.
+"""Writes, indexes and reads one segment of a partition's log: a data file and its two indexes.
 
 The data file holds batches as they were sent. To find the batch with an offset, a segment looks in this order:
 1. the *tail*: the positions of all of the newest batches, for readers that keep up (`tail`);
@@ -39,23 +39,26 @@ MAX_RELATIVE_OFFSET: Final = 0x7FFFFFFF
 _MAX_HINTS: Final = 8
 _SCAN_BYTES: Final = 1 << 20
 _FRESH_BYTES: Final = 64 * 1024
-"""So much at the end of the tail is taken to be in the page cache, which saves a dearer system call."""
+"""So many bytes at the segment's end are assumed to be in the page cache, which saves a costlier system call."""
 _EMPTY: Final = b""
 _UNKNOWN: Final = -2
-"""Largest timestamp that was not looked up yet; -1 is Kafka's "no timestamp"."""
+"""Stands for a largest timestamp that was not looked up yet; -1 is Kafka's "no timestamp"."""
 
 
 def segment_name(base_offset: int) -> str:
-    """File name without extension."""
+    """Return the name of a segment's files without their extension."""
     return f"{base_offset:020d}"
 
 
 class CorruptSegmentError(DiskError):
-    """The bytes at a position are not a batch, or an index points to the wrong place."""
+    """A segment has no valid batch at a position where its index or the batch before says that one begins."""
 
 
 class Segment:
-    """Offsets are absolute. `next_offset` is the end; for a closed segment, where the next one begins."""
+    """One log segment: a `.log` file of batches with its offset index and time index.
+
+    Offsets are absolute. `next_offset` is the segment's end, which for a closed segment is the next one's base offset.
+    """
 
     __slots__ = (
         "_disk",
@@ -82,7 +85,7 @@ class Segment:
         self._disk = disk
         self.path = f"{directory}/{segment_name(base_offset)}"
         self.suffix = ""
-        """Ends the names of the files while compaction writes the segment, or after it has replaced it."""
+        """The extra file suffix while compaction writes this segment, or after compaction has replaced it."""
         self.base_offset = base_offset
         self.next_offset = next_offset
         self.file: File | None = None
@@ -95,17 +98,17 @@ class Segment:
         self.is_just_indexed = True
         """False if the last append is known to have added no index entry."""
         self.is_irregular = False
-        """A `Region` has met empty batches or a broken order here, so further ones look before they begin."""
+        """Whether a `Region` has met empty or disordered batches here, so that later ones check the headers first."""
         self._offsets: OffsetIndex | None = None
         self._times: TimeIndex | None = None
         self._tail = Tail()
         self._hints: dict[int, int] = {}
 
-    # life
+    # opening, loading and recovery
 
     @classmethod
     def create(cls, disk: Disk, directory: str, base_offset: int, now_ms: int) -> Segment:
-        """An empty segment; its files appear at the first append."""
+        """Return a new, empty segment. Its files are created at the first append."""
         segment = cls(disk, directory, base_offset, base_offset)
         segment._size = 0
         segment._max_timestamp = -1
@@ -131,7 +134,7 @@ class Segment:
 
     @property
     def max_timestamp(self) -> int:
-        """Largest record timestamp in ms, -1 for none, from the time index of a closed segment. DiskError."""
+        """The largest record timestamp in ms, or -1. A closed segment has it in its time index. Raises DiskError."""
         if self._max_timestamp == _UNKNOWN:
             self._look_up_max_timestamp()
         return self._max_timestamp
@@ -183,7 +186,7 @@ class Segment:
         return file
 
     def load(self) -> None:
-        """Read both indexes; rebuild them from the data if they are missing or cannot be right. DiskError."""
+        """Read both indexes, or rebuild them from the batches if they are missing or invalid. Raises DiskError."""
         self.open()
         offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), self.size)
         times = TimeIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[1]))
@@ -199,7 +202,7 @@ class Segment:
             return _EMPTY
 
     def _is_right(self, offsets: OffsetIndex) -> bool:
-        """Whether the newest entry leads to the batch that it names."""
+        """Whether the newest entry of the offset index leads to the batch that it names."""
         entry = offsets.last_entry
         if entry is None:
             return self.size <= _SCAN_BYTES or self.next_offset == self.base_offset
@@ -218,22 +221,21 @@ class Segment:
         self._tail.clear()
 
     def look_up_first_timestamp(self) -> int:
-        """Largest timestamp of the first batch with records in ms; the segment's age counts from it. DiskError."""
+        """Return the largest timestamp of the first batch with records, from which age counts. Raises DiskError."""
         if self.first_timestamp is None:
             self.first_timestamp = next((h.max_timestamp for _, h in self.scan(0) if h.record_count), None)
         return -1 if self.first_timestamp is None else self.first_timestamp
 
     def reset_indexes(self) -> None:
-        """Empty indexes, to be filled by `index_batch`."""
+        """Begin empty indexes, to be filled by `index_batch`."""
         self._offsets = OffsetIndex(self.base_offset)
         self._times = TimeIndex(self.base_offset)
         self._since_entry = 0
 
     def start_recovery(self, recovery_point: int) -> int:
-        """Keep of the indexes only what lies before the recovery point; where checking has to begin.
-        DiskError.
+        """Drop the index entries past the recovery point, and return the position where recovery begins to check.
 
-        That is the batch of the last entry kept; its entry stays, everything after it is for `index_batch` to add.
+        That is the batch of the last entry that is kept. `index_batch` adds all later ones. Raises DiskError.
         """
         size = self.open().size
         offsets = OffsetIndex.decode(self.base_offset, self._read_or_empty(self.index_paths[0]), size)
@@ -256,12 +258,12 @@ class Segment:
         return position
 
     def cut(self, size: int) -> None:
-        """Drop the bytes from `size` on, which no index knows. Raises DiskError."""
+        """Truncate the file to `size` bytes. The indexes must have no entry beyond that. Raises DiskError."""
         self.open().truncate(size)
         self._size = size
 
     def rewrite(self, position: int) -> None:
-        """Write the bytes from `position` on once more, so that the next sync has something to do. DiskError."""
+        """Write the bytes from `position` on again, so that the next sync really writes them. Raises DiskError."""
         file = self.open()
         while position < self.size:
             data = file.pread(position, _SCAN_BYTES)
@@ -287,14 +289,14 @@ class Segment:
         max_timestamp: int,
         index_interval_bytes: int,
     ) -> None:
-        """Write one batch at the end. DiskFullError: nothing changed; DiskError: the file is unknown."""
+        """Append one batch. A DiskFullError changes nothing; after another DiskError the file's state is unknown."""
         position = self._size
         size = self._size = (self.file or self.open()).append((records,))
         self.is_just_indexed = False
         self._index(position, size - position, base_offset, last_offset, max_timestamp, index_interval_bytes)
 
     def append_all(self, records: Buffer, headers: list[BatchHeader], index_interval_bytes: int) -> None:
-        """Write several batches with one call. Errors as for `append`."""
+        """Append several batches with one write. Raises as `append`."""
         position = self.size
         self._size = self.open().append((records,))
         for header in headers:
@@ -302,7 +304,7 @@ class Segment:
             position += header.size
 
     def index_batch(self, position: int, header: BatchHeader, index_interval_bytes: int) -> None:
-        """Take a batch that is in the file at `position` into indexes, tail and end."""
+        """Add the batch that is in the file at `position` to the indexes and the tail, and advance `next_offset`."""
         first, last = header.base_offset, header.last_offset
         self._index(position, header.size, first, last, header.max_timestamp, index_interval_bytes)
 
@@ -322,7 +324,7 @@ class Segment:
         self.next_offset = last + 1
 
     def finish_indexes(self) -> None:
-        """The last entry of the time index carries the largest timestamp of the whole segment."""
+        """Add a last entry to the time index, with the largest timestamp of the whole segment."""
         self.times.maybe_append(self.max_timestamp, self.max_timestamp_offset)
 
     def write_indexes(self) -> None:
@@ -347,7 +349,7 @@ class Segment:
         self.write_indexes()
 
     def open_end(self) -> None:
-        """Find the end from the last index entry on: how a closed segment becomes active. DiskError."""
+        """Scan from the last index entry to find the segment's end, so that it can be active. Raises DiskError."""
         entry = self.offsets.last_entry
         start = 0 if entry is None else entry[1]
         self._hints.clear()
@@ -367,7 +369,7 @@ class Segment:
     # reading
 
     def scan(self, position: int) -> Iterator[tuple[int, BatchHeader]]:
-        """Position and header of each batch from `position` on, up to the first that is not whole or out of place."""
+        """Yield position and header of each batch from `position` on, up to the first incomplete or misplaced one."""
         wanted = WALK_BYTES
         lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
         while (size := self.size) - position >= HEADER_SIZE:  # it may grow while the caller pauses
@@ -387,7 +389,7 @@ class Segment:
             position, wanted = position + at, batch_positions.scan_bytes(header.size)
 
     def locate(self, offset: int, pread: Read | None = None) -> int:
-        """Position of the batch that holds `offset`, or of the next one; `size` at the end. DiskError."""
+        """Return the position of the batch that holds `offset`, else of the next one, else `size`. Raises DiskError."""
         tail = self._tail
         if tail.covers(offset):
             return self._size if offset >= self.next_offset else tail.position_of(offset)
@@ -413,10 +415,10 @@ class Segment:
         copied_max: int | None = None,
         skips_empty: bool = False,
     ) -> Buffer | range:
-        """Whole batches from the one that holds `offset` on, all below `end_offset`, in at most `max_bytes`.
+        """Read whole batches below `end_offset`, from the one that holds `offset` on, in at most `max_bytes`.
 
-        With `min_one_batch` the first batch comes whole even if it is larger. Raises DiskError, and unless it
-        `may_block` NotCachedError. Of more than `copied_max` bytes it returns only the positions, unchecked.
+        With `min_one_batch` the first batch comes whole even if it is larger. Of more than `copied_max` bytes it
+        returns only the positions, unchecked. Raises DiskError, and unless it `may_block` NotCachedError.
         """
         file = self.open()
         pread: Read = file.pread if may_block else file.pread_cached
@@ -461,7 +463,7 @@ class Segment:
         return without_empty(data, order.empty) if order.empty and skips_empty else data
 
     def _cut(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
-        """Where the last whole batch between the positions ends, or damage begins."""
+        """Return where the last whole batch between `position` and `stop` ends, or where damage begins."""
         if stop - position < PREFIX_SIZE:
             return position
         self._measure_first(pread, offset, position)

@@ -1,7 +1,4 @@
-"""The segments of one log, oldest first: lookup by offset, roll, and taking segments off either end.
-
-Decides: which segment holds an offset, and when the active one is full. Does not decide which ones retention
-takes (`retention`) nor when their files go (`log_dirs`).
+"""The list of a log's segments, and the rule for when the active segment must roll.
 
 Invariants: there is always an active segment, the last; base offsets grow; every closed segment ends at or
 before the next one's base. At most `MAX_LOADED` closed segments keep indexes and a file open. Source:
@@ -34,10 +31,9 @@ def must_roll(
     now_ms: int,
     jitter_ms: int = 0,
 ) -> bool:
-    """Whether `size` bytes that end with `last_offset` need a new segment. `max_timestamp`: of these bytes,
-    in ms.
+    """Whether `size` bytes that end with `last_offset` and have `max_timestamp` (ms) need a new segment.
 
-    Age counts from the first record's timestamp to the new one's; records without one use the clock.
+    A segment's age counts from its first record's timestamp to the new one's. Without timestamps the clock counts.
     """
     used = segment.size
     if not used:
@@ -56,7 +52,7 @@ def must_roll(
 
 
 def _has_full_index(segment: Segment, index_bytes: int) -> bool:
-    """`index_bytes` may be too small for a single entry, which every segment gets."""
+    """Whether an index has reached `segment.index.bytes`. One entry is allowed even if the limit is smaller."""
     if len(segment.offsets) >= (index_bytes // OFFSET_ENTRY_SIZE or 1):
         return True
     entries = len(segment.times)
@@ -64,7 +60,7 @@ def _has_full_index(segment: Segment, index_bytes: int) -> bool:
 
 
 class Segments:
-    """See the module."""
+    """The segments of one log, oldest first, with lookup by offset and removal from either end."""
 
     __slots__ = ("_list", "_loaded", "active", "directory", "disk", "generation")
 
@@ -88,11 +84,11 @@ class Segments:
         return self._list[index]
 
     def all(self) -> list[Segment]:
-        """Oldest first."""
+        """Return a copy of the list of segments, oldest first."""
         return list(self._list)
 
     def number_of(self, offset: int) -> int:
-        """Number of the segment that holds `offset`, of the first one for offsets before all."""
+        """Return the list index of the segment that holds `offset`, or 0 if the offset lies before all."""
         return max(0, bisect_right(self._list, offset, key=_base_offset) - 1)
 
     def base_of(self, offset: int) -> int:
@@ -109,7 +105,7 @@ class Segments:
         copied_max: int | None = None,
         skips_empty: bool = False,
     ) -> Buffer | range:
-        """See `Segment.read`."""
+        """Call `Segment.read` on the segment that holds `offset`."""
         segment = self.active
         if offset < segment.base_offset:
             segment = self._list[self.number_of(offset)]
@@ -117,7 +113,7 @@ class Segments:
         return segment.read(offset, max_bytes, end_offset, min_one_batch, may_block, copied_max, skips_empty)
 
     def use(self, segment: Segment) -> None:
-        """Count a closed segment as loaded, and let go of the one that was loaded longest ago."""
+        """Count a closed segment as loaded, and unload the one loaded longest ago if there are too many."""
         if segment is self.active or segment.is_loaded or segment in self._loaded:
             return
         self._loaded.append(segment)
@@ -157,14 +153,14 @@ class Segments:
         return taken
 
     def replace(self, cleaned: Segment) -> list[Segment]:
-        """Put one segment in the place of the closed ones with its offsets. Returns those; their files are closed."""
+        """Put a compacted segment in the place of those that it covers. Returns them, with their files closed."""
         place = slice(self.number_of(cleaned.base_offset), self.number_of(cleaned.next_offset))
         taken, self._list[place] = self._list[place], [cleaned]
         self._forget(taken)
         return taken
 
     def replace_all(self, base_offset: int, now_ms: int) -> list[Segment]:
-        """Start over with one empty segment; the removed ones, closed."""
+        """Start over with one empty segment. Returns the removed segments, with their files closed."""
         taken = self._list
         self._forget(taken)
         self.active = Segment.create(self.disk, self.directory, base_offset, now_ms)
@@ -178,7 +174,7 @@ class Segments:
             segment.unload()
 
     def close(self) -> None:
-        """Give back every descriptor."""
+        """Close the files of all segments."""
         for segment in self._list:
             segment.unload()
         self._loaded.clear()

@@ -1,8 +1,7 @@
-"""The newest batches of a segment, each with its position: a dense index of the end of the log.
+"""A dense index, in memory, of the newest batches of a segment.
 
-Decides: how many batches are remembered. Consumers that keep up, and cuts at the high watermark, are
-answered from here without reading a header. Invariant: the batches are consecutive, the last one is the
-last of the segment.
+It serves consumers that keep up, and ends reads at the high watermark, without reading a header. Invariant: the batches
+are consecutive, and the last one is the last of the segment.
 """
 
 from __future__ import annotations
@@ -12,11 +11,11 @@ from bisect import bisect_right
 from typing import Final
 
 MAX_BATCHES: Final = 128
-"""12 bytes each; half of them are dropped when there would be more."""
+"""The most batches that a tail holds, at 12 bytes each. When it is full, the older half is dropped."""
 
 
 class Tail:
-    """Base offsets (absolute) and positions (bytes) of batches."""
+    """The base offsets and file positions of a segment's newest batches."""
 
     __slots__ = ("offsets", "positions")
 
@@ -25,7 +24,7 @@ class Tail:
         self.positions = array("I")
 
     def add(self, base_offset: int, position: int) -> None:
-        """A batch was added at the end."""
+        """Remember a batch that was appended to the segment."""
         offsets = self.offsets
         if len(offsets) >= MAX_BATCHES:
             del offsets[: MAX_BATCHES // 2], self.positions[: MAX_BATCHES // 2]
@@ -41,7 +40,7 @@ class Tail:
         return self.positions[bisect_right(self.offsets, offset) - 1]
 
     def cut(self, position: int) -> int | None:
-        """The last beginning of a batch at or before `position`; None if that lies before the tail."""
+        """Return the last batch boundary at or before `position`, or None if that lies before the tail."""
         if not self.positions or position < self.positions[0]:
             return None
         return self.positions[bisect_right(self.positions, position) - 1]

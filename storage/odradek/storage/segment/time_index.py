@@ -1,6 +1,6 @@
-"""The time index of one segment: the largest timestamp so far, and the batch that has it.
+"""The time index of one segment, which maps the largest timestamp so far to the batch that has it.
 
-Decides: entry layout and lookups. As for the offset index, the file follows at roll, close and checkpoint.
+Like that of the offset index, its file is written only at a roll, a close and a checkpoint.
 
 An entry (T, O) says: no record up to the batch that ends with offset O is newer than T, and that batch has a
 record of T. In `<base offset>.timeindex`: T as int64, O - base offset as int32, big-endian, 12 bytes.
@@ -22,7 +22,7 @@ ENTRY_SIZE: Final = _ENTRY.size
 
 
 class TimeIndex:
-    """Entries in memory, the first `written` of which are in the file."""
+    """Maps timestamps to offsets in one segment. The first `written` entries are also in the index file."""
 
     __slots__ = ("_offsets", "_timestamps", "base_offset", "written")
 
@@ -36,7 +36,7 @@ class TimeIndex:
         return len(self._timestamps)
 
     def maybe_append(self, timestamp: int, last_offset: int) -> None:
-        """Note the largest timestamp so far (ms) unless the newest entry has it; -1 is no timestamp."""
+        """Add an entry if `timestamp` (ms) is larger than that of the newest entry. -1 means no timestamp."""
         if timestamp < 0:
             return
         if not self._timestamps or timestamp > self._timestamps[-1]:
@@ -68,12 +68,12 @@ class TimeIndex:
         self.written = min(self.written, keep)
 
     def encode(self, start: int = 0) -> bytes:
-        """File content of the entries from number `start` on."""
+        """Return the bytes of the index file from entry number `start` on."""
         return b"".join(map(_ENTRY.pack, self._timestamps[start:], self._offsets[start:]))
 
     @classmethod
     def decode(cls, base_offset: int, data: bytes) -> TimeIndex | None:
-        """The index in a file of this content, or None if it cannot be one."""
+        """Parse a time index file. Returns None if it is invalid."""
         if len(data) % ENTRY_SIZE or not ascends(
             data, _ENTRY.pack(1, 0), b"\x80" + bytes(7) + b"\x80" + bytes(3)
         ):
@@ -90,7 +90,7 @@ class TimeIndex:
 
     @staticmethod
     def decode_entry(base_offset: int, data: bytes) -> tuple[int, int] | None:
-        """(timestamp, offset) of one entry's bytes; None if there are not enough."""
+        """Parse one entry into (timestamp, offset). Returns None if it is incomplete."""
         if len(data) != ENTRY_SIZE:
             return None
         timestamp, offset = _ENTRY.unpack(data)

@@ -1,12 +1,10 @@
-"""What a partition accepts from a client, and what it changes: Kafka's LogValidator, for magic 2.
+"""Validates produced and replicated record batches of magic 2, like Kafka's LogValidator.
 
-Decides: whether one produced record set is appended, with which offsets, leader epoch, timestamps and
-codec; and whether a replicated one is whole. Does not decide: duplicates and sequence order
-(`producer_state`), or where bytes go. Pure: bytes and values in, values out; expected outcomes are
-`Validated` and `Rejected`, no byte sequence raises. `single_record` is a short cut that must agree.
+A produced batch gets its offsets, leader epoch, timestamps and codec here. `producer_state` checks its sequence. There
+is no I/O, and no input raises: the result is `Validated` or `Rejected`. `single_record` is a fast path that must agree.
 
-How much of a batch is looked at. Kafka walks every record of every batch; in Python that is 0.7 us a
-record, more than everything else a produce request costs. So here:
+Kafka decodes every record of every batch. In Python that takes 0.7 us a record, more than everything else that a
+Produce costs. So this module checks less:
 
 * Always: the whole header, the CRC, the counts, and the batch's own time range (base and maximum
   timestamp) against the bounds. About 3 us, plus 50 us a MiB for the CRC.
@@ -94,17 +92,17 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log_config import LogConfig
 
 FULL_SCAN_RECORDS: Final = 4096 if COMPILED else 4
-"""Batches of up to this many records are scanned whole (when they also fit in PROBE_BYTES)."""
+"""Batches of up to this many records have every field checked, if they also fit in PROBE_BYTES."""
 PROBE_RECORDS: Final = 32
 PROBE_BYTES: Final = 16 * 1024
 AUDIT_MASK: Final = 31
-"""Batches whose CRC has these bits clear have all their record lengths followed."""
+"""A batch whose CRC has these bits clear has all its record lengths checked, which samples one batch in 32."""
 MAX_DECOMPRESSED_BYTES: Final = DEFAULT_DECOMPRESSION_LIMIT
 MAX_SCANNED_RECORDS: Final = 1_000_000
-"""A compressed batch that must be looked at record by record may not have more: a bomb's other dimension."""
+"""The most records in a compressed batch that must be scanned. It bounds the work of a decompression bomb."""
 _MAX_LENGTH_SIZE: Final = 5
 LARGE_BYTES: Final = 1280 * 1024
-"""A larger batch is checked and written in steps."""
+"""A batch larger than this is checked and written in steps."""
 _LONG_SCAN_BYTES: Final = 32 * 1024
 _LONG_SNAPPY_BYTES: Final = 256 * 1024
 MAX_RECORD_ERRORS: Final = 1000
@@ -117,14 +115,14 @@ _MIN_LEGACY_LENGTH: Final = 14
 
 
 class RecordFault(NamedTuple):
-    """Why the record at `batch_index` (0-based, within its batch) is refused: an entry of `record_errors`."""
+    """An entry of a Produce response's `record_errors`: why the record at `batch_index` (0-based) is refused."""
 
     batch_index: int
     message: str
 
 
 class Rejected(NamedTuple):
-    """Nothing of the record set is appended."""
+    """The error for a record set that failed validation. Nothing of the set is appended."""
 
     error: ErrorCode
     message: str
@@ -133,27 +131,24 @@ class Rejected(NamedTuple):
 
 @dataclass(slots=True)
 class Validated:
-    """A batch ready to be written.
-
-    `records` is the buffer that came in unless the batch had to be rebuilt.
-    """
+    """A produced batch that passed validation. `records` is the producer's buffer unless it had to be rebuilt."""
 
     records: bytearray | memoryview
     producer_header: BatchHeader | None
-    """`header`, if the batch has a producer id."""
+    """The batch's header if it has a producer id, else None."""
     base_offset: int
     last_offset: int
     max_timestamp: int
     log_append_time_ms: int
-    """-1 when the topic keeps the producers' timestamps."""
+    """The timestamp that the broker assigned, or -1 if the topic keeps the producers' timestamps."""
 
     @property
     def header(self) -> BatchHeader:
-        """As it stands in `records`: stamped."""
+        """The header in `records`, with the assigned offset and leader epoch."""
         return parse_header(self.records)
 
     def at(self, base_offset: int, leader_epoch: int) -> Validated:
-        """The same batch, stamped again: the log may have changed while it was validated in steps."""
+        """Assign offset and leader epoch again, because the log may have changed while the batch was validated."""
         stamp(self.records, 0, base_offset, leader_epoch)
         header = self.header
         producer_header = self.producer_header and header
@@ -163,10 +158,7 @@ class Validated:
 
 
 class ValidatedReplica(NamedTuple):
-    """Whole, intact batches from the leader.
-
-    `size` bytes of `records` hold them; the rest is a cut-off tail.
-    """
+    """The intact batches of a leader's Fetch response. They fill `size` bytes, and the rest is a cut-off batch."""
 
     headers: tuple[tuple[int, BatchHeader], ...]
     """Position and header of each batch, offsets ascending."""
@@ -181,7 +173,7 @@ def validate(
     now_ms: int,
     produce_version: int = 13,
 ) -> Validated | Rejected:
-    """Judge one produced record set (one batch) and stamp it with `next_offset` and `leader_epoch` in place.
+    """Validate a produced record set (one batch), and write `next_offset` and `leader_epoch` into it in place.
 
     `records` must be writable. `produce_version` is the version of the Produce request; other callers pass the
     newest. Never raises for what the bytes hold.
@@ -288,7 +280,7 @@ def _misframed(records: Buffer) -> Rejected:
 
 
 def _check_frame(records: Buffer, pos: int) -> Rejected | None:
-    """What is wrong with the frame at `pos`, in Kafka's order. At least 12 bytes are there."""
+    """Check length and magic of the batch at `pos`, in Kafka's order. At least 12 bytes must be there."""
     left = len(records) - pos - LOG_OVERHEAD
     length = int.from_bytes(records[pos + 8 : pos + LOG_OVERHEAD], "big", signed=True)
     if length < _MIN_LEGACY_LENGTH:
@@ -306,7 +298,7 @@ def _check_frame(records: Buffer, pos: int) -> Rejected | None:
 
 
 def _check_header(records: Buffer, header: BatchHeader, config: LogConfig, version: int) -> Rejected | None:
-    """The rules that Kafka checks before the CRC."""
+    """Apply the rules that Kafka checks before the CRC."""
     size = len(records)
     if header.batch_length != size - LOG_OVERHEAD or header.magic != MAGIC:
         return _misframed(records)
@@ -319,7 +311,7 @@ def _check_header(records: Buffer, header: BatchHeader, config: LogConfig, versi
 
 
 def _check_fields(header: BatchHeader, config: LogConfig) -> Rejected | None:
-    """The rules for the fields that the CRC protects."""
+    """Apply the rules for the header fields that the CRC protects."""
     if header.last_offset_delta + 1 != header.record_count or header.record_count <= 0:
         return _invalid(f"{header.record_count} records with last offset delta {header.last_offset_delta}")
     if header.producer_id >= 0 and header.base_sequence < 0:
@@ -366,9 +358,7 @@ def _append(
     leader_epoch: int,
     now_ms: int,
 ) -> Steps[Validated | Rejected]:
-    """Look into the batch as far as the rules need, then stamp it, or rebuild it where stamping is not
-    enough.
-    """
+    """Check the records as far as the rules need, then assign offsets and times, and recompress if the topic asks."""
     codec = header.attributes & CODEC_MASK
     target = codec if config.compression_type == "producer" else _target_codec(config)
     append_time = config.message_timestamp_type == "LogAppendTime"
@@ -429,7 +419,7 @@ def _append(
 
 
 def _has_larger_record(area: memoryview, header: BatchHeader, most: int) -> Steps[bool]:
-    """Whether a record of the compressed batch has more than `most` bytes. CompressionError, RecordError."""
+    """Whether a record of the compressed batch has more than `most` bytes. Raises CompressionError, RecordError."""
     room = header.record_count * (most + _MAX_LENGTH_SIZE)
     try:
         data = yield from decompress_steps(
@@ -450,10 +440,9 @@ def _has_larger_record(area: memoryview, header: BatchHeader, most: int) -> Step
 def _inspect(
     area: memoryview, header: BatchHeader, must_scan: bool, must_inflate: bool
 ) -> Steps[tuple[bytes, Scan | None]]:
-    """The records area uncompressed (after a probe: its beginning), and what a scan found if there was one.
+    """Probe or scan a batch's records. Returns them uncompressed (after a probe, only the start) and any scan result.
 
-    CompressionError, RecordError; DecompressionLimitError for a batch that is larger inside than anybody
-    may send.
+    Raises CompressionError, RecordError, and DecompressionLimitError for a batch that inflates beyond the limit.
     """
     codec = header.attributes & CODEC_MASK
     count = header.record_count
@@ -476,7 +465,7 @@ def _probe(head: bytes, count: int, size: int) -> tuple[bytes, Scan | None]:
     if count <= FULL_SCAN_RECORDS and len(head) == size:
         return head, scan_records(head, count)
     pos = skip_records(head, count, size, PROBE_RECORDS)
-    # Where only the beginning is at hand, the end is known to lie behind it and not more.
+    # With only the beginning at hand, all that can be checked is that the records do not end inside it.
     if 0 <= pos < len(head) or (pos >= 0 and len(head) == size and pos != size):
         raise RecordError(f"bytes after the last of {count} records, at {pos}")
     return head, None
@@ -498,7 +487,7 @@ def _times_need_scan(header: BatchHeader, config: LogConfig, now_ms: int) -> boo
 def _check_scan(
     data: bytes, header: BatchHeader, scan: Scan, config: LogConfig, now_ms: int
 ) -> Steps[Rejected | None]:
-    """The rules about single records; the records are read only to name those that break one."""
+    """Apply the rules for single records. The records are decoded only to name those that break one."""
     if not scan.is_sequential:
         return _invalid("The offset deltas of the records are not 0, 1, 2, ...")
     low = header.base_timestamp + scan.min_timestamp_delta

@@ -1,8 +1,8 @@
-"""A short cut past `batch_validator` for the batch of a producer that does not linger: one small, plain record. Pure.
+"""The fast path of validation for a batch of one small, uncompressed record, as a producer without linger sends.
 
-It takes a third of the instructions. It never rejects a batch and changes nothing but offset and leader epoch: in any
-doubt `validate` decides. Invariant: what it accepts, `validate` accepts with the same result. So a new rule there needs
-a condition here. `tests/unit/storage/validation/test_single_record.py` compares the two.
+It takes a third of the instructions of `batch_validator`. It never rejects a batch and changes only offset and leader
+epoch: in any doubt `validate` decides. Invariant: what it accepts, `validate` accepts with the same result. So a new
+rule there needs a condition here. `tests/unit/storage/validation/test_single_record.py` compares the two.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from odradek.storage.log_config import LogConfig
 from odradek.storage.validation.batch_validator import Validated
 
 _BYTES_MAX: Final = 8192
-"""Every length in such a batch fits a varint of two bytes."""
+"""The largest batch for the fast path. Every length in such a batch fits a varint of two bytes."""
 _HEADER: Final = Struct(">qi4xBIhiqqqhii")
 _STAMP: Final = Struct(">qii")
 
@@ -33,7 +33,7 @@ _STAMP: Final = Struct(">qii")
 def accept_single_record(
     records: bytearray | memoryview, config: LogConfig, offset: int, leader_epoch: int, now_ms: int
 ) -> Validated | None:
-    """As `validate`, or None."""
+    """Return what `validate` would for a valid batch of one plain record, or None to leave the batch to `validate`."""
     size = len(records)
     if not HEADER_SIZE < size <= _BYTES_MAX or size > config.max_message_bytes or size > config.segment_bytes:
         return None
