@@ -1,6 +1,7 @@
 """The Python client of Odradek: producer, consumer and admin over gRPC, for asyncio.
 
-`odradek.client.sync` has the same three for code without asyncio.
+Start with `producer`, `consumer` or `admin`; the other files here are what they share. `sync` has the same three
+clients for code without asyncio.
 
 Names are imported at first use, so that importing an error does not load gRPC. Guide: docs/use/python.md.
 """

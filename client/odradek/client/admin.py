@@ -1,4 +1,4 @@
-"""Administration of a cluster: topics, settings, groups, and the placement of partitions.
+"""The asyncio admin client, for topics, configs, groups, transactions, partition placement, users, ACLs and quotas.
 
 Every method is one call of the API with the same name. Lists are async iterators that fetch page after page. A call
 goes to one of the given nodes, and to another one if that node does not answer.
@@ -62,9 +62,9 @@ PAGE_SIZE: Final = 500
 
 
 class Admin:
-    """A connection for administration: `async with Admin("host:port,host:port") as admin`.
+    """Administers a cluster: `async with Admin("host:port,host:port") as admin`.
 
-    `timeout_ms` limits each call with all its retries. Belongs to one event loop."""
+    `timeout_ms` limits each call with all its retries. An instance belongs to one event loop."""
 
     def __init__(
         self,
@@ -91,14 +91,14 @@ class Admin:
     # -- topics
 
     async def list_topics(self, name_pattern: str = "") -> AsyncIterator[Topic]:
-        """Topics by name, without their configs; with `name_pattern`, those whose whole name matches it."""
+        """Yield the topics by name, without their configs; with `name_pattern`, those whose whole name matches."""
         request = topic_pb.ListTopicsRequest(name_pattern=name_pattern)
         async for page in self._pages(_LIST_TOPICS, request):
             for message in page.topics:
                 yield topic_of(message)
 
     async def get_topic(self, name: str) -> Topic:
-        """A topic with the configs that were set for it."""
+        """Return a topic with the configs that were set for it."""
         return topic_of((await self._call(_GET_TOPIC, topic_pb.GetTopicRequest(name=name))).topic)
 
     async def create_topic(
@@ -111,7 +111,7 @@ class Admin:
         assignments: Sequence[Sequence[int]] = (),
         validate_only: bool = False,
     ) -> Topic:
-        """Create a topic. Instead of the two numbers, `assignments` gives the node ids for partitions 0, 1, 2, ..."""
+        """Create a topic. `assignments` (the node ids of partitions 0, 1, 2, ...) replaces count and factor."""
         request = topic_pb.CreateTopicRequest(
             name=name,
             partition_count=partition_count,
@@ -168,7 +168,7 @@ class Admin:
     async def list_configs(
         self, resource: ConfigResource, names: Iterable[str] = ()
     ) -> AsyncIterator[Config]:
-        """The settings of a topic, a node or the cluster by name; only `names`, if any."""
+        """Yield the configs of a topic, a node or the cluster in order of name; only `names`, if any are given."""
         request = config_pb.ListConfigsRequest(resource=_resource(resource), names=list(names))
         async for page in self._pages(_LIST_CONFIGS, request):
             for message in page.configs:
@@ -290,7 +290,7 @@ class Admin:
         )
 
     async def get_quorum(self) -> Quorum:
-        """The Raft group that holds the metadata."""
+        """Describe the metadata quorum: its leader and voters."""
         return quorum_of(await self._call(_GET_QUORUM, cluster_pb.GetQuorumRequest()))
 
     async def probe_quorum(self) -> QuorumProbe:
@@ -425,7 +425,7 @@ class Admin:
         await self._call(_SET_USER, security_pb.SetUserRequest(name=name, password=password))
 
     async def delete_user(self, name: str) -> None:
-        """Its ACLs and quotas stay."""
+        """Delete a user's SCRAM credentials. The user's ACLs and quotas stay."""
         await self._call_once(_DELETE_USER, security_pb.DeleteUserRequest(name=name))
 
     async def list_acls(self, principal: str = "") -> AsyncIterator[Acl]:
@@ -463,8 +463,8 @@ class Admin:
         return await self._connection.call(method, request, timeout_ms=self._timeout_ms)
 
     async def _call_once(self, method: Rpc[Any, Any], request: Any) -> Any:
-        """A call that must not be made twice: creating what was just created would be refused. With several nodes
-        to ask, a question finds one that answers first."""
+        """Make a call that is not idempotent, such as CreateTopic, without a retry after a broken connection. If there
+        are several nodes, a GetCluster first finds one that answers."""
         if len(self._connection.addresses) > 1:
             await self._call(_GET_CLUSTER, cluster_pb.GetClusterRequest())
         return await self._connection.call(method, request, timeout_ms=self._timeout_ms, is_repeatable=False)

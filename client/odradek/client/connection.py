@@ -1,10 +1,7 @@
-"""Calls to the nodes of a cluster: one channel for each address, and the order in which addresses are tried.
+"""The client's gRPC connections to the nodes of a cluster, with failover from one address to the next.
 
-Decides: which node gets a call that any node can answer, and when the next node is tried. Does not decide what a call
-means: the caller gives the method (`Rpc`).
-
-A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`, and
-the login. Every failure is raised as an `OdradekError`. An address that cannot be reached gets one warning, until it
+A channel is opened at the first call to its address, and stays open. All calls carry the metadata `client-id`, and the
+login. Every failure is raised as an `OdradekError`. An address that cannot be reached gets one warning, until it
 answers again.
 """
 
@@ -40,10 +37,10 @@ if TYPE_CHECKING:
 DEFAULT_CLIENT_ID: Final = "odradek-python"
 DEFAULT_TIMEOUT_MS: Final = 30_000
 CONNECT_TIMEOUT_MS: Final = 5_000
-"""One attempt of a call that any node may answer waits no longer, as long as another node is left to ask."""
+"""The timeout of one attempt of a call that any node can answer, if there is another node to try."""
 
 SILENCE_S: Final = 3.0
-"""A new channel that has neither connected nor failed by then is reported. A name lookup can take much longer."""
+"""A new channel that has neither connected nor failed after this time is logged. A DNS lookup can take much longer."""
 
 _CLOSED_AT_ONCE: Final = re.compile(
     "failed to connect.*(closed|reset|broken pipe|handshake|verification|unwrap)", re.IGNORECASE
@@ -78,7 +75,7 @@ ResponseT = TypeVar("ResponseT", bound="Message")
 
 @dataclass(frozen=True, slots=True)
 class Rpc(Generic[RequestT, ResponseT]):
-    """A method of the API: `Method("LogService/Metadata", MetadataRequest, MetadataResponse)`."""
+    """Describes a method of the gRPC API: `Rpc("LogService/Metadata", MetadataRequest, MetadataResponse)`."""
 
     name: str
     request: type[RequestT]
@@ -90,7 +87,7 @@ class Rpc(Generic[RequestT, ResponseT]):
 
 
 def parse_addresses(bootstrap: str) -> tuple[str, ...]:
-    """`host:port[,host:port...]` as addresses, each once. ValueError for anything else."""
+    """Split `host:port[,host:port...]` into addresses without duplicates. Raises ValueError for any other form."""
     if not isinstance(bootstrap, str):
         raise TypeError(f'expected addresses as one str, such as "a:50051,b:50051", not {bootstrap!r}')
     addresses: dict[str, None] = {}
@@ -109,7 +106,7 @@ def parse_addresses(bootstrap: str) -> tuple[str, ...]:
 
 
 class ClusterConnection:
-    """Channels to the nodes of one cluster. Belongs to the event loop in which it is first used.
+    """Holds one gRPC channel for each node, and chooses the node for a call. It belongs to the first loop that uses it.
 
     `bootstrap` is `host:port[,host:port...]`; further addresses are learnt (`learn`). An async context
     manager; `close` ends all calls under way.
@@ -160,11 +157,11 @@ class ClusterConnection:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """Every address that may be asked, those that were configured first."""
+        """The bootstrap addresses, followed by those learnt from metadata."""
         return tuple(dict.fromkeys(self._bootstrap + self._learnt))
 
     def learn(self, addresses: Iterable[str]) -> None:
-        """Addresses of the nodes that are alive, in place of those learnt before."""
+        """Replace the addresses that were learnt from metadata with those of the nodes that are alive now."""
         self._learnt = tuple(addresses)
 
     @property
@@ -173,7 +170,7 @@ class ClusterConnection:
         return self._preferred
 
     def avoid(self, address: str) -> None:
-        """`address` did not answer: another one is preferred, if there is one."""
+        """Prefer the next address, if there is one, because `address` did not answer."""
         if address != self._preferred:
             return
         addresses = self.addresses
@@ -181,7 +178,7 @@ class ClusterConnection:
         self._preferred = addresses[(at + 1) % len(addresses)]
 
     def explain(self) -> str:
-        """The end of the message of a timeout: the addresses that cannot be reached, with the reasons. Or empty."""
+        """Return a suffix for timeout messages that lists the unreachable addresses with the reasons; "" if none."""
         return "".join(f"; no answer from {address}: {why}" for address, why in self._unreachable.items())
 
     def on_answer(self, address: str) -> None:
@@ -189,7 +186,7 @@ class ClusterConnection:
         self._unreachable.pop(address, None)
 
     async def on_failure(self, address: str, failed: FailedCall) -> OdradekError:
-        """The error for a call or stream to `address` that ended with a status."""
+        """Convert the status of a failed call or stream to an error. Diagnoses TLS, and logs unreachable nodes."""
         error = from_rpc(failed)
         is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(failed.details() or "")
         authority = None
@@ -203,9 +200,9 @@ class ClusterConnection:
                 return AuthenticationError("TLS_FAILED", error.message, status="UNAUTHENTICATED")
         elif authority:
             return error  # the next call will pass, so there is nothing to report
-        # These reasons are gRPC's own. A node gives one of Kafka's.
+        # These two reasons come from gRPC itself; a node that answers gives one of Kafka's error names.
         if error.reason in ("UNAVAILABLE", "DEADLINE_EXCEEDED"):
-            # A deadline says less than an earlier reason, and may be only the last millisecond of a caller's.
+            # A missed deadline is not logged: it would hide an earlier cause, and the attempt may have had only 1 ms.
             if error.reason == "UNAVAILABLE":
                 self._report(address, error.message)
             if address not in error.message:
@@ -213,7 +210,7 @@ class ClusterConnection:
         return error
 
     def _trust(self, address: str, authority: str | None) -> None:
-        """Further calls get a channel that trusts only `authority`. The calls of the old one get time to fail."""
+        """Replace the channel to `address` with one that trusts only `authority`. The old one closes later."""
         if authority not in (None, self._authorities.get(address)) and address in self._channels:
             self._authorities[address] = authority
             self._replaced.add(old := self._channels.pop(address))
@@ -222,7 +219,7 @@ class ClusterConnection:
             self._channel(address)
 
     def _retire(self, channel: grpc.aio.Channel) -> None:
-        """Else it would go on connecting."""
+        """Close a replaced channel, which would otherwise keep reconnecting."""
         closing = asyncio.get_running_loop().create_task(channel.close())
         closing.add_done_callback(lambda _: self._replaced.discard(channel))
 
@@ -244,11 +241,11 @@ class ClusterConnection:
         timeout_ms: int = DEFAULT_TIMEOUT_MS,
         is_repeatable: bool = True,
     ) -> ResponseT:
-        """Ask any node, and where one cannot answer (UNAVAILABLE) another, until `timeout_ms` are over.
+        """Send a request to any node, and try other nodes after UNAVAILABLE until `timeout_ms` has passed.
 
-        `is_repeatable=False`: a call whose connection broke when it may have been carried out already is not
-        made again; only one that a node refused with UNAVAILABLE and a reason is. OdradekError: the last failure;
-        of a repeatable call whose last attempt the deadline cut off, what an earlier one met.
+        With `is_repeatable=False`, only a node's explicit refusal (UNAVAILABLE with a reason) is retried: after a
+        broken connection the request may have been carried out. Raises the last OdradekError, or an earlier one if the
+        deadline cut off the last attempt of a repeatable call.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_ms / 1000
@@ -283,7 +280,7 @@ class ClusterConnection:
             await asyncio.sleep(pause)
 
     def backoff_ms(self, attempt: int, asked_for_ms: int | None = None) -> float:
-        """The wait before attempt 0, 1, 2, ... is repeated: doubling from 50 ms to 1 s, less up to a half."""
+        """Return the backoff after attempt 0, 1, 2, ...: it doubles from 50 ms to 1 s, less a jitter of up to half."""
         wait = min(_RETRY_BACKOFF_MAX_MS, _RETRY_BACKOFF_MS * 2 ** min(attempt, 10))
         if asked_for_ms is not None:
             wait = max(wait, min(asked_for_ms, _RETRY_BACKOFF_MAX_MS))
@@ -297,7 +294,7 @@ class ClusterConnection:
         *,
         timeout_ms: float = DEFAULT_TIMEOUT_MS,
     ) -> ResponseT:
-        """Ask the node at `address`, once. OdradekError."""
+        """Send a request to the node at `address`, without retries. Raises OdradekError."""
         check_loop(self._loop)
         metadata = self._metadata + self._security.metadata()
         key = (address, method.name)

@@ -1,9 +1,8 @@
-"""What an `Admin` answers with: small values that never change, named as in the API.
+"""The immutable values that `Admin` returns, and their conversion from the messages of the gRPC API.
 
-Decides: how a message of the API becomes a value. Enumerations become texts without their prefix, in small
-letters ("stable", "preparing_rebalance", "default"); absent numbers become None. This module imports no
-generated code: it reads the messages that it is given. The values are named tuples, because a dataclass takes
-a millisecond and more to be made, and all of them are made when a command starts."""
+Enums become lower-case strings without their prefix ("stable", "preparing_rebalance"); absent numbers become None. The
+module imports no generated code. It uses named tuples because every command defines all of these classes at its start,
+and defining a dataclass takes a millisecond or more."""
 
 from __future__ import annotations
 
@@ -16,19 +15,23 @@ ValueT = TypeVar("ValueT")
 
 
 class Topic(NamedTuple):
+    """A topic with its partition count, replication factor and config overrides."""
+
     name: str
     topic_id: bytes
     partition_count: int
-    #: Of its first partition.
+    #: The number of replicas of partition 0.
     replication_factor: int
-    #: Those that were set for this topic; empty in `list_topics`.
+    #: The configs that were set for this topic; empty in `list_topics`.
     configs: Mapping[str, str]
 
 
 class Partition(NamedTuple):
+    """A partition with its leader, replicas, ISR and ongoing reassignment."""
+
     topic: str
     partition: int
-    #: -1: nobody leads it.
+    #: -1 if the partition has no leader.
     leader_id: int
     leader_epoch: int
     #: The preferred leader first.
@@ -41,7 +44,7 @@ class Partition(NamedTuple):
 
 
 class ConfigResource(NamedTuple):
-    """Whose settings: made with the three functions."""
+    """Names the owner of configs: a topic, a node, or the cluster-wide default. Use the class methods."""
 
     type: str
     name: str
@@ -61,8 +64,10 @@ class ConfigResource(NamedTuple):
 
 
 class Config(NamedTuple):
+    """One config of a topic or node, with its value and the source of that value."""
+
     name: str
-    #: None: it has none, or it is not shown.
+    #: None if the config has no value or is sensitive.
     value: str | None
     #: "topic", "node", "cluster", "static" or "default".
     source: str
@@ -72,7 +77,7 @@ class Config(NamedTuple):
 
 
 class ConfigChange(NamedTuple):
-    """`operation` is "set", "delete", "append" or "subtract"."""
+    """One incremental change of a config. `operation` is "set", "delete", "append" or "subtract"."""
 
     name: str
     value: str | int = ""
@@ -80,6 +85,8 @@ class ConfigChange(NamedTuple):
 
 
 class GroupMember(NamedTuple):
+    """A member of a consumer group, with its assigned partitions."""
+
     member_id: str
     instance_id: str
     client_id: str
@@ -88,26 +95,30 @@ class GroupMember(NamedTuple):
 
 
 class Group(NamedTuple):
+    """A consumer group with its state, coordinator and members."""
+
     group_id: str
     #: "empty", "preparing_rebalance", "completing_rebalance", "stable" or "dead".
     state: str
     protocol_type: str
     assignor: str
     coordinator_id: int
-    #: How often it was divided; 0 in `list_groups`.
+    #: The generation id, which every rebalance raises; 0 in `list_groups`.
     generation: int
     #: Empty in `list_groups`.
     members: tuple[GroupMember, ...] = ()
 
 
 class GroupOffset(NamedTuple):
+    """The committed offset of a group in one partition, with the high watermark for computing the lag."""
+
     topic: str
     partition: int
     #: The next record that the group reads.
     offset: int
     leader_epoch: int
     metadata: str
-    #: -1: its leader could not be asked.
+    #: -1 if the partition's leader could not be asked.
     high_watermark: int
 
     @property
@@ -125,16 +136,18 @@ class Transaction(NamedTuple):
     producer_id: int
     producer_epoch: int
     timeout_ms: int
-    #: -1: none has begun.
+    #: -1 if no transaction has begun.
     start_time_ms: int
     coordinator_id: int
-    #: It has offsets of a group, and is not complete.
+    #: Whether the transaction is incomplete and includes offsets of a group.
     has_offsets: bool
-    #: Empty in `list_transactions`, and when it is complete.
+    #: Empty in `list_transactions`, and when the transaction is complete.
     partitions: tuple[tuple[str, int], ...] = ()
 
 
 class Listener(NamedTuple):
+    """An advertised listener of a node."""
+
     #: "GRPC", or the name of a Kafka listener.
     name: str
     host: str
@@ -142,6 +155,8 @@ class Listener(NamedTuple):
 
 
 class ClusterNode(NamedTuple):
+    """A registered broker, with its liveness and the number of partitions that it leads and replicates."""
+
     node_id: int
     alive: bool
     rack: str
@@ -151,8 +166,10 @@ class ClusterNode(NamedTuple):
 
 
 class Cluster(NamedTuple):
+    """A summary of the cluster as one node sees it: controller, brokers, and counts of unhealthy partitions."""
+
     cluster_id: str
-    #: -1: there is none now.
+    #: -1 if there is no active controller.
     controller_id: int
     topic_count: int
     partition_count: int
@@ -167,14 +184,18 @@ class Cluster(NamedTuple):
 
 
 class QuorumVoter(NamedTuple):
+    """A voter of the metadata quorum and its replication progress, as the quorum's leader sees it."""
+
     node_id: int
     log_end_index: int
-    #: 0 for the leader, -1: never.
+    #: How long ago the leader heard from this voter: 0 for the leader itself, -1 for never.
     last_heard_ms: int
     current: bool
 
 
 class Quorum(NamedTuple):
+    """The state of the metadata quorum: leader, term, commit index and voters."""
+
     leader_id: int
     term: int
     commit_index: int
@@ -182,22 +203,28 @@ class Quorum(NamedTuple):
 
 
 class CoordinatorShard(NamedTuple):
+    """The leader and voters of one coordinator shard, a Raft group that stores groups and transactions."""
+
     shard: int
-    #: -1: no voter that answered leads it.
+    #: -1 if none of the voters that answered leads the shard.
     leader_id: int
     voters: tuple[int, ...]
-    #: Those that answer the leader and have all committed entries, or nearly all.
+    #: The voters that answer the leader and have all committed entries, or nearly all.
     current_voters: tuple[int, ...]
 
 
 class QuorumProbe(NamedTuple):
+    """The result of asking every voter for its state: the quorum, unreachable voters, and coordinator shards."""
+
     quorum: Quorum
     unreachable_voters: tuple[int, ...]
-    #: Empty with one voter. Without those whose leader runs an earlier release.
+    #: Empty if there is one voter. Shards whose leader runs an earlier release are missing.
     shards: tuple[CoordinatorShard, ...]
 
 
 class Reassignment(NamedTuple):
+    """An ongoing reassignment of one partition."""
+
     topic: str
     partition: int
     replicas: tuple[int, ...]
@@ -206,7 +233,7 @@ class Reassignment(NamedTuple):
 
 
 class PartitionOutcome(NamedTuple):
-    """What became of one partition; `error` is None where it was done."""
+    """The result of a reassignment or election for one partition. `error` is None on success."""
 
     topic: str
     partition: int
@@ -214,14 +241,18 @@ class PartitionOutcome(NamedTuple):
 
 
 class LogDirPartition(NamedTuple):
+    """The size and lag of one replica in a log directory."""
+
     topic: str
     partition: int
     size_bytes: int
-    #: How many records it is behind its leader.
+    #: How many records the replica is behind its leader.
     offset_lag: int
 
 
 class LogDir(NamedTuple):
+    """A log directory of a broker, with its disk space and replicas."""
+
     path: str
     total_bytes: int
     usable_bytes: int
@@ -230,12 +261,14 @@ class LogDir(NamedTuple):
 
 
 class User(NamedTuple):
+    """A user with SCRAM credentials, and the mechanisms that the credentials are for."""
+
     name: str
     mechanisms: tuple[str, ...]
 
 
 class Acl(NamedTuple):
-    """`Acl("User:alice", "write", "topic", "orders")`. Operations and resource types are Kafka's, in lower case."""
+    """One ACL, such as `Acl("User:alice", "write", "topic", "orders")`. Names are Kafka's, in lower case."""
 
     principal: str
     operation: str
@@ -247,7 +280,7 @@ class Acl(NamedTuple):
 
 
 class QuotaEntity(NamedTuple):
-    """A user, a client id, both, or an address. "" is the default of its kind."""
+    """The target of a client quota: a user, a client id, both, or an IP address. "" is the default entity."""
 
     user: str | None = None
     client_id: str | None = None
@@ -255,12 +288,14 @@ class QuotaEntity(NamedTuple):
 
 
 class Quota(NamedTuple):
+    """The quota values of one entity, by Kafka's names, such as `producer_byte_rate`."""
+
     entity: QuotaEntity
     values: Mapping[str, float]
 
 
 def value_of(cls: Callable[..., ValueT], message: Any, **given: Any) -> ValueT:
-    """`cls` with the fields of the same names in `message`, save those given. Lists become tuples."""
+    """Build `cls` from the same-named fields of `message`; `given` overrides fields. Lists become tuples."""
     values = {}
     names: tuple[str, ...] = cls._fields  # type: ignore[attr-defined]
     for name in names:

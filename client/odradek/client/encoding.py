@@ -1,7 +1,4 @@
-"""Many records into one record batch, once for a whole batch: sizes, codecs, and whose batch it is.
-
-Does not decide: how the bytes are put together (`odradek.proto.kafka.record_batch`), or which records go together.
-"""
+"""Encodes the client's records as a Kafka record batch, and estimates their size beforehand."""
 
 from __future__ import annotations
 
@@ -14,13 +11,13 @@ from odradek.proto.kafka.record_batch import TRANSACTIONAL, assemble, build_new_
 from odradek.proto.kafka.record_batch import Entry as Entry
 
 RECORD_OVERHEAD: Final = 24
-"""Bytes: more than the lengths, deltas and the like of any record below 2 MiB take."""
+"""An upper bound, in bytes, for the lengths, deltas and attributes of a record below 2 MiB."""
 HEADER_OVERHEAD: Final = 10
 BATCH_OVERHEAD: Final = 61
 
 
 class BatchIdentity(NamedTuple):
-    """Whose batches these are, to the partition that writes them."""
+    """The producer id and epoch in the header of a batch, and whether the batch is transactional."""
 
     producer_id: int
     producer_epoch: int
@@ -32,14 +29,14 @@ NO_SEQUENCE: Final = -1
 
 
 def codec_number(compression: str) -> int:
-    """The number of a codec by its name. ValueError: there is none of that name."""
+    """Return the id of a compression codec. Raises ValueError for an unknown name."""
     if compression not in CODEC_NAMES:
         raise ValueError(f"compression {compression!r}: allowed are {', '.join(CODEC_NAMES)}")
     return CODEC_NAMES.index(compression)
 
 
 def size_of(key: bytes | None, value: bytes | None, headers: Sequence[Header]) -> int:
-    """At least the bytes that a record takes in a batch, uncompressed."""
+    """Return an upper bound for the uncompressed size of a record in a batch, in bytes."""
     size = RECORD_OVERHEAD
     if key is not None:
         size += len(key)
@@ -60,7 +57,7 @@ def encode_batch(
     identity: BatchIdentity = ANONYMOUS,
     base_sequence: int = NO_SEQUENCE,
 ) -> bytes:
-    """One batch of all `entries`, of which there must be at least one."""
+    """Encode `entries`, which must not be empty, as one record batch."""
     batch = build_new_batch(
         entries,
         codec=codec,

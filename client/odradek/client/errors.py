@@ -1,7 +1,6 @@
 """The exceptions of the client: one class for each case that callers handle differently.
 
-Decides: which class a reason has, and how a gRPC status or an `Error` of the API becomes an exception. Does not decide
-what is retried: the caller does.
+The functions here convert a gRPC status or an `Error` of the API to an exception. The caller decides what to retry.
 
 Every error has a `reason`: its name in Apache Kafka's protocol ("TOPIC_ALREADY_EXISTS"), or the name of the gRPC status
 ("UNAVAILABLE") if the call failed without one. Reasons stay the same between releases. This module imports gRPC and
@@ -250,12 +249,12 @@ def from_reason(
 
 
 def from_proto(error: Error) -> OdradekError:
-    """The error for one outcome among many in an answer."""
+    """Convert the `Error` of one item in a response, such as a partition, to an exception."""
     return from_reason(error.reason, error.message, error.code, error.retriable)
 
 
 class FailedCall(Protocol):
-    """What is needed of `grpc.aio.AioRpcError`."""
+    """The part of `grpc.aio.AioRpcError` that `from_rpc` reads, so that this module need not import gRPC."""
 
     def code(self) -> Any: ...
     def details(self) -> str | None: ...
@@ -263,7 +262,7 @@ class FailedCall(Protocol):
 
 
 def from_rpc(failed: FailedCall) -> OdradekError:
-    """The error for a call that ended with a status. Its class follows the reason, then the status."""
+    """Convert the status of a failed gRPC call to an exception, whose class follows the reason, else the status."""
     from odradek.proto.kafka.errors import ErrorCode
 
     status: str = failed.code().name

@@ -1,4 +1,4 @@
-"""What a client needs of its event loop and its process, and how it shares the loop with other tasks."""
+"""Checks that a client runs on its own event loop and in a process where gRPC works, and yields to other tasks."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import time
 from typing import Final
 
 TURN_MS: Final = 10
-"""A caller that never has to wait, for room or for records, keeps the event loop for at most so long."""
+"""The longest time that a loop of `send` or `poll` calls which never block may keep the event loop."""
 _ITERATIONS: Final = 8
 """A timer or a gRPC message passes through several callbacks, and each needs an iteration of the loop."""
 _GRPC_SHUTDOWN_S: Final = 0.25
@@ -29,7 +29,7 @@ def steady_ms() -> int:
 
 
 async def let_others_run() -> int:
-    """Give the event loop to other tasks. Returns when that is due again, as of `steady_ms`."""
+    """Yield the event loop to other tasks. Returns the `steady_ms` time at which to yield again."""
     for _ in range(_ITERATIONS):
         await asyncio.sleep(0)
     return steady_ms() + TURN_MS

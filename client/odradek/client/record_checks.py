@@ -23,7 +23,7 @@ _HEADERS_ARE_PAIRS: Final = 'headers must be a list of pairs, such as [("currenc
 
 
 class RecordChecker:
-    """Holds no state that changes, so that any thread can use it."""
+    """Validates and serializes one record for `send`. It is immutable, so any thread can use it."""
 
     def __init__(self, settings: Mapping[str, Any], max_bytes: int) -> None:
         self._of_key = converter_of(settings, "key_serializer")
@@ -39,7 +39,7 @@ class RecordChecker:
         partition: int | None,
         timestamp_ms: int | None,
     ) -> Checked:
-        """Raises TypeError or ValueError with the name of the argument, and RecordTooLargeError."""
+        """Return the record ready for a batch. Raises TypeError, ValueError or RecordTooLargeError."""
         # The conditions keep calls off the path of an ordinary record.
         if topic.__class__ is not str or not topic.isascii():
             _check_text("topic", topic)

@@ -1,4 +1,4 @@
-"""Records, partitions and positions. Times are in milliseconds since 1970-01-01 UTC, offsets count from 0."""
+"""The client's value types for records, partitions and positions. Times are in ms since 1970-01-01 UTC."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ Headers: TypeAlias = Sequence[Header]
 V = TypeVar("V", default=bytes)
 """The type of values: bytes, unless the client has a serializer or deserializer."""
 K = TypeVar("K", default=bytes)
-"""The same for keys."""
+"""The type of keys: bytes, unless the client has a serializer or deserializer."""
 
 
 def check_settings(owner: str, given: Iterable[str], known: Iterable[str]) -> None:
-    """TypeError for a keyword argument that `owner` does not have, with those that it has."""
+    """Raise TypeError for a keyword argument that `owner` does not have. The message lists the valid ones."""
     for name in given:
         if name not in known:
             raise TypeError(f"{owner} has no setting {name!r}, only {', '.join(sorted(known))}")
@@ -50,7 +50,7 @@ class TopicPartition(NamedTuple):
 
 
 class RecordMetadata(NamedTuple):
-    """Where a record was written.
+    """The partition, offset and timestamp with which a record was written.
 
     `offset` is -1 if the record was written, and the partition no longer knows where. `timestamp_ms` is the timestamp
     in the log: that of the record, or with `message.timestamp.type=LogAppendTime` the time of the node.
@@ -90,7 +90,7 @@ class OutputRecord(NamedTuple):
 
 
 def isolation_of(level: str) -> record_pb2.IsolationLevel:
-    """Raises ValueError."""
+    """Convert the name of an isolation level to the API's enum. Raises ValueError."""
     from odradek.v1 import record_pb2
 
     if level not in ISOLATION_LEVELS:
@@ -120,7 +120,7 @@ class Position:
 
     @classmethod
     def at(cls, offset: int) -> Position:
-        """This offset."""
+        """The record at this offset."""
         offset = check_int("offset", offset, -INT64_MAX, INT64_MAX)
         if offset < 0:
             raise ValueError(f"offset {offset} is negative")
@@ -133,7 +133,7 @@ class Position:
 
     @classmethod
     def of(cls, place: Position | int) -> Position:
-        """A position as it is; a number is an offset."""
+        """Return a Position unchanged, and convert an int to the position at that offset."""
         return place if isinstance(place, Position) else cls.at(place)
 
     def to_proto(self) -> record_pb2.Position:

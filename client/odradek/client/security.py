@@ -1,4 +1,4 @@
-"""How a client secures its connections: TLS, a client certificate, and a login."""
+"""The TLS settings and credentials of a client, and the diagnosis of failed TLS handshakes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _TOKEN: Final = re.compile(r"[!-~]+")
 
 @dataclass(frozen=True, kw_only=True)
 class Security:
-    """The argument `security` of a client: `Security(tls_ca="ca.pem", username="alice", password=password)`.
+    """Holds the TLS settings and login of a client: `Security(tls_ca="ca.pem", username="alice", password=password)`.
 
     * `tls` (True): with False, everything crosses the network as plain text, also the password.
     * `tls_ca`: a PEM file of the authorities that sign the certificates of the nodes. Default: those of the system.
@@ -70,7 +70,7 @@ class Security:
             _ = self._context, self._pems
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
-        """The login, for one call. Raises AuthenticationError."""
+        """Return the gRPC metadata that authenticates one call. Raises AuthenticationError."""
         if self.username:
             pair = f"{self.username}:{self.password}".encode(errors="surrogateescape")
             return (("authorization", f"Basic {b64encode(pair).decode()}"),)
@@ -78,14 +78,14 @@ class Security:
             return ()
         try:
             return (("authorization", _bearer(self.token() if callable(self.token) else self.token)),)
-        except Exception as error:  # the boundary of the program's function
+        except Exception as error:  # the program's token function may raise anything
             message = f"the token function failed with {type(error).__name__}"
             raise AuthenticationError("UNAUTHENTICATED", message, status="UNAUTHENTICATED") from error
 
     def open_channel(
         self, address: str, options: tuple[tuple[str, Any], ...], authority: str | None = None
     ) -> grpc.aio.Channel:
-        """`authority`: see `authority_of`."""
+        """Open a gRPC channel. If `authority` is given (see `authority_of`), the channel trusts only that CA."""
         import grpc.aio
 
         if not self.tls:
@@ -97,7 +97,7 @@ class Security:
         return grpc.aio.secure_channel(address, credentials, options=options)
 
     async def authority_of(self, address: str) -> str | None:
-        """The certificate of `tls_ca` that alone verifies the node, in PEM. None if there is none, or no choice.
+        """Find the CA in `tls_ca` that verifies the node, as PEM. Returns None if none does, or if there is only one.
 
         Of several authorities with one name, gRPC and Python try only the first, unless a certificate names its
         issuer's key. So each gets a handshake of its own.
@@ -113,7 +113,7 @@ class Security:
         return None
 
     async def why_refused(self, address: str, authority: str | None = None) -> str | None:
-        """What is wrong with TLS between this client and a node. None: nothing, or the node does not answer.
+        """Explain why TLS fails between this client and a node. Returns None if it works, or the node does not answer.
 
         gRPC reports most of these faults as a closed socket, like a node that has stopped. So this makes a handshake
         of its own, and sends nothing else.
@@ -158,7 +158,7 @@ class Security:
 
     @cached_property
     def _context(self) -> ssl.SSLContext:
-        """Python checks the files. gRPC would take any, and fail at each connection."""
+        """An SSL context whose creation checks the files. gRPC would take bad ones, and fail at each connection."""
         return self._trusting(None)
 
     def _trusting(self, authority: str | None) -> ssl.SSLContext:
@@ -239,7 +239,8 @@ def _new_context(*, verifies: bool) -> ssl.SSLContext:
 
 
 async def _server_speaks(reader: asyncio.StreamReader) -> bool:
-    """A gRPC server speaks first. In TLS 1.3 it checks a client certificate after the client's handshake has ended."""
+    """Return whether the server sends its first bytes, which shows that it accepted the client certificate. In TLS 1.3
+    the server checks that only after the client's handshake has ended."""
     try:
         return bool(await reader.read(1))
     except OSError:

@@ -1,9 +1,7 @@
-"""The `odradek` command.
+"""The entry point of the `odradek` command, and `odradek start`, which runs a node.
 
-Decides: arguments, exit codes (0 clean, 1 failed while running, 2 wrong usage or configuration) and what is
-printed around a node's life. What a node does is in `broker`, imported only when one is started, so that
---help is quick. All other commands are clients of a node: `odradek.client.cli` adds them, and they import what
-they need when they run."""
+`start` exits with 0 after a clean stop, 1 after a failure, and 2 for wrong usage or configuration. `server` is imported
+only when a node starts, so that --help is quick. `odradek.client.cli` adds all other commands."""
 
 from __future__ import annotations
 
@@ -36,7 +34,7 @@ The command line wins over KAFKA_* variables, and those win over the file.
 
 
 class RunnableServer(Protocol):
-    """What the command needs of a broker."""
+    """The methods of `Server` that `odradek start` uses to run a node."""
 
     @property
     def addresses(self) -> Sequence[str]:
@@ -44,7 +42,7 @@ class RunnableServer(Protocol):
 
     @property
     def grpc_address(self) -> str | None:
-        """host:port where gRPC is spoken, once started; None for nowhere."""
+        """host:port of the gRPC listener, once started; None if there is none."""
 
     async def start(self) -> None:
         """Return when clients can be served. Raises ConfigError for a configuration that cannot work."""
@@ -118,7 +116,7 @@ def _parser() -> CommandParser:
 
 
 class _ShowVersion(argparse.Action):
-    """Looks the version up only when asked for: reading package metadata takes longer than all the rest."""
+    """Implements --version, and reads the package metadata only then: that takes longer than the rest of the start."""
 
     def __init__(self, option_strings: Sequence[str], dest: str) -> None:
         super().__init__(option_strings, dest, nargs=0, help="show the version and exit")
@@ -201,7 +199,7 @@ def _loop_factory() -> Callable[[], Any] | None:
 async def _live(
     config: NodeConfig, open_node: Callable[[NodeConfig], RunnableServer], explain: Callable[[str], str]
 ) -> int:
-    """One node's life: start, announce, wait for a signal or a failure, stop."""
+    """Start a node, print its addresses, wait for a signal or a failure, and stop it. Returns the exit code."""
     import asyncio
     import logging
 
@@ -220,7 +218,7 @@ async def _live(
             node = open_node(config)
             waiting.append(asyncio.ensure_future(_failure(node)))
             started = asyncio.ensure_future(node.start())
-            # Why not only wait for it: a node of several starts when enough others do, which may be never.
+            # Watch for signals too: a node of a cluster starts only with a quorum, which may never form.
             await asyncio.wait([started, *waiting], return_when=asyncio.FIRST_COMPLETED)
             if started.done():
                 started.result()
@@ -262,7 +260,7 @@ async def _failure(node: RunnableServer) -> tuple[int, str]:
 
 
 def _program() -> str:
-    """This command as the user can type it here: with its folder where that is not on the PATH."""
+    """Return the name by which the user can run this command: with its folder if that is not on the PATH."""
     import shutil
 
     path = sys.argv[0]
@@ -272,10 +270,10 @@ def _program() -> str:
 
 
 def announcement(config: NodeConfig, addresses: Sequence[str], grpc: str | None = None) -> str:
-    """What is printed when clients can connect: the addresses, and something to try. `grpc`: where gRPC is spoken."""
+    """Build the text that is printed when clients can connect: the addresses, and commands to try."""
     where = addresses[0] if addresses else "nowhere"
     host, _, port = where.rpartition(":")
-    # Everywhere is not an address that a client can use.
+    # A client cannot connect to a wildcard address.
     server = f"localhost:{port}" if host in _EVERYWHERE else where
     first = (
         f"odradek {version()}: node {config.node_id} is listening on {', '.join(addresses)}"

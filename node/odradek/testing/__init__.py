@@ -22,8 +22,8 @@
         assert odradek_broker.faults.fired["Produce"] == 1
 
 `Broker` runs on the event loop of the caller, `BrokerThread` in its own thread, and the fixtures are in
-`pytest_plugin`. Names are imported at first use, so that pytest can load the plugin without loading a broker. Guide:
-docs/use/testing.md.
+`pytest_plugin`. Start with `broker`, then `faults`. Names are imported at first use, so that pytest can load the plugin
+without loading a broker. Guide: docs/use/testing.md.
 """
 
 from __future__ import annotations

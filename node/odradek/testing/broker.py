@@ -1,8 +1,7 @@
-"""A broker in the caller's process and event loop.
+"""The test broker: a single-node cluster in the caller's process and event loop, on free ports of 127.0.0.1.
 
-Decides: what a broker of a test is (one node, a cluster of its own, on free ports of 127.0.0.1, data in memory), which
-settings suit tests, and that nothing of it is left when it ends. Does not decide anything that a node decides: it is
-the node of production, with other ports (`node.ports`).
+It is the production node with settings that suit tests, and by default a disk in memory (`node.ports`). It leaves
+nothing behind when it stops.
 """
 
 from __future__ import annotations
@@ -92,7 +91,7 @@ class Broker:
         self._interceptor: _FaultInterceptor | None = None
         self.faults: Final = Faults(has_grpc=grpc)
         """Sets errors, delays and broken connections."""
-        self._config()  # what is wrong with the settings is said here
+        self._config()  # raises for invalid settings
         if grpc:
             _import_grpc_listener()
 
@@ -262,8 +261,7 @@ class Broker:
 
 
 class _FaultInterceptor:
-    """`odradek.node.server.server.Interceptor`: faults in both listeners, and a way in that they do not affect. For one
-    start."""
+    """Injects faults into both listeners during one run of the broker, and lets the test's own requests bypass them."""
 
     def __init__(self, faults: Faults, topic_name: TopicName) -> None:
         self.delays = Delays()
@@ -281,7 +279,7 @@ class _FaultInterceptor:
         return GrpcFaults(self._faults, self.delays).servicer(servicer)
 
     async def ask(self, key: ApiKey, request: Message, version: int) -> Message:
-        """What the node answers to a request of the test, which meets no fault."""
+        """Handle a request of the test itself, without faults, and return the response."""
         outcome = await settled(self._routes[key].call(_CONTEXT, request, version))
         assert isinstance(outcome, Message), outcome
         return outcome
@@ -301,7 +299,7 @@ def settings_as_text(settings: Settings) -> dict[str, str]:
 
 
 def _import_grpc_listener() -> None:
-    """What the node would import when it starts: it costs a tenth of a second, once for the process."""
+    """Import the gRPC listener before the node starts. That takes a tenth of a second, once in a process."""
     import email.parser  # noqa: F401  (for the version in GetCluster)
 
     import odradek.node.api.grpc.server

@@ -1,7 +1,6 @@
-"""A broker on an event loop and in a thread of its own: for tests and notebooks that do not await.
+"""Runs the test broker on its own event loop in a thread, for tests and notebooks without asyncio.
 
-Decides: which thread does what. Everything that is awaited of a `Broker` is called here and waited for; its faults can
-be used from any thread as they are.
+Each method runs a coroutine of `Broker` on that loop, and waits for it. `faults` can be used from any thread.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Waiting that ends with the broker. One for each life of a node."""
+"""The sleeps of delay faults, which end early when the test broker stops."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import asyncio
 
 
 class Delays:
-    """Use on one event loop: `sleep`, and `end` when the node stops."""
+    """Runs the delays of faults during one run of a broker, on its event loop."""
 
     def __init__(self) -> None:
         self._ended = asyncio.Event()
 
     async def sleep(self, seconds: float) -> bool:
-        """True when the time is over, False when the broker stops before."""
+        """Sleep, and return True; return False as soon as the broker stops."""
         if seconds <= 0:
             return not self._ended.is_set()
         try:
@@ -23,5 +23,5 @@ class Delays:
         return False
 
     def end(self) -> None:
-        """Whoever sleeps wakes up, and nobody sleeps any more."""
+        """Wake all sleepers, and make later sleeps return at once."""
         self._ended.set()

@@ -1,6 +1,6 @@
-"""The names for faults: the APIs of both listeners, and Kafka's errors.
+"""Validates the API names and error names that a test gives for a fault.
 
-Decides which names exist. An unknown name is rejected with similar names as soon as the test sets the fault. Kafka's
+An unknown name is rejected with similar names as soon as the test sets the fault. Kafka's
 APIs are named as in Kafka ("Produce"), calls of gRPC by service and method ("RecordService/Publish").
 """
 
@@ -29,7 +29,7 @@ _PACKAGE: Final = "odradek.v1."
 
 
 def api_named(name: str, *, has_grpc: bool, takes_topic: bool = False) -> str:
-    """The API that `name` means, in the spelling that counts. Raises ValueError.
+    """Return the canonical name of the API that `name` means. Raises ValueError.
 
     `has_grpc`: whether the broker has a gRPC listener. `takes_topic`: the fault is for one topic, so requests must have
     any.

@@ -1,8 +1,7 @@
-"""The faults that a test has set, and which of them a request meets. Pure but for a lock: the test may be in another
-thread.
+"""Holds the faults that a test has set on its broker, and chooses those that apply to a request.
 
-Decides: the order (as the test set them: delays add up, and the first error or broken connection ends the search), how
-often each applies, and the counters. Does not decide how a client sees a fault (`kafka_faults`, `grpc_faults`).
+Faults apply in the order in which they were set: delays add up, and the first error or dropped connection ends the
+search. `kafka_faults` and `grpc_faults` carry them out.
 """
 
 from __future__ import annotations
@@ -22,13 +21,15 @@ When = Literal["before", "after"]
 
 
 class FaultKind(Enum):
+    """What a fault does to a request: fail it, delay it, or drop its connection."""
+
     FAIL = "fail"
     DELAY = "delay"
     DROP = "drop"
 
 
 class Fault:
-    """One fault. It ends after `times` requests, with `clear`, or at the end of its `with` block."""
+    """An injected error, delay or disconnect. It ends after `times` requests, with `clear`, or its `with` block."""
 
     def __init__(
         self,
@@ -74,7 +75,7 @@ class Fault:
 
 
 class FaultPlan(NamedTuple):
-    """What one request meets. `end`: the failure or the broken connection, None if it is carried out and answered."""
+    """The faults that apply to one request: its delays, and in `end` the error or disconnect, if any."""
 
     delay_before_s: float = 0.0
     delay_after_s: float = 0.0
@@ -82,7 +83,7 @@ class FaultPlan(NamedTuple):
 
     @property
     def error(self) -> ErrorCode | None:
-        """The error that it is answered with instead of being carried out."""
+        """The error that the request gets instead of being carried out, if any."""
         if self.end is None or not isinstance(self.end.argument, ErrorCode):
             return None
         return self.end.argument
@@ -96,7 +97,7 @@ Topics = Callable[[], Collection[str]]
 
 
 class Faults:
-    """The faults of one broker. Safe to use from any thread."""
+    """Injects errors, delays and disconnects into the requests of one test broker. Any thread can use it."""
 
     def __init__(self, *, has_grpc: bool) -> None:
         self._has_grpc = has_grpc
@@ -150,13 +151,13 @@ class Faults:
     # -- for the listeners
 
     def is_armed(self, api: str) -> bool:
-        """Whether `take` may find anything."""
+        """Whether any fault is set for `api`."""
         return api in self._armed
 
     def take(self, api: str, topics: Topics, may_come: Callable[[Fault], bool] = lambda _: True) -> FaultPlan:
-        """What a request of `api` meets; this counts. `topics` is asked for its topics if that matters.
+        """Return the faults for one request of `api`, and count them as fired.
 
-        `may_come`: whether a fault could be seen at all in what comes of this request.
+        `topics` is called only if a fault names a topic. `may_come` excludes faults that could not affect this request.
         """
         before_s = after_s = 0.0
         end: Fault | None = None

@@ -1,11 +1,8 @@
-"""Faults of gRPC calls: stands between the server and the servicers of a node.
+"""Injects a test's faults into gRPC calls: a status with Kafka's error, a delay, or UNAVAILABLE for a disconnect.
 
-Decides how a fault looks to a gRPC client: a status with Kafka's error in it, a late answer, or UNAVAILABLE, which is
-what a client sees when a connection breaks. Does not decide which calls meet one (`faults`).
-
-A call with streams meets a fault when it begins, and again with each message of the node that holds records: so a
-Consume stream that is open can be cut. A fault for a topic is met by the messages that have it. A `Transact`
-meets a fault too, and `when="after"` loses its answer.
+A streaming call is checked for faults when it begins, and at each message that holds records, so that an open Consume
+stream can be cut. A fault for a topic applies to the messages that name it. `Transact` is checked too, and
+`when="after"` loses its response.
 """
 
 from __future__ import annotations
@@ -27,7 +24,7 @@ _TEXT: Final = "a fault set by the test"
 
 
 class GrpcFaults:
-    """`servicer` wraps a servicer of the node."""
+    """Wraps the gRPC servicers of a node, so that their methods apply the test's faults."""
 
     def __init__(self, faults: Faults, delays: Delays) -> None:
         self._faults = faults
@@ -66,7 +63,7 @@ class GrpcFaults:
 
 
 class _MethodFaults:
-    """Where calls of one method pass."""
+    """Applies the faults of one gRPC method before and after each call or message."""
 
     def __init__(self, api: str, faults: Faults, delays: Delays) -> None:
         self._api = api
@@ -74,7 +71,7 @@ class _MethodFaults:
         self._delays = delays
 
     def plan(self, message: Message | ProduceBatches | None, *, has_after: bool = True) -> FaultPlan:
-        """What is met here. Without `has_after` there is no answer that could be late or lost."""
+        """Take the faults for a call or message. Without `has_after` there is no response to delay or lose."""
         if not self._faults.is_armed(self._api):
             return NO_PLAN
         return self._faults.take(
@@ -82,7 +79,7 @@ class _MethodFaults:
         )
 
     async def before(self, plan: FaultPlan) -> None:
-        """Raises RefusalError for what is not to be carried out."""
+        """Apply the delay before a request, and raise RefusalError if it must fail or be dropped."""
         if plan.delay_before_s and not await self._delays.sleep(plan.delay_before_s):
             raise _broken("the broker is stopping")
         if plan.error is not None:
@@ -91,7 +88,7 @@ class _MethodFaults:
             raise self._dropped(plan.end)
 
     async def after(self, plan: FaultPlan) -> None:
-        """Raises RefusalError for an answer that is to be lost."""
+        """Apply the delay after a request, and raise RefusalError if its response must be lost."""
         if plan.delay_after_s:
             await self._delays.sleep(plan.delay_after_s)
         if plan.drops("after"):
@@ -103,14 +100,14 @@ class _MethodFaults:
 
 
 class _FaultyStream:
-    """`Stream` with faults at what it carries of records."""
+    """Wraps a gRPC stream, and applies faults to the messages that carry records."""
 
     def __init__(self, plain: Stream, faults: _MethodFaults, shape: Shape) -> None:
         self._plain = plain
         self._faults = faults
         self._shape = shape
         self.plans: list[FaultPlan] = []
-        """What requests with records met, where it comes after all of them."""
+        """The faults of the requests that were read, whose "after" part applies to a later response."""
 
     async def read(self) -> Any | None:
         request = await self._plain.read()

@@ -1,9 +1,6 @@
-"""Faults of Kafka requests: stands between a session and the handlers of a node.
+"""Injects a test's faults into Kafka requests: an error response, a delay, or a closed connection.
 
-Decides how a fault looks to a Kafka client: an answer with an error, a late answer, or a closed connection. Does not
-decide which requests meet one (`faults`). What nodes ask of each other is left alone.
-
-A request that is delayed holds up those behind it on its connection, as a slow broker does.
+Inter-broker APIs are left alone. A delayed request holds up those behind it on its connection, as with a slow broker.
 """
 
 from __future__ import annotations
@@ -31,7 +28,7 @@ Given = Answer | CloseConnection | None
 
 
 class KafkaFaults:
-    """`route` wraps a route of the node."""
+    """Wraps the route of each Kafka API of a node, so that its handler applies the test's faults."""
 
     def __init__(self, faults: Faults, delays: Delays, topic_name: TopicName) -> None:
         self._faults = faults
@@ -52,7 +49,7 @@ class KafkaFaults:
             return _called(route, context, request, version)
         topics = partial(kafka_topics.topics_of, api, request, self._topic_name)
         plan = self._faults.take(api, topics)
-        # Why here and not in `_carried_out`: the session decodes the next request over this one's bytes.
+        # Copy before the delay: the session reads the next request into the same buffer.
         if plan.delay_before_s:
             _own_records(request)
         carry_out = partial(self._carried_out, api, route, context, request, version, plan)
@@ -95,7 +92,7 @@ class KafkaFaults:
         return _mapped(_called(route, context, rest, version), join)
 
     def _metadata(self, route: Route, context: RequestContext, request: Message, version: int) -> Given:
-        """The error goes into the real answer: without its list of brokers, a client could not continue."""
+        """Handle Metadata. A fault's error goes into the real response, because a client needs its list of brokers."""
         if not self._faults.is_armed("Metadata"):
             return _called(route, context, request, version)
         return self._metadata_with_fault(_called(route, context, request, version))
@@ -139,7 +136,7 @@ def _called(route: Route, context: RequestContext, request: Message, version: in
 
 
 def _mapped(answer: Given, function: Callable[[Outcome], Outcome]) -> Given:
-    """`function` applied to the result of an answer, in the same form."""
+    """Apply `function` to the result of a handler, whether that is immediate, deferred or awaitable."""
     if isinstance(answer, Deferred):
         return answer.map(function)
     if answer is None or isinstance(answer, (Message, CloseConnection)):
@@ -165,7 +162,7 @@ def _broken(api: str, fault: Fault | None) -> CloseConnection:
 
 
 def _own_records(request: Message) -> None:
-    """Give a request that is kept records of its own: they are views of what the connection received."""
+    """Copy the records of a delayed Produce request, which are views of the connection's receive buffer."""
     if isinstance(request, ProduceRequest):
         for topic in request.topic_data:
             for partition in topic.partition_data:

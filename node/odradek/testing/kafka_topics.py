@@ -1,7 +1,6 @@
-"""The topics of a Kafka request, for faults that concern one topic. Pure.
+"""Finds the topics in a Kafka request, and splits the request by topic, for faults that concern one topic.
 
-A request may be refused in part, for one topic: `without_topic` and `only_topic` divide it, `add` joins the
-answers.
+`only_topic` and `without_topic` split a request, and `add` joins the responses.
 """
 
 from __future__ import annotations
@@ -15,11 +14,11 @@ from odradek.proto.kafka.schema import ZERO_UUID, Message
 
 M = TypeVar("M", bound=Message)
 TopicName = Callable[[bytes], str | None]
-"""The name of a topic id."""
+"""Looks up the name of a topic by its id."""
 
 
 class TopicArray(NamedTuple):
-    """Where requests name topics. `name` and `id`: fields of an element; `name` "" where the elements are names."""
+    """Describes an array of topics in a request: its field, and those for name and id ("" if it holds plain names)."""
 
     array: str
     name: str = "name"
@@ -65,7 +64,7 @@ def only_topic(api: str, request: M, topic: str, topic_name: TopicName) -> M:
 
 
 def without_topic(api: str, request: M, topic: str, topic_name: TopicName) -> M:
-    """The request as if it had not named the topic. A Fetch does not wait, for its answer is there already."""
+    """Copy a request without one topic. A Fetch gets no wait, because the topic's error is ready to be returned."""
     rest = _filtered(api, request, lambda array, one: _name_of(array, one, topic_name) != topic)
     if api == "Fetch":
         rest.max_wait_ms = 0  # type: ignore[attr-defined]
@@ -73,7 +72,7 @@ def without_topic(api: str, request: M, topic: str, topic_name: TopicName) -> M:
 
 
 def add(response: Message, more: Message) -> None:
-    """Append the slots of `more`, an answer of the same class, to those of `response`."""
+    """Append the array entries of `more`, a response of the same class, to those of `response`."""
     for field in type(response).FIELDS:
         found = getattr(more, field.name)
         if field.kind == "array" and found:

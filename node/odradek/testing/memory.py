@@ -1,7 +1,7 @@
-"""A disk that is gone when the process is: what a broker of a test writes to unless it is given a directory.
+"""The in-memory disk and the ports of the test broker.
 
-Decides: nothing is ever made durable, so nothing waits for a sync and no byte is kept twice. Invariant: it outlives a
-restart of the node, as a directory would. Does not decide what a power cut leaves; that is `storage.memory_disk`.
+Nothing is made durable, so nothing waits for a sync and no byte is kept twice. The disk outlives a restart of the node,
+as a directory would. `storage/disk/memory_disk` is the one that simulates power cuts.
 """
 
 from __future__ import annotations
@@ -17,24 +17,24 @@ from odradek.storage.disk.flusher import SteppedFlusher
 from odradek.storage.disk.memory_disk import MemoryDisk
 
 ROOT = "/memory"
-"""Where the data is, on such a disk."""
+"""The log directory on the in-memory disk."""
 
 
 class VolatileDisk(MemoryDisk):
     """A `MemoryDisk` whose files have the time of the clock, and which keeps no durable copy of them."""
 
     def count(self, operation: str, path: str, on_failure: Callable[[], None] | None = None) -> None:
-        """See `MemoryDisk.count`."""
+        """Set the disk's time to the wall clock before each operation."""
         self.now_ms = wall_ms()
         super().count(operation, path, on_failure)
 
     def sync_node(self, path: str, node: Any) -> None:
-        """See `MemoryDisk.sync_node`: there is nothing to do."""
+        """Count the sync, without making a durable copy."""
         self.syncs += 1
 
 
 def memory_ports(disk: VolatileDisk) -> NodePorts:
-    """A node on `disk`, without a thread; all else is real. It reaches no other node, and needs no transport."""
+    """Build the ports of a single node on `disk`: no flusher thread, no Raft transport, and the real clock."""
     return NodePorts(
         lambda _: disk,
         SteppedFlusher,
@@ -45,7 +45,7 @@ def memory_ports(disk: VolatileDisk) -> NodePorts:
 
 
 def directory_ports() -> NodePorts:
-    """A node on files, as in production. Call it on the running loop of the node."""
+    """Build the production ports, with real files. Call this on the running loop of the node."""
     import asyncio
 
     return system_ports(asyncio.get_running_loop())

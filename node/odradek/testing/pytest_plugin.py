@@ -1,6 +1,6 @@
 """Fixtures for pytest: a broker for each test, for each module, or one for all, in a thread of its own.
 
-Decides: what the fixtures are made of (marker and ini options). Invariant: loading this module imports nothing but
+Loading this module imports nothing but
 pytest, so that projects which do not use it start as fast as ever; a broker is imported when a test asks for one.
 
 The fixtures do not await, so that they serve tests with and without `async`, whatever plugin runs those.
@@ -88,7 +88,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 
 def pytest_runtest_teardown(item: pytest.Item) -> None:
-    """What one test breaks is whole for the next."""
+    """Clear the faults of all running brokers, so that they do not affect the next test."""
     for broker in item.config.stash.get(_running, []):
         broker.faults.clear()
 
@@ -176,5 +176,5 @@ def _ini_settings(config: pytest.Config) -> dict[str, Any]:
 
 
 def _plain(name: str) -> str:
-    """A part of a topic's name, which may not have every character that a test's may."""
+    """Convert the name of a test to characters that a topic name allows."""
     return "".join(one if one.isascii() and (one.isalnum() or one in "._-") else "-" for one in name)[:200]

@@ -1,7 +1,7 @@
-"""What a topic holds, read from its log, not through an API: for a test that asks whether its records have arrived.
+"""Reads all records of a topic inside the test broker, without a client and without faults.
 
-Decides: all partitions one after the other, each from its first record to its end at the time. Compressed batches are
-opened; what compaction or retention has taken is not there; markers of transactions are no records.
+The partitions are read one after another, each from its start to its current end. Batches are decompressed, and
+transaction markers are left out.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
 
 Ask = Callable[[ApiKey, Message, int], Awaitable[Any]]
-"""What the node answers to a request, in a version of it."""
+"""Sends a Kafka request of a given version to the node, and returns the response."""
 _EARLIEST: Final = -2
 _LATEST: Final = -1
 _FETCH_BYTES: Final = 8 * 1024 * 1024

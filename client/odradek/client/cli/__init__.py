@@ -1,4 +1,4 @@
 """The `odradek` command, except `start`.
 
-`main` parses the arguments and runs one of `commands`; the other modules are what commands share.
+Start with `main`, which parses the arguments and runs one of `commands`. The other modules are their helpers.
 """

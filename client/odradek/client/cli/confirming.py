@@ -1,8 +1,8 @@
-"""The question that commands ask before they delete something.
+"""Asks for confirmation before a command deletes something.
 
 At a terminal a command shows what it will delete, and asks. With --yes it shows the same and does not ask. A script
-without a terminal gets neither, and costs the cluster no request more: what it prints is the same as ever.
-Only `cluster reassign` warns it too, on standard error (`moves`)."""
+without a terminal gets neither, and makes no extra request. Only `cluster reassign` also warns a script, on standard
+error (`reassignments`)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def add_yes(parser: argparse.ArgumentParser) -> None:
 
 
 def is_shown(options: argparse.Namespace) -> bool:
-    """Whether `confirm` has to be called, with what is found out for it alone."""
+    """Whether the command must call `confirm`, and so has to look up what it would delete."""
     return options.yes or os.isatty(0)
 
 
@@ -46,7 +46,7 @@ def confirm(options: argparse.Namespace, lost: Table, question: str) -> None:
 
 def _agrees(question: str) -> bool:
     """Ask on the terminal."""
-    # asyncio's own handler would end the command only after the line.
+    # With asyncio's SIGINT handler, Ctrl-C would take effect only after Enter.
     on_interrupt = signal.signal(signal.SIGINT, signal.default_int_handler)
     answer = b""
     with _terminal() as terminal:
@@ -62,7 +62,7 @@ def _agrees(question: str) -> bool:
 
 
 def _terminal() -> AbstractContextManager[TextIO]:
-    """Standard error, or where that goes to a file, the terminal itself: a question in a file waits forever."""
+    """Open the stream for the prompt: standard error, or /dev/tty if that is redirected and would hide the prompt."""
     if not sys.stderr.isatty():
         with suppress(OSError):
             return open("/dev/tty", "w", errors="backslashreplace")

@@ -1,4 +1,4 @@
-"""How a command secures its connections. A flag counts before its variable, and that before the profile.
+"""Reads a command's TLS settings and credentials: flags override environment variables, which override the profile.
 
 The setting `tls_ca` is the flag `--tls-ca` and the variable ODRADEK_TLS_CA. Secrets have no flag, because other users
 of a machine can read command lines.
@@ -41,7 +41,7 @@ _REPLACES: Final = {
     "token": ("username", "password", "password_file", "token_file"),
     "token_file": ("username", "password", "password_file", "token"),
 }
-"""The settings of a weaker source that a setting makes void."""
+"""For each setting, the settings of a lower-priority source that it cancels."""
 _SWITCH: Final = {"true": True, "1": True, "false": False, "0": False}
 
 
@@ -59,7 +59,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 
 def settings_of(options: argparse.Namespace, environ: Mapping[str, str], of_profile: Settings) -> Settings:
-    """Raises CommandError."""
+    """Merge the security settings of the profile, the environment and the flags. Raises CommandError."""
     variables: dict[str, Any] = {name: environ.get(f"ODRADEK_{name.upper()}") for name in SETTINGS}
     if variables["tls"]:
         variables["tls"] = _SWITCH.get(variables["tls"].lower())
@@ -88,7 +88,7 @@ def with_absolute_paths(settings: Settings) -> Settings:
 
 
 def security_of(settings: Settings, *, may_ask: bool = True) -> Security | None:
-    """`may_ask`: for a missing password, at a terminal. Raises CommandError or OSError."""
+    """Build the client's `Security`. `may_ask` allows a password prompt. Raises CommandError or OSError."""
     if not settings:
         return None
     from odradek.client.security import Security
@@ -112,11 +112,11 @@ def security_of(settings: Settings, *, may_ask: bool = True) -> Security | None:
 
 
 def ask_password(prompt: str) -> str:
-    """On the terminal, without an echo."""
+    """Prompt for a password on the terminal, without an echo."""
     import signal
     from getpass import getpass
 
-    # asyncio's own handler would end the command only after the line.
+    # With asyncio's SIGINT handler, Ctrl-C would take effect only after Enter.
     on_interrupt = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         return getpass(prompt)

@@ -1,5 +1,6 @@
-"""What a command would delete, as tables for `confirming`. Things that do not exist are left out: the command itself
-says so, and needs no confirmation for them."""
+"""Looks up what a command would delete, as tables for the confirmation prompt.
+
+Things that do not exist are left out: the command itself reports them."""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from odradek.client.admin import Admin
     from odradek.client.records import TopicPartition
 
-#: Times are shown of the records that arrive within so long.
+#: How long to wait for the records whose timestamps the preview shows.
 _READ_S: Final = 5.0
 
 
@@ -44,7 +45,7 @@ async def topics_lost(admin: Admin, names: Iterable[str]) -> Table:
 async def records_lost(
     options: argparse.Namespace, admin: Admin, before: Mapping[TopicPartition, int]
 ) -> Table:
-    """The records before an offset of each partition. One behind the end is refused by the node: it is left out."""
+    """List the records that `trim-prefix` would delete. Offsets after the end, which it refuses, are left out."""
     from odradek.client.cli.times import format_time_ms
 
     start, end = await offset_bounds(admin, list(before))
@@ -68,7 +69,7 @@ async def records_lost(
 async def _times(
     options: argparse.Namespace, offsets: Mapping[TopicPartition, int], before: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, int]:
-    """The timestamp of the first record of each partition from an offset on, if it is before another one."""
+    """Read the timestamp of the first record from `offsets` on in each partition, if that record is below `before`."""
     from odradek.client.consumer import Consumer
     from odradek.client.records import Position
 
@@ -129,8 +130,7 @@ async def offsets_lost(admin: Admin, group_id: str, partitions: Sequence[TopicPa
 
 
 async def leaderless(admin: Admin, partitions: Sequence[TopicPartition]) -> Table:
-    """Those of the partitions (of all, if none are given) that an unclean election gives a leader, and so perhaps
-    fewer records."""
+    """List the leaderless ones among `partitions` (or all), which may lose records in an unclean election."""
     rows = [
         {
             "partition": f"{one.topic}/{one.partition}",

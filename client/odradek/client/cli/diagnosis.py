@@ -1,4 +1,4 @@
-"""What `odradek doctor` concludes: from collected facts to findings in words. Pure: no network, no clock.
+"""The rules of `odradek doctor`: they turn facts about a cluster into findings, without I/O.
 
 A finding is critical where something does not work now, a warning where it works and is at risk, and a note where one
 should only know. Each says what is wrong and what to do."""
@@ -24,7 +24,7 @@ CLOCK_SKEW_MS: Final = 500
 CLOCK_SKEW_CRITICAL_MS: Final = 30_000
 LITTLE_SPACE: Final = 0.10
 NO_SPACE: Final = 0.03
-#: So many changes of a group while it was watched are flapping.
+#: A group that rebalances this often while it is watched gets a warning.
 FLAPS: Final = 2
 
 _LOOPBACK: Final = ("localhost", "127.", "::1", "[::1]")
@@ -33,6 +33,8 @@ _WILDCARD: Final = ("0.0.0.0", "::", "[::]", "")
 
 @dataclass(frozen=True)
 class DoctorFinding:
+    """One problem that `odradek doctor` reports, with its severity and advice."""
+
     severity: Severity
     check: str
     subject: str
@@ -42,8 +44,8 @@ class DoctorFinding:
 
 @dataclass(frozen=True)
 class DialedListener:
-    """An address that a node advertises, and the result of a connection from here: `failure` is None where it
-    answered, else "unresolved", "refused", "timeout" or another text."""
+    """An advertised listener, and the result of connecting to it from this machine. `failure` is None on success, else
+    "unresolved", "refused", "timeout" or another text."""
 
     node_id: int
     name: str
@@ -54,18 +56,22 @@ class DialedListener:
 
 @dataclass(frozen=True)
 class NodeFact:
+    """A registered broker, and whether the controller gets its heartbeats."""
+
     node_id: int
     alive: bool
 
 
 @dataclass(frozen=True)
 class PartitionFact:
+    """The leader, replicas, ISR and min.insync.replicas of one partition."""
+
     topic: str
     partition: int
     leader_id: int
     replicas: tuple[int, ...]
     in_sync_replicas: tuple[int, ...]
-    #: None: not known.
+    #: None if the user may not read the topic's configs.
     min_in_sync: int | None = None
 
     @property
@@ -75,6 +81,8 @@ class PartitionFact:
 
 @dataclass(frozen=True)
 class VoterFact:
+    """A voter of the metadata quorum: when the leader last heard from it, and whether it has caught up."""
+
     node_id: int
     #: How long ago the leader heard of it, 0 for the leader itself, -1 never.
     last_heard_ms: int
@@ -83,7 +91,7 @@ class VoterFact:
 
 @dataclass(frozen=True)
 class GroupSample:
-    """A group at one moment. `generation` is 0 where it is not known."""
+    """The state and members of a consumer group at one moment. `generation` is 0 if it is not known."""
 
     group_id: str
     state: str
@@ -93,6 +101,8 @@ class GroupSample:
 
 @dataclass(frozen=True)
 class LogDirFact:
+    """The disk space of one log directory, or the error that took it offline."""
+
     node_id: int
     path: str
     total_bytes: int
@@ -102,7 +112,7 @@ class LogDirFact:
 
 @dataclass(frozen=True)
 class ClockFact:
-    """How far the clock of a node is ahead of ours, and how uncertain that is (half the round trip)."""
+    """The offset of a node's clock from the local one, and its uncertainty (half the round trip)."""
 
     node_id: int
     ahead_ms: float
@@ -111,7 +121,7 @@ class ClockFact:
 
 @dataclass(frozen=True)
 class Facts:
-    """All that was collected. What could not be collected is in `unknown`, as sentences."""
+    """Everything that `odradek doctor` collected. `unknown` has a sentence for each thing that it could not look at."""
 
     #: The address that was given: tells whether the cluster is on this machine.
     server: str = "localhost:50051"
@@ -121,15 +131,15 @@ class Facts:
     partitions: tuple[PartitionFact, ...] = ()
     #: None: the quorum has no leader.
     voters: tuple[VoterFact, ...] | None = ()
-    #: In the order of time.
+    #: The samples of all groups, oldest first.
     groups: tuple[GroupSample, ...] = ()
     watched_ms: int = 0
     log_dirs: tuple[LogDirFact, ...] = ()
     clocks: tuple[ClockFact, ...] = ()
-    #: What each fsync of the probe took, and where; none without --data.
+    #: The directory of the fsync probe, and the duration of each fsync; empty without --data.
     fsync_path: str = ""
     fsync_ms: tuple[float, ...] = ()
-    #: What the nodes say about themselves, and failures of TLS.
+    #: The security findings that the nodes report about themselves, and failed TLS handshakes.
     security: tuple[DoctorFinding, ...] = ()
     unknown: tuple[str, ...] = ()
 
@@ -162,7 +172,7 @@ def diagnose(facts: Facts) -> list[DoctorFinding]:
 
 
 def tls_failure(subject: str, message: str) -> DoctorFinding:
-    """For a node that doctor cannot ask, because the handshake fails."""
+    """Build the finding for a node with which the TLS handshake fails."""
     advice = (
         "Replace the file of ssl.keystore.location on that node. The node needs no restart."
         if "expired" in message
@@ -304,7 +314,7 @@ def _listeners(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def few(names: Sequence[str]) -> str:
-    """The first names, and how many more there are."""
+    """Join the first five names, and say how many more there are."""
     return ", ".join(names[:5]) + (f" and {len(names) - 5} more" if len(names) > 5 else "")
 
 
@@ -414,7 +424,7 @@ def _groups(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _changes(seen: Sequence[GroupSample]) -> int:
-    """How often a group was divided anew: by its generations where they are known, else by what could be seen."""
+    """Estimate how often a group rebalanced: from its generations if known, else from changes of members and state."""
     generations = [sample.generation for sample in seen if sample.generation > 0]
     if len(generations) > 1:
         return max(generations) - min(generations)

@@ -1,7 +1,6 @@
-"""Exit codes of the command line, and the error that carries one.
+"""The exit codes of the `odradek` command, and the mapping from errors to them.
 
-The numbers are for scripts: they stay as they are. `describe` turns what a call raised into a code and one line;
-which reasons mean "not found" or "cannot reach" is decided here and nowhere else."""
+Scripts rely on the numbers, so they never change."""
 
 from __future__ import annotations
 
@@ -16,7 +15,7 @@ PARTLY: Final = 5
 DENIED: Final = 6
 INTERRUPTED: Final = 130
 
-#: What `--help` says about them.
+#: The text about exit codes in `--help`.
 EXPLANATION: Final = (
     "exit codes: 0 success, 1 failure, 2 wrong usage, 3 not found, 4 cluster not reachable,\n"
     "5 partial failure, 6 login, TLS or permission refused, 130 Ctrl-C"
@@ -37,7 +36,7 @@ _NOT_FOUND_REASONS: Final = frozenset(
 
 
 class CommandError(Exception):
-    """A verb cannot do what it was asked for: one line for people, and the exit code."""
+    """A command has failed. It carries a one-line message and the exit code."""
 
     def __init__(self, message: str, exit_code: int = FAILED) -> None:
         super().__init__(message)
@@ -45,19 +44,18 @@ class CommandError(Exception):
 
 
 def usage(message: str) -> CommandError:
-    """The error of a command line that cannot be carried out as it is written."""
+    """Build the error for invalid arguments, with exit code USAGE."""
     return CommandError(message, USAGE)
 
 
 def describe(error: Exception) -> tuple[int, str] | None:
-    """The exit code and the line for an error that users may meet; None for one that only a bug
-    raises."""
+    """Return the exit code and message for an expected error; None for one that only a bug raises."""
     if isinstance(error, CommandError):
         return error.exit_code, str(error)
     from odradek.client.errors import AccessDeniedError, NodeUnavailableError, OdradekError
 
     if isinstance(error, NodeUnavailableError):
-        # With a reason a node did answer: what it needs is not there now.
+        # Any other reason is from a node that answered, but has no leader or controller for the request.
         is_silence = error.reason == "UNAVAILABLE"
         said = (
             f"cannot reach the cluster: {error.message}"
@@ -70,7 +68,7 @@ def describe(error: Exception) -> tuple[int, str] | None:
         code = DENIED if isinstance(error, AccessDeniedError) else code
         return code, f"{error.message} ({error.reason})" if error.message else error.reason
     if isinstance(error, UnicodeEncodeError):
-        # Of an argument: nothing else holds text that cannot be encoded.
+        # Only a command-line argument can hold text that cannot be encoded.
         return USAGE, f"{error.object!a} is not UTF-8"
     if isinstance(error, OSError):
         return FAILED, f"{error.filename}: {error.strerror}" if error.filename else str(error)
@@ -78,7 +76,7 @@ def describe(error: Exception) -> tuple[int, str] | None:
 
 
 def worst(codes: list[int]) -> int:
-    """The code of several things done one after another: that of all of them if they agree, else PARTLY."""
+    """Combine the exit codes of several operations: their common code if they agree, else PARTLY."""
     different = set(codes)
     if not different:
         return OK

@@ -1,4 +1,4 @@
-r"""Headers as text, the %h of consume and produce: `name=value,name=value`.
+r"""Formats and parses record headers as `name=value,name=value`, the %h of `odradek consume` and `produce`.
 
 An absent value is NULL, as kcat prints it. Bytes that would end a header, its name or its line are \xHH: a comma,
 control characters, and an equals sign in a name. So are the N of a value that is the text NULL, and a backslash before
@@ -16,7 +16,7 @@ _ESCAPED: Final = re.compile(rb"\\x([0-9A-Fa-f]{2})")
 
 
 def headers_text(headers: Sequence[tuple[str, bytes | None]]) -> bytes:
-    """The text for headers."""
+    """Format headers as `name=value,name=value`, with escapes."""
     return b",".join(
         _escaped(_IN_NAME, name.encode()) + b"=" + (b"NULL" if value is None else _escaped(_IN_VALUE, value))
         for name, value in headers
@@ -24,7 +24,7 @@ def headers_text(headers: Sequence[tuple[str, bytes | None]]) -> bytes:
 
 
 def parse_headers(text: bytes) -> tuple[tuple[str, bytes | None], ...]:
-    """The headers of a text; one without an equals sign has no value."""
+    """Parse `name=value,name=value`. A header without an equals sign has no value."""
     return tuple(map(_parsed, filter(None, text.split(b","))))
 
 

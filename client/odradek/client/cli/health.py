@@ -1,4 +1,4 @@
-"""`odradek cluster health`: whether every node works, and which nodes may stop. `margins` decides the latter."""
+"""`odradek cluster health`: reports whether every node works, and which nodes may stop (see `stop_impact`)."""
 
 from __future__ import annotations
 
@@ -28,6 +28,8 @@ _PROBES, _PROBE_PAUSE_S = 3, 0.25
 
 
 class _Voters(NamedTuple):
+    """The Raft groups of the cluster, and the ids of the voters that are down."""
+
     groups: list[RaftGroupFact]
     down: set[int]
 
@@ -98,7 +100,7 @@ async def _voters(admin: Admin) -> _Voters:
 
 
 def _voters_of(probe: QuorumProbe) -> _Voters:
-    """The voters, and which are down. A node of an earlier release asks none, so only their silence shows that."""
+    """Extract the Raft groups and the voters that are down. An earlier release probes none, so silence counts too."""
     voters = probe.quorum.voters
     silent = {one.node_id for one in voters if not 0 <= one.last_heard_ms <= VOTER_SILENT_MS}
     if probe.quorum.leader_id < 0:  # only an active controller knows which nodes lag

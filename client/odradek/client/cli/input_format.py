@@ -1,5 +1,4 @@
-r"""The -f of produce: a template that cuts an input into records. Does no I/O of its own beyond `read` of what it is
-given.
+r"""Parses the input of `odradek produce` into records, by lines or by the template of -f.
 
     %t topic   %p partition   %k key   %s value   %T timestamp (`times`)   %h headers as name=value,name=value
     %K %S the length in bytes of the %k or %s that follows, in digits (-1: none)   %R that of %s as 4 bytes, big-endian
@@ -39,7 +38,7 @@ Read = Callable[[int], bytes]
 
 
 class InputRecord(NamedTuple):
-    """A record as it was read; None where the input says nothing."""
+    """One record as parsed from the input. A field that the input does not give is None."""
 
     value: bytes | None
     key: bytes | None = None
@@ -50,7 +49,7 @@ class InputRecord(NamedTuple):
 
 
 class InputFormat:
-    """A template that was understood. Raises ValueError for one that was not."""
+    """Splits an input into records by a -f template. Raises ValueError for an invalid template."""
 
     def __init__(self, template: str) -> None:
         self._parts = split_template(template, LETTERS)
@@ -73,7 +72,7 @@ class InputFormat:
         if self._end.endswith(b"\n") and self._end.count(b"\n") == 1:
             self._end = b"\n"
         self._lines = self._end.endswith(b"\n") and not any(b"\r" in literal for literal in literals)
-        #: What the errors count.
+        #: The word by which error messages number the input.
         self._unit = "line" if self._lines and b"".join(literals).count(b"\n") == 1 else "record"
         # A blank line among rows of several columns is no row.
         self._skips_blank = self._lines and self._end == b"\n" and b"\n" not in literals[0]
@@ -106,7 +105,7 @@ class InputFormat:
         parts = self._parts
         for index, (letter, literal) in enumerate(parts):
             if not letter:
-                # Behind a letter that read up to it, it was taken already.
+                # A field without a length has already consumed the literal after it.
                 before = parts[index - 1][0] if index else ""
                 if not before or before in lengths or before == "R":
                     source.expect(literal, self._end)
@@ -125,7 +124,7 @@ class InputFormat:
                 if self._skips_blank and (b'"' in text or b"\r" in text):
                     odd.append((text, separator, delimiter))
                 fields[letter], separator = text, delimiter
-        # At the end, so that the next record begins behind this one.
+        # Check only now that the record is consumed, so that --skip-bad continues with the next one.
         for column in odd:
             _check_column(*column)
         return fields
@@ -163,7 +162,7 @@ def lines_with_keys(
 
 
 def _check_column(text: bytes, before: bytes, after: bytes) -> None:
-    """Raises ValueError for a column, between these separators, that is only a part of one or holds further rows."""
+    """Raise ValueError if a column was cut inside CSV quotes, or holds several rows that end in a bare CR."""
     if (before or after) in (b",", b";") and text.startswith(b'"') and text.count(b'"') % 2:
         if after != b"\n":
             raise ValueError(
@@ -182,7 +181,7 @@ def _check_column(text: bytes, before: bytes, after: bytes) -> None:
 
 @cache
 def _warn_of_open_quote() -> None:
-    """Once. In text that is not CSV, such a line is a whole record."""
+    """Warn once of an unclosed quote. It is no error: in text that is not CSV, such a line is a whole record."""
     complain(
         "a quoted column does not end in its line, and quotes of CSV are not interpreted: every line is a record;"
         " if a column has several lines, convert the input to lines of JSON, and use -f json"
@@ -190,7 +189,7 @@ def _warn_of_open_quote() -> None:
 
 
 def parse_header(text: str) -> tuple[str, bytes | None]:
-    """`name=value`, or `name` for one without a value."""
+    """Parse the argument of -H: `name=value`, or `name` for a header without a value."""
     name, found, value = text.partition("=")
     if not name:
         raise ValueError(f"{text!r} is not a header: write name=value")
@@ -229,14 +228,14 @@ def _number(text: bytes | None, letter: str, least: int, end: int) -> int:
 
 
 def reason(error: ValueError) -> str:
-    """What an error says, in words where it is Python's own."""
+    """Return the message of an error, with a plainer text for a UnicodeDecodeError."""
     if isinstance(error, UnicodeDecodeError):
         return f"byte 0x{error.object[error.start]:02x} at position {error.start} is not {error.encoding.upper()}"
     return str(error)
 
 
 def shown(data: bytes) -> str:
-    """Bytes of the input in a message: quoted, and the first ones only."""
+    """Quote the first 80 bytes of some input for an error message."""
     text = data[:80].decode(errors="replace")
     return repr(text) + ("..." if len(data) > 80 else "")
 
@@ -255,8 +254,8 @@ def _search(delimiter: bytes, end: bytes, lines: bool) -> tuple[re.Pattern[bytes
 
 
 class _Buffered:
-    """An input with a place in it. With `lines`, a \\n in a delimiter stands for \\r\\n too, and byte-order marks
-    before records are skipped."""
+    """Buffers an input for the parser, which reads up to delimiters or by length. With `lines`, a \\n in a delimiter
+    also matches \\r\\n, and byte-order marks before records are skipped."""
 
     def __init__(self, read: Read, lines: bool = True) -> None:
         self._read = read
@@ -278,7 +277,7 @@ class _Buffered:
                 self._decode(encoding)
 
     def _decode(self, encoding: str) -> None:
-        """Go on with UTF-8 instead."""
+        """Transcode the buffer and all further input from `encoding` to UTF-8."""
         decoder, read = getincrementaldecoder(encoding)(), self._read
 
         def decoded(count: int) -> bytes:
@@ -304,7 +303,7 @@ class _Buffered:
         return False
 
     def until(self, delimiter: bytes, end: bytes = b"") -> bytes:
-        """What is before the delimiter, which is taken too; at the end of the input, the rest.
+        """Consume and return the bytes before the delimiter, and skip it. At the end of the input, return the rest.
 
         Raises ValueError if the delimiter is missing before `end`, where one is given; the end is taken then."""
         pattern, longest = _search(delimiter, end, self._lines)

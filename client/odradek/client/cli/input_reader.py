@@ -1,7 +1,7 @@
-"""Reads records for `produce` from stdin or files, beside the event loop.
+"""Reads the input of `odradek produce` from stdin or files, in a thread beside the event loop.
 
-A thread reads and cuts, because a read of a pipe or a terminal blocks; it is a daemon, so that Ctrl-C need not wait for
-the next line. Records that are there are handed over before the next read, so that none waits for others to come."""
+A read of a pipe or terminal blocks. The thread is a daemon, so that Ctrl-C need not wait for the next line. It hands
+over the parsed records before each read, so that no record waits for later input."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from threading import Thread
 
 from odradek.client.cli.input_format import InputRecord, Read, reason
 
-#: Cuts an input into records.
+#: Splits an input into records.
 Splitter = Callable[[Read], Iterator[InputRecord]]
 
 _BATCH_RECORDS = 500
@@ -49,7 +49,7 @@ async def feed(
             except (OSError, ValueError) as error:
                 hand_over(error)
         except (RuntimeError, CancelledError):
-            # The loop is closed, or ends: the rest is not written.
+            # The event loop has ended, so the rest of the input is not written.
             return
 
     Thread(target=work, name="odradek-produce-input", daemon=True).start()
@@ -60,7 +60,7 @@ async def feed(
 
 
 def _check_readable(name: str) -> None:
-    """Raises OSError. A pipe is not opened: that would take it from its writer."""
+    """Raise OSError if the input cannot be read. It is not opened: closing a named pipe again would end its writer."""
     if name == "-":
         code = errno.EBADF if sys.stdin is None else 0
     elif os.path.isdir(name):
@@ -85,7 +85,7 @@ def _read_one(
             batch = []
         try:
             chunk = os.read(descriptor, count)
-        except OSError as error:  # such as a directory; the system does not say which
+        except OSError as error:  # such as a directory; the error lacks the file name
             where = "standard input" if name == "-" else name
             raise OSError(error.errno, error.strerror, where) from None
         on_read(len(chunk))
@@ -111,7 +111,7 @@ def _read_one(
 
 
 def whole(read: Read) -> Iterator[InputRecord]:
-    """The whole input as one record."""
+    """Yield the whole input as one record."""
     chunks = []
     while chunk := read(1024 * 1024):
         chunks.append(chunk)
@@ -119,5 +119,5 @@ def whole(read: Read) -> Iterator[InputRecord]:
 
 
 async def only(record: InputRecord) -> AsyncIterator[list[InputRecord]]:
-    """One record that is not read from anywhere."""
+    """Yield one given record in the form of `feed`, for --tombstone."""
     yield [record]

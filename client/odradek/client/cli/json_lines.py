@@ -1,4 +1,4 @@
-"""Records as lines of JSON: `consume -f json` writes them, `produce -f json` reads them.
+"""Formats and parses records as lines of JSON, for `consume -f json` and `produce -f json`.
 
     {"topic":"orders","partition":0,"offset":7,"timestamp_ms":1700000000123,"key":"a","value":null,
      "headers":[{"name":"source","value":"import"}]}
@@ -77,7 +77,7 @@ def _parsed(text: bytes) -> Any:
 
 
 def _of_kcat(line: dict[str, Any]) -> dict[str, Any]:
-    """A line of `kcat -J`, as `as_json_line` writes it."""
+    """Convert a line of `kcat -J` to the fields that `as_json_line` writes."""
     names = {"payload": "value", "ts": "timestamp_ms"}
     renamed = {
         names.get(name, name): found for name, found in line.items() if name not in ("tstype", "broker")
@@ -131,7 +131,7 @@ def _timestamp_ms(line: dict[str, Any]) -> int | None:
 
 @cache
 def _warn_of_seconds() -> None:
-    """Warns once in a process."""
+    """Warn, once in a process, of a copied timestamp that looks like seconds."""
     complain(
         "a timestamp_ms looks like seconds, but a line with an offset is copied as it is: the record is from 1970 or"
         " 1971, and retention may delete it at once; remove the offset to have the time read as seconds"
@@ -158,7 +158,7 @@ def _check_names(found: Any, names: frozenset[str], what: str) -> None:
 
 
 def _bytes_of(found: dict[str, Any], name: str) -> bytes | None:
-    """What `_json_bytes` wrote."""
+    """Return the bytes of the field `name` or `name`_base64; None if it is null or missing."""
     in_base64 = f"{name}_base64"
     if name in found and in_base64 in found:
         raise ValueError(f"{name} and {in_base64} cannot be used together")

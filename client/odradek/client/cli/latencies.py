@@ -1,6 +1,4 @@
-"""Percentiles of many latencies in little memory. Pure.
-
-Buckets grow by 2%, so that a percentile is that exact, however many values there were."""
+"""A latency histogram for `odradek bench`, which gives percentiles in little memory."""
 
 from __future__ import annotations
 
@@ -14,7 +12,7 @@ PERCENTILES: Final = (50.0, 95.0, 99.0, 99.9)
 
 
 class Latencies:
-    """Values in milliseconds."""
+    """Counts latencies in ms in buckets that grow by 2%, so percentiles are exact to 2% for any number of values."""
 
     def __init__(self) -> None:
         self._buckets: dict[int, int] = {}
@@ -30,7 +28,7 @@ class Latencies:
         self.max_ms = max(self.max_ms, latency_ms)
 
     def percentile(self, percent: float) -> float:
-        """The value that so many percent are not above; 0 if there are none."""
+        """Return the latency in ms at this percentile; 0 if there are no values."""
         wanted = ceil(self.count * percent / 100)
         seen = 0
         for bucket in sorted(self._buckets):

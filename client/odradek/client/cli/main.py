@@ -1,10 +1,7 @@
-"""The client's commands beside `odradek start`: their names, and how one of them is parsed and run.
+"""The framework of the client commands of `odradek`: their list, argument parsing, error reports and connection.
 
-Nothing here imports what a command needs: a command's module fills its parser when that command is the one that was
-typed, and a verb imports grpc and the rest when it runs. So `--help` is quick, and so is everything up to the first
-byte that is sent.
-
-Decides: one-line errors, exit codes (`exits`), Ctrl-C (130) and a closed pipe (silence)."""
+A command's module is imported only when that command is typed, and a verb imports grpc only when it runs. So `--help`
+is quick. Errors are one line with an exit code (`exits`); Ctrl-C gives 130, and a closed pipe is silent."""
 
 from __future__ import annotations
 
@@ -49,14 +46,14 @@ Run = Callable[[argparse.Namespace], "int | Coroutine[Any, Any, int]"]
 
 
 class _HelpFormatter(argparse.RawDescriptionHelpFormatter):
-    """Help beside long options instead of below them."""
+    """Prints the help text beside long options instead of below them."""
 
     def __init__(self, prog: str) -> None:
         super().__init__(prog, max_help_position=34)
 
 
 class CommandParser(argparse.ArgumentParser):
-    """A parser that is filled when it is used, and whose errors are one line."""
+    """An argument parser that adds its arguments only when it is first used, and prints errors as one line."""
 
     def __init__(
         self, *args: Any, fill: Callable[[CommandParser], None] | None = None, **kwargs: Any
@@ -69,7 +66,7 @@ class CommandParser(argparse.ArgumentParser):
         self._fill = fill
 
     def filled(self) -> CommandParser:
-        """The parser with all its arguments."""
+        """Add the parser's arguments if that has not happened yet, and return the parser."""
         fill, self._fill = self._fill, None
         if fill is not None:
             fill(self)
@@ -81,12 +78,12 @@ class CommandParser(argparse.ArgumentParser):
         if unknown and self._subparsers is None:
             unknown = self._scattered(parsed, unknown)
         if unknown and self._subparsers is None:
-            # Here, where it is known whose arguments they are not.
+            # Report them in the verb's own parser, so that the message names the verb.
             self.error(f"unrecognized arguments: {' '.join(unknown)}")
         return parsed, unknown
 
     def _scattered(self, parsed: argparse.Namespace, unknown: list[str]) -> list[str]:
-        """Take names behind a flag (`produce orders -k 1 FILE`), which argparse leaves over; what is left then."""
+        """Accept positionals after a flag (`produce orders -k 1 FILE`), which argparse skips. Returns the rest."""
         several = [action for action in self._get_positional_actions() if action.nargs in ("*", "+")]
         if not several or any(word.startswith("-") for word in unknown):
             return unknown
@@ -109,7 +106,7 @@ class CommandParser(argparse.ArgumentParser):
 
 
 class Verbs:
-    """The verbs of a command, such as `create` of `topic`."""
+    """Adds the subcommands (verbs) of a command, such as `create` of `topic`."""
 
     def __init__(self, parser: CommandParser) -> None:
         self._subparsers = parser.add_subparsers(
@@ -119,7 +116,7 @@ class Verbs:
     def add(
         self, name: str, run: Run, help_text: str, *, examples: str = "", output: bool = False
     ) -> CommandParser:
-        """A verb with the arguments that all have, for the caller to add its own."""
+        """Add a verb with the common flags, and return its parser for further arguments."""
         parser: CommandParser = self._subparsers.add_parser(
             name, help=help_text, description=_sentence(help_text)
         )
@@ -130,7 +127,7 @@ class Verbs:
 
 
 def leaf(parser: CommandParser, run: Run, *, examples: str = "", output: bool = False) -> CommandParser:
-    """Make `parser` one that runs something: with the flags that all verbs have."""
+    """Make `parser` run the function `run`, and add the flags that all verbs have."""
     parts = [f"examples:\n{examples}"] if examples else []
     parser.epilog = "\n".join([*parts, exits.EXPLANATION])
     cluster = parser.add_argument_group("cluster")
@@ -165,13 +162,13 @@ def _sentence(text: str) -> str:
 
 
 def completes(action: argparse.Action, kind: str) -> argparse.Action:
-    """Remember what the words of an argument are, for completion: topic, group, transaction, profile, node, file."""
+    """Mark what shell completion offers for an argument: topic, group, transaction, profile, node or file."""
     action.completes = kind  # type: ignore[attr-defined]
     return action
 
 
 def argument(parse: Callable[[str], Any]) -> Callable[[str], Any]:
-    """A `type=` whose ValueError is shown as it is."""
+    """Wrap a parse function as an argparse `type=` that shows the message of its ValueError."""
 
     def parsed(text: str) -> Any:
         try:
@@ -183,7 +180,7 @@ def argument(parse: Callable[[str], Any]) -> Callable[[str], Any]:
 
 
 def period_ms(text: str) -> int:
-    """A `type=` for a time that is mostly seconds. `30` is 30 ms, as in earlier releases, with a warning."""
+    """Parse a duration that is usually seconds. A bare `30` is 30 ms, for old scripts, and gets a warning."""
     from odradek.client.cli.quantities import parse_duration_ms
 
     duration_ms: int = argument(parse_duration_ms)(text)
@@ -193,7 +190,7 @@ def period_ms(text: str) -> int:
 
 
 def with_unit(position: str) -> str:
-    """A position in a partition. `@-60000` is 60000 ms ago, as in earlier releases, with a warning."""
+    """Add the missing unit to a position such as `@-60000`: it means ms, for old scripts, and gets a warning."""
     if not position.startswith("@-") or not position[2:].isdecimal() or not int(position[2:]):
         return position
     complain(f"{position} is read as {position}ms: write {position}s for seconds")
@@ -210,7 +207,7 @@ def mount(subparsers: argparse._SubParsersAction[CommandParser], root: CommandPa
 
 
 def filler(name: str) -> Callable[[CommandParser], None]:
-    """What fills the parser of a command: its module is imported then."""
+    """Return a function that imports the module of a command, and lets it fill a parser."""
 
     def fill(parser: CommandParser) -> None:
         from importlib import import_module
@@ -221,7 +218,7 @@ def filler(name: str) -> Callable[[CommandParser], None]:
 
 
 def guarded(run: Run, options: argparse.Namespace) -> int:
-    """The exit code of a verb. It raises nothing, apart from a bug with ODRADEK_DEBUG set."""
+    """Run a verb, and return its exit code. Errors are printed; only a bug with ODRADEK_DEBUG set is raised."""
     if sys.stderr is None:  # closed, as by 2>&-
         sys.stderr = StringIO()
     if sys.stdout is None:
@@ -245,7 +242,7 @@ def guarded(run: Run, options: argparse.Namespace) -> int:
 
 
 def _drop_stdout() -> None:
-    """After the reader closed the pipe: the interpreter would complain when it flushes stdout at its end."""
+    """Redirect stdout to /dev/null after its reader closed the pipe, or Python's last flush would print an error."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
 
@@ -256,7 +253,7 @@ def _run(coroutine: Coroutine[Any, Any, int]) -> int:
 
 
 def report(error: Exception, name: str = "") -> int:
-    """Complain of an error, that of `name` if that is not said; its exit code."""
+    """Print an error, prefixed with `name` unless the message has it, and return its exit code."""
     described = exits.describe(error)
     if described is None:
         if os.environ.get("ODRADEK_DEBUG"):
@@ -271,12 +268,12 @@ def report(error: Exception, name: str = "") -> int:
 
 
 def complain(message: str) -> None:
-    """One line on stderr."""
+    """Print a message as one line on stderr."""
     sys.stderr.write(f"odradek: {' '.join(message.split())}\n")
 
 
 def say(text: str) -> None:
-    """Text on stdout, ended with a newline."""
+    """Print text on stdout, with a final newline."""
     sys.stdout.write(text if text.endswith("\n") else f"{text}\n")
 
 
@@ -288,20 +285,21 @@ def show(options: argparse.Namespace, data: Any, tables: Iterable[Table]) -> Non
 
 
 def show_rows(options: argparse.Namespace, rows: Sequence[dict[str, Any]], columns: Sequence[str]) -> None:
-    """Print a list of things."""
+    """Print rows as one table, or as JSON or YAML."""
     from odradek.client.cli.rendering import Table
 
     show(options, list(rows), [Table(rows, columns)])
 
 
 def cluster_of(options: argparse.Namespace) -> Profile:
-    """Where to go: flag, environment, profile or default."""
+    """Choose the cluster from the flags, the environment, the current profile or the default."""
     from odradek.client.cli.profiles import choose, parse_servers
 
     server, profile = options.server, options.profile
     if "" not in (server, profile):
         return choose(server and parse_servers(server), profile, os.environ)
-    # A variable that is not set. The default may be another cluster, so commands that delete refuse it.
+    # An empty flag is usually an unset shell variable. The default may be another cluster, so commands that delete
+    # refuse it.
     if hasattr(options, "yes"):
         raise exits.usage("-s or --profile is empty")
     cluster = choose(parse_servers(server) if server else None, profile or None, os.environ)
@@ -310,7 +308,7 @@ def cluster_of(options: argparse.Namespace) -> Profile:
 
 
 class ClientArguments(NamedTuple):
-    """The arguments of a client for the cluster that was chosen."""
+    """The addresses, client id and security settings with which a command creates its clients."""
 
     servers: str
     client_id: str
@@ -318,7 +316,7 @@ class ClientArguments(NamedTuple):
 
 
 def target_of(options: argparse.Namespace) -> ClientArguments:
-    """Raises CommandError. Kept in `options`, so that a command asks for a password only once."""
+    """Return the client arguments, cached in `options` so that a password is asked once. Raises CommandError."""
     if "dialled" not in options:
         cluster = cluster_of(options)
         security = credentials.security_of(credentials.settings_of(options, os.environ, cluster.security))
@@ -336,7 +334,7 @@ def open_admin(options: argparse.Namespace) -> Admin:
 
 
 def reachable(servers: Sequence[str]) -> str:
-    """Those of `servers` that can be dialed, with commas between. Raises CommandError, which says of each why not.
+    """Return the servers that accept a TCP connection, joined by commas. Raises CommandError if none does.
 
     gRPC would wait for a server that is not there until the call's time is over, and then say little."""
     import socket
@@ -359,7 +357,7 @@ def reachable(servers: Sequence[str]) -> str:
 
 
 async def each(names: Sequence[str], do: Callable[[str], Coroutine[Any, Any, str]]) -> int:
-    """Do something for each name, with a line for each; go on after one that failed."""
+    """Run `do` for each name and print its result. Continues after a failure, unless the cluster is unreachable."""
     codes = []
     for name in names:
         try:

@@ -1,4 +1,4 @@
-"""Why a name in an ACL, a quota or a user is probably not what was meant. Pure.
+"""Finds likely mistakes in the names of ACLs, quotas and users before a command stores them.
 
 The cluster stores any name, as Kafka does, and compares it letter by letter. So a denial with a wrong name protects
 nothing, and nothing else would tell.
@@ -25,18 +25,18 @@ _HOST_NAME: Final = re.compile(r"(?![0-9.]*$)[\w.-]+")
 _PATTERN: Final = re.compile(r"^\^|\.\+|[?%$]$|\[\w-\w\]")
 _QUOTES: Final = "'\"`\u2018\u2019\u201c\u201d"
 _ODD_SUBJECT: Final = re.compile(r"^/\w+=|(?<!\\), +\w+ *=|^\w+ += |^(cn|ou|o|dc|c)=")
-"""As OpenSSL, keytool and LDAP tools write the subject of a certificate."""
+"""Matches a certificate subject as OpenSSL, keytool or LDAP tools print it, which is not Kafka's form."""
 
 
 class NameProblem(NamedTuple):
-    """`is_certain`: nothing can have this name. Otherwise it is legal, but looks like a mistake."""
+    """A problem with a name. `is_certain`: nothing can have this name. Otherwise it is legal, but looks wrong."""
 
     text: str
     is_certain: bool = False
 
 
 def refuse_or_warn(problems: Iterable[NameProblem | None]) -> None:
-    """Before something is stored. Raises CommandError for the first objection that is certain."""
+    """Raise CommandError for the first problem that is certain, or else print all as warnings."""
     found = list(filter(None, problems))
     for one in found:
         if one.is_certain:
@@ -98,7 +98,7 @@ def check_user(name: str, advice: str = "") -> NameProblem | None:
 
 
 def check_name(what: str, name: str, *, separators: str = ",", advice: str = "") -> NameProblem | None:
-    """For names in which every character is legal. `advice` is for a star."""
+    """Check a name in which every character is legal for spaces, quotes, lists and `*`. `advice` follows a `*`."""
     if not name.isprintable() or name != name.strip():
         reason = "the spaces or invisible characters count"
     elif name and name[0] in _QUOTES and name[-1] in _QUOTES:
@@ -165,7 +165,7 @@ def _check_host(host: str) -> NameProblem | None:
 
 
 def check_quota_address(text: str) -> NameProblem | None:
-    """The cluster resolves a host name, or refuses it. But a resolver takes 10.1 for 10.0.0.1."""
+    """Check the IP of a quota. Host names pass, but not a short form such as 10.1, which resolves to 10.0.0.1."""
     if _HOST_NAME.fullmatch(text) or ("/" not in text and text != "*" and not _check_host(text.strip("[]"))):
         return None
     advice = "give one IP address without a port, or '<default>' for each address"

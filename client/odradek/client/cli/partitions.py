@@ -1,4 +1,4 @@
-"""Partitions as arguments: `orders/0`, `orders/0-3`, `orders` for all, and `0,2,5-7` where the topic is known. Pure."""
+"""Parses partitions in arguments: `orders/0`, `orders/0-3`, `orders` for all, and `0,2,5-7` if the topic is known."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which of the records on standard output its reader has taken, so that a group commits no others.
+"""Tracks which records the reader of standard output has taken, so that `consume -g` commits only those.
 
 A pipe holds up to 64 KiB that its reader may never read, and `head` reads a whole block to print three lines of it.
 So a record counts as taken when it has left the pipe and the reader has kept the pipe open for `SETTLE_S` since. A
@@ -28,7 +28,8 @@ _PAUSE_S: Final = 0.02
 
 
 class TrackedOutput(Generic[Record]):
-    """Every method raises BrokenPipeError when the reader has closed the pipe, apart from `begun`."""
+    """Writes records to a stream, and tells which its reader has taken. Except for `begun`, every method raises
+    BrokenPipeError when the reader has closed the pipe."""
 
     def __init__(self, out: BinaryIO) -> None:
         self._out = out
@@ -65,7 +66,7 @@ class TrackedOutput(Generic[Record]):
         return self._until(settled)
 
     def read(self) -> list[Record]:
-        """Those that have left the pipe, for a caller that cannot wait until they are taken."""
+        """Return the records that have left the pipe, for a caller that cannot wait `SETTLE_S`."""
         self._check_reader()
         return self._until(self._written - self._unread())
 

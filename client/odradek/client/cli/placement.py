@@ -1,4 +1,4 @@
-"""Where partitions are and how many replicas they need, as `cluster` and `doctor` look it up."""
+"""Looks up the replicas and min.insync.replicas of partitions, for `odradek cluster` and `odradek doctor`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The argument -o/--offset: where to begin in a partition. Pure: the clock is an argument.
+"""Parses the argument -o/--offset, which says where to begin in a partition.
 
 start, end       the ends of the partition (also: earliest/beginning, latest)
 47               this offset
@@ -19,19 +19,19 @@ _END: Final = ("end", "latest", "newest")
 
 
 class OffsetSpec(NamedTuple):
-    """A place in a partition. `value` is the offset, the time in ms since 1970, or a distance in records."""
+    """A position as the user wrote it. `value` is an offset, a time in ms since 1970, or a distance in records."""
 
     kind: Literal["start", "end", "offset", "timestamp"]
     value: int = 0
 
     @property
     def is_relative(self) -> bool:
-        """It is a distance from an end of the partition, which has to be looked up first."""
+        """Whether this is a distance from the start or end offset, which has to be looked up first."""
         return self.kind in ("start", "end") and self.value > 0
 
 
 def parse_offset_spec(text: str, now_ms: int) -> OffsetSpec:
-    """Raises ValueError with a sentence that names what is allowed."""
+    """Parse a position. Raises ValueError with a message that lists the allowed forms."""
     if text.lower() in _START:
         return OffsetSpec("start")
     if text.lower() in _END:
@@ -50,7 +50,7 @@ def parse_offset_spec(text: str, now_ms: int) -> OffsetSpec:
 
 
 def offset_between(spec: OffsetSpec, earliest: int, latest: int) -> int:
-    """The offset of a distance, within what the partition holds."""
+    """Resolve a distance from the start or end to an offset between `earliest` and `latest`."""
     assert spec.kind in ("start", "end"), spec
     if spec.kind == "start":
         return min(earliest + spec.value, latest)

@@ -1,4 +1,4 @@
-"""Profiles: named clusters in a file, and which of all the places that name a server wins.
+"""Reads and writes profiles, which are named clusters in a file, and chooses a command's cluster in this order:
 
     -s/--server  >  --profile  >  ODRADEK_SERVER  >  the profile in use  >  localhost:50051
 
@@ -41,7 +41,7 @@ class ProfileError(CommandError, ValueError):
 
 
 class Profile(NamedTuple):
-    """One cluster."""
+    """The addresses, client id and security settings for one cluster."""
 
     servers: tuple[str, ...]
     client_id: str = DEFAULT_CLIENT_ID
@@ -52,7 +52,7 @@ class Profile(NamedTuple):
 
 
 class Profiles(NamedTuple):
-    """What the file holds."""
+    """The content of the profiles file: all profiles by name, and the name of the current one."""
 
     current: str | None = None
     #: Never changed in place: `put` and `without` make another.
@@ -63,7 +63,7 @@ class Profiles(NamedTuple):
         return any(SECRETS & profile.security.keys() for profile in self.by_name.values())
 
     def get(self, name: str) -> Profile:
-        """Raises ProfileError."""
+        """Return the profile of that name. Raises ProfileError if there is none."""
         if name not in self.by_name:
             known = ", ".join(sorted(self.by_name)) or "none yet"
             raise ProfileError(f"there is no profile {name!r}; there are: {known}", NOT_FOUND)
@@ -87,7 +87,7 @@ class Profiles(NamedTuple):
 
 
 def profiles_path(environ: Mapping[str, str]) -> str:
-    """Where the file is, or would be."""
+    """Return the path of the profiles file, which need not exist."""
     if environ.get("ODRADEK_CONFIG"):
         return environ["ODRADEK_CONFIG"]
     return os.path.join(os.path.expanduser("~"), ".config", "odradek", "profiles.toml")
@@ -108,7 +108,7 @@ def parse_servers(text: str) -> tuple[str, ...]:
 
 
 def parse_profiles(text: str) -> Profiles:
-    """What is in a file. Raises ProfileError."""
+    """Parse the text of a profiles file. Raises ProfileError."""
     import tomllib
 
     try:
@@ -150,7 +150,7 @@ def _parse_profile(name: str, table: Any) -> Profile:
 
 
 def format_profiles(profiles: Profiles) -> str:
-    """The text of the file."""
+    """Return the text of the profiles file."""
     lines = ["# `odradek profile` rewrites this file, without other comments."]
     if profiles.current is not None:
         lines.append(f"current = {_quoted(profiles.current)}")
@@ -167,14 +167,14 @@ def format_profiles(profiles: Profiles) -> str:
 
 
 def _quoted(text: str | bool) -> str:
-    """A value of TOML: JSON's escapes are among its own."""
+    """Format a TOML value. JSON's escapes are also valid in TOML."""
     import json
 
     return json.dumps(text, ensure_ascii=False)
 
 
 def read_profiles(environ: Mapping[str, str]) -> Profiles:
-    """Those of the file; none if there is no file. Raises ProfileError, OSError."""
+    """Read the profiles file; without a file there are no profiles. Raises ProfileError or OSError."""
     path = profiles_path(environ)
     try:
         profiles = parse_profiles(text_files.read(path))

@@ -1,4 +1,4 @@
-"""A progress bar on stderr while something takes long; nothing where stderr is no terminal."""
+"""Shows the progress of a long command on stderr, if that is a terminal."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import Any
 
 
 class ProgressBar:
-    """`with Progress("writing", total) as progress: progress.update(done, "12 MB/s")`.
+    """Draws a progress bar: `with ProgressBar("writing", total) as progress: progress.update(done, "12 MB/s")`.
 
-    Drawn by rich, which is loaded only for a terminal. `total` None: how much there is is not known. `hidden`: nothing
-    is drawn, for the terminal is in use."""
+    rich is loaded only for a terminal. `total` is None if it is not known. `hidden` draws nothing, for use while the
+    user types at the terminal."""
 
     def __init__(self, what: str, total: int | None, *, hidden: bool = False) -> None:
         self._hidden = hidden
@@ -45,6 +45,6 @@ class ProgressBar:
             self._bar.stop()
 
     def update(self, done: int, note: str = "") -> None:
-        """`done` of the total; `note` is shown beside it."""
+        """Set the amount that is done, and the note beside the bar."""
         if self._bar is not None:
             self._bar.update(self._task, completed=done, note=note)

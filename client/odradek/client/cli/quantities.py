@@ -1,5 +1,4 @@
-"""Durations and sizes as people write them: `90s`, `1h30m`, `64KiB`, `10MB`. Pure; wrong ones raise ValueError with a
-sentence that names what is allowed."""
+"""Parses and formats durations and sizes: `90s`, `1h30m`, `64KiB`, `10MB`. A ValueError lists the allowed forms."""
 
 from __future__ import annotations
 
@@ -43,7 +42,7 @@ def parse_size_bytes(text: str) -> int:
 
 
 def format_size(size_bytes: float) -> str:
-    """`1.5 MiB`: three digits or so."""
+    """Format bytes with a binary unit, such as `1.5 MiB`."""
     if size_bytes < 1024:
         return f"{size_bytes:.0f} B"
     for unit in ("KiB", "MiB", "GiB"):
@@ -54,7 +53,7 @@ def format_size(size_bytes: float) -> str:
 
 
 def format_duration_ms(duration_ms: float) -> str:
-    """`850 ms`, `3.2 s`, `4 min`, `2 h`."""
+    """Format a duration with one unit, such as `850 ms`, `3.2 s`, `4 min` or `2 h`."""
     if duration_ms < 1000:
         return f"{duration_ms:.0f} ms"
     if duration_ms < 120_000:
@@ -65,5 +64,5 @@ def format_duration_ms(duration_ms: float) -> str:
 
 
 def counted(number: int, noun: str) -> str:
-    """`1 replica`, `3 replicas`."""
+    """Format a number with its noun in singular or plural: `1 replica`, `3 replicas`."""
     return f"{number} {noun}" if number == 1 else f"{number} {noun}s"

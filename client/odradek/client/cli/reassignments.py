@@ -1,4 +1,4 @@
-"""What `odradek cluster reassign` says about moves: that they leave fewer replicas, and which nodes they wait for."""
+"""The warnings of `odradek cluster reassign`: moves that leave fewer replicas, and moves that wait for a dead node."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ async def watch(admin: Admin, only: set[TopicPartition], *, wait: bool) -> None:
 
 
 def awaited_nodes(moves: Iterable[Reassignment], down: set[int]) -> dict[int, list[TopicPartition]]:
-    """The moves by the nodes of `down` that they need: their targets, and their sources if none of them runs."""
+    """Map each node of `down` to the moves that wait for it: as a target, or as a source if no source runs."""
     found: dict[int, list[TopicPartition]] = {}
     for one in moves:
         sources = set(one.replicas) - set(one.adding_replicas)

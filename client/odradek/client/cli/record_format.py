@@ -1,4 +1,4 @@
-r"""kcat's -f: a template for printing records. Pure.
+r"""Formats records for `odradek consume`: by a -f template like kcat's, or for --pretty.
 
     %t topic   %p partition   %o offset   %T timestamp in ms   %h headers as name=value,name=value
     %k key     %s value       %K %S their lengths in bytes, -1 for none    %R the value's length as 4 bytes, big-endian
@@ -24,9 +24,9 @@ LETTERS: Final = "%t %p %o %T %h %k %s %K %S %R %%"
 _ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", "0": "\0", "a": "\a", "e": "\x1b"}
 _ESCAPE: Final = re.compile(r"\\(x[0-9A-Fa-f]{2}|.)|\\$", re.DOTALL)
 _TOKEN: Final = re.compile(r"%(.)|%$", re.DOTALL)
-#: What changes a terminal, but for line ends and tabs.
+#: Control characters that would affect a terminal, except line ends and tabs.
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
-#: A number of JSON between marks, which keeps all its digits.
+#: A JSON number that `_readable` has wrapped in NULs, so that indenting keeps all its digits.
 _NUMBER: Final = re.compile(r'"\\u0000([-+.\w]+)\\u0000"')
 
 
@@ -114,7 +114,7 @@ _PRINTERS: Final[dict[str, RecordPrinter]] = {
 
 
 def pretty(record: ConsumerRecord) -> str:
-    """A record for eyes: one line of where and when, then key, headers and value (JSON is set out)."""
+    """Format a record for --pretty: a line with its position and time, then key, headers and value."""
     when = format_time_ms(record.timestamp_ms) if record.timestamp_ms >= 0 else "no time"
     lines = [f"{record.topic}/{record.partition} @{record.offset}  {when}"]
     if record.key is not None:
@@ -128,7 +128,7 @@ def pretty(record: ConsumerRecord) -> str:
 
 
 def _readable(data: bytes, set_out: bool = False) -> str:
-    """Text where it is text, JSON set out, else the bytes in hexadecimal."""
+    """Show bytes as text if they are UTF-8, else in hexadecimal. `set_out` indents JSON and keeps line ends."""
     try:
         text = data.decode()
     except UnicodeDecodeError:

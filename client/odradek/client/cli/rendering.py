@@ -1,4 +1,4 @@
-"""What verbs print: the same data as a table, as JSON or as YAML. Pure.
+"""Renders the output of commands as a table, as JSON or as YAML.
 
 The keys of the data are stable, for scripts: what a table leaves out for width is in JSON and YAML all the same.
 Tables are plain aligned text, never cut or wrapped, so that `cut`, `awk` and `grep` work on them."""
@@ -14,8 +14,8 @@ Row = Mapping[str, Any]
 
 
 class Table(NamedTuple):
-    """Rows and which of their keys are shown, in order. A column's title is its key in capitals, with spaces for
-    underscores, unless it is given as `key:title`."""
+    """The rows of a table, and the keys to show as columns. A column's title is its key in capitals, with spaces for
+    underscores, unless the column is given as `key:title`."""
 
     rows: Sequence[Row]
     columns: Sequence[str]
@@ -73,7 +73,7 @@ def cell(value: Any) -> str:
 
 
 def properties(data: Mapping[str, Any]) -> Table:
-    """A table of one thing: its fields below each other."""
+    """Build a two-column table with the fields of one object."""
     return Table(
         [{"field": name.replace("_", " "), "value": cell(value)} for name, value in data.items()],
         ("field", "value"),

@@ -1,4 +1,4 @@
-"""Which partitions and offsets are meant by the arguments of verbs, which only the cluster can say."""
+"""Resolves the topics, partitions and positions in a command's arguments to partitions and offsets in the cluster."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def partitions_of(
 async def offset_bounds(
     admin: Admin, partitions: list[TopicPartition]
 ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
-    """The oldest offset, and the one behind the newest record, of each partition."""
+    """Look up the log start offsets and the end offsets of partitions."""
     from odradek.client.records import Position
 
     start = await admin.list_offsets(dict.fromkeys(partitions, Position.earliest()))
@@ -38,7 +38,7 @@ async def offset_bounds(
 
 
 def position_of(spec: OffsetSpec) -> Position:
-    """A place that is no distance, as the client's own kind."""
+    """Convert a spec that is not relative to the client's `Position`."""
     from odradek.client.records import Position
 
     assert not spec.is_relative, spec
@@ -52,7 +52,7 @@ def position_of(spec: OffsetSpec) -> Position:
 async def positions_of(
     admin: Admin, specs: Mapping[TopicPartition, OffsetSpec]
 ) -> dict[TopicPartition, Position]:
-    """Places as positions: distances from an end are looked up, all others are left to the consumer."""
+    """Convert specs to positions. Only relative ones are looked up; the consumer resolves the others."""
     from odradek.client.records import Position
 
     far = {tp: spec for tp, spec in specs.items() if spec.is_relative}
@@ -66,7 +66,7 @@ async def positions_of(
 async def resolve_offsets(
     admin: Admin, specs: Mapping[TopicPartition, OffsetSpec]
 ) -> dict[TopicPartition, int]:
-    """Places as offsets; behind the last record where none is as new as the time asked for."""
+    """Resolve specs to offsets. A time after the newest record gives the end offset."""
     from odradek.client.records import Position
 
     positions = await positions_of(admin, specs)

@@ -1,4 +1,4 @@
-"""What a cluster loses when a node stops: the majority of a Raft group, or partitions. Pure: no network, no clock."""
+"""Computes what stopping a node would cost: the majority of a Raft group, or the availability of partitions."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ METADATA = "metadata"
 
 
 class RaftGroupFact(NamedTuple):
-    """A Raft group. `current` are the voters that follow its leader closely: none, if it has no leader."""
+    """The voters of a Raft group. `current` are those that have caught up: none, if the group has no leader."""
 
     name: str
     voters: Collection[int] = ()
@@ -19,7 +19,7 @@ class RaftGroupFact(NamedTuple):
 
 
 class StopImpact(NamedTuple):
-    """What does not work without a node, by name."""
+    """The names of the Raft groups and partitions that would stop working without a node."""
 
     without_majority: list[str]
     offline_partitions: list[str]

@@ -1,5 +1,4 @@
-"""Times as people write and read them. Every command reads and shows times with these functions. Pure: the clock is an
-argument. Wrong and ambiguous times raise ValueError with a sentence that names what is allowed.
+"""Parses and formats times for all commands. An invalid or ambiguous time raises a ValueError. The forms are:
 
 1790000000                 since 1970 in s, ms, us or ns: the magnitude tells which; 1790000000.25 has a fraction
 2026-01-31, 20260131       the start of this day in UTC
@@ -27,7 +26,7 @@ ALLOWED: Final = (
 _FIRST_MILLISECONDS: Final = 40_000_000_000
 #: As seconds, smaller numbers are before September 2001.
 _SMALL: Final = 1_000_000_000
-#: Numbers that are seconds also where small ones are milliseconds.
+#: The numbers that are read as seconds even with `small_is_ms`.
 LIKE_SECONDS: Final = range(_SMALL, _FIRST_MILLISECONDS)
 #: Numbers of today's length in any unit end in November 2286. No record is as new as those with one digit more: to
 #: trim a topic up to there would delete everything.

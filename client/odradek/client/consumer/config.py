@@ -1,7 +1,6 @@
-"""What a consumer reads, and the first request of its stream.
+"""Validates the consumer's settings, and builds the Subscribe or Assign request that opens its stream.
 
-Decides: which arguments go together. Times are in ms. Positions of partitions that were read before go into the
-first request where it has a place for them (`Assign`); `consumer_state` sees to the others.
+Only `Assign` can carry the positions of partitions that an earlier stream read. After `Subscribe`, `state` seeks.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ TOPICS_ARE_A_LIST: Final = 'topics must be a list of names, for example ["orders
 
 @dataclass(frozen=True, slots=True)
 class ConsumerConfig:
-    """Topics or a pattern, in a group or alone; or partitions. ValueError where that is not clear."""
+    """The settings of a consumer: subscription or assignment, group and limits. Conflicts raise ValueError."""
 
     topics: tuple[str, ...] = ()
     topic_pattern: str | None = None
@@ -72,7 +71,7 @@ class ConsumerConfig:
 
     @property
     def is_member(self) -> bool:
-        """Partitions are divided among the members of a group."""
+        """Whether the consumer joins a group, which assigns its partitions."""
         return bool(self.group_id) and self.partitions is None
 
     @property
@@ -80,7 +79,7 @@ class ConsumerConfig:
         return bool(self.group_id)
 
     def first_request(self, positions: Mapping[TopicPartition, Position]) -> pb.ConsumeRequest:
-        """Opens a stream. `positions`: where partitions that were read before are read on."""
+        """Build the request that opens a stream. `positions` are those of partitions that were read before."""
         reset, isolation = OFFSET_RESETS[self.offset_reset], isolation_of(self.isolation_level)
         if self.partitions is None:
             subscribe = pb.Subscribe(

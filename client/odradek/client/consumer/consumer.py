@@ -1,7 +1,6 @@
-"""The consumer: an iterator over records that continues at another node when its node fails.
+"""The asyncio consumer: an iterator over records that fails over to another node.
 
-Decides: which arguments are valid, and when a record counts as done. Does not decide which requests the node gets
-(`consumer_state`), or when a stream is opened (`consumer_stream`).
+This module has the public methods and callbacks. `state` builds the requests, and `stream` sends them.
 """
 
 from __future__ import annotations
@@ -39,8 +38,8 @@ from odradek.client.serializers import converter_of, deserialized
 Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
 
 IDLE_RELEASE_S: Final = 5.0
-"""A program that asks for records during a rebalance may need them to reach its next commit. Its partitions are
-released after so long, unless it is known to work in the background."""
+"""How long a rebalance waits for a program that asks for more records, which it may need to reach its next commit. The
+limit does not apply to a program that is known to process records in the background."""
 SLOW_REBALANCE_S: Final = 10.0
 """A consumer that holds up a rebalance for so long logs a warning."""
 
@@ -72,7 +71,7 @@ class ConsumerSettings(TypedDict, Generic[V, K], total=False):
 
 
 class Consumer(Generic[V, K]):
-    """Reads records. An async context manager and async iterator for one event loop.
+    """Reads records from topics, alone or in a group. An async context manager and async iterator for one event loop.
 
         async with Consumer("localhost:50051", topics=["greetings"], group_id="readers") as consumer:
             async for record in consumer:
@@ -232,7 +231,7 @@ class Consumer(Generic[V, K]):
             await self._wait(left_ms)
 
     def _begin_read(self) -> int:
-        """The program asks for records. Returns the time."""
+        """Start a `poll` or iteration step: with `auto_commit`, acknowledge earlier records. Returns the time."""
         if asyncio.get_running_loop() is not self._loop:
             check_loop(self._loop)
         now_ms = steady_ms()
@@ -343,7 +342,7 @@ class Consumer(Generic[V, K]):
     async def seek(
         self, tp: TopicPartition, position: Position | int, *, timeout_ms: int | None = None
     ) -> int:
-        """Continue a partition from another place, and return its offset.
+        """Continue a partition from another position, and return its offset.
 
         Raises InvalidRequestError if the partition is not assigned. If it does not hold the offset and `offset_reset`
         is "none", this and all further reading raise OffsetOutOfRangeError. Raises CallTimeoutError after `timeout_ms`;
@@ -400,7 +399,7 @@ class Consumer(Generic[V, K]):
                 future.set_result(None)
 
     async def _wait(self, timeout_ms: int | None) -> None:
-        """Until something changes."""
+        """Wait until the consumer's state changes, or for `timeout_ms`."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.add(future)
         try:
@@ -412,7 +411,7 @@ class Consumer(Generic[V, K]):
             self._waiting.discard(future)
 
     async def _outcome(self, what: str, promise: asyncio.Future[Any], timeout_ms: int | None) -> None:
-        """Wait for a promise, or for the end of all streams."""
+        """Wait for the result of a commit, seek or transaction. Raises the consumer's failure if that comes first."""
         begun_ms = steady_ms()
         promise.add_done_callback(lambda _: self._wake_waiting())
         try:
@@ -438,7 +437,7 @@ class Consumer(Generic[V, K]):
                 outcome = callback(event.partitions)
                 if inspect.isawaitable(outcome):
                     await outcome
-        except Exception as error:  # the boundary of this task: the next call for records raises it
+        except Exception as error:  # the next call for records raises it
             self._callback_error = error
         except asyncio.CancelledError as cancelled:
             self._callback_error = RuntimeError(f"on_{event.kind} ended with CancelledError")
@@ -450,7 +449,7 @@ class Consumer(Generic[V, K]):
             self._wake_waiting()
 
     def _send_due(self, *, wants_more: bool = False) -> None:
-        """Send what the state has for the node. `wants_more`: the program asks for records at this moment."""
+        """Let a waiting rebalance continue if possible, and wake the stream. `wants_more`: the program is polling."""
         state = self._state
         if state.owes_release and self._calling is None and state.is_finished(wants_more=wants_more):
             state.release()

@@ -1,4 +1,4 @@
-"""The state of a consumer with `exactly_once`, whose offsets are committed only by transactions. Pure.
+"""The state machine of a consumer with `exactly_once`, whose offsets are committed only by transactions.
 
 Positions do not outlive an assignment: each one begins at the committed offsets, because another member may have
 processed records meanwhile. Records that were handed out before it can no longer be committed.
@@ -22,7 +22,7 @@ _PASSING: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED", "U
 
 
 class OffsetClaim(NamedTuple):
-    """What a transaction commits for a consumer."""
+    """The consumed offsets that a transaction commits, with the group generation in which they were read."""
 
     group_id: str
     member_id: str
@@ -30,11 +30,11 @@ class OffsetClaim(NamedTuple):
     inputs: list[pb.Input]
     """The records that were handed out since the last transaction."""
     offsets: dict[TopicPartition, int]
-    """Behind them, and behind the markers of partitions without such records."""
+    """The offsets to commit: after those records, or after trailing transaction markers if there were no records."""
 
 
 class ExactlyOnceState(ConsumerState):
-    """Between `claim` and `settle` no record is handed out, and a rebalance waits."""
+    """Adds transactional commits to `ConsumerState`. From `claim` to `settle`, records and rebalances wait."""
 
     def __init__(self, config: ConsumerConfig) -> None:
         super().__init__(config)
@@ -43,7 +43,7 @@ class ExactlyOnceState(ConsumerState):
         self._claimed: dict[TopicPartition, int] = {}
         self._is_claiming = False
         self._is_outdated = False
-        """Records of an earlier assignment are with the program."""
+        """The program holds records of an earlier assignment, which can no longer be committed."""
         self._transacted: Future[bool] | None = None
 
     def peek(self) -> ConsumerRecord | None:
@@ -59,7 +59,7 @@ class ExactlyOnceState(ConsumerState):
         return not self._is_claiming and not self._handed
 
     def claim(self) -> OffsetClaim | None:
-        """None: the records that were handed out may belong to another member. `settle` comes next in both cases."""
+        """Take the offsets for a transaction; None if another member may own them now. Always call `settle` next."""
         if self._is_claiming:
             raise RuntimeError("the records of this consumer are being committed by another transaction")
         self._is_claiming = True
@@ -76,7 +76,7 @@ class ExactlyOnceState(ConsumerState):
         return OffsetClaim(self._config.group_id or "", self._member_id, self._generation, inputs, offsets)
 
     def settle(self, *, is_committed: bool) -> bool:
-        """The transaction is over. True: a new stream has to read from the committed offsets."""
+        """End the claim after its transaction. Returns True if a new stream must rewind to the committed offsets."""
         must_rewind = self._is_outdated or (not is_committed and (self._is_claiming or bool(self._handed)))
         self._is_claiming = self._is_outdated = False
         self._handed.clear()
@@ -86,7 +86,7 @@ class ExactlyOnceState(ConsumerState):
     def transact(
         self, claim: OffsetClaim | None, records: Iterable[OutputRecord], promise: Future[bool]
     ) -> None:
-        """The promise gets whether the transaction is confirmed, or an error that would come again."""
+        """Queue a Transact request. `promise` gets whether it was committed, or an error that a retry would repeat."""
         outputs = _outputs_of(records)
         if claim is not None and claim.inputs:
             self._transacted = promise
@@ -144,7 +144,7 @@ class ExactlyOnceState(ConsumerState):
 
 
 def _outputs_of(records: Iterable[OutputRecord]) -> list[pb.Output]:
-    """Raises TypeError or ValueError, as `Producer.send`."""
+    """Validate the output records and group them by topic. Raises TypeError or ValueError, as `Producer.send`."""
     check, outputs = RecordChecker({}, INT64_MAX).check, {}
     for record in records:
         if not isinstance(record, OutputRecord):

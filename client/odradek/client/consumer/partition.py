@@ -1,10 +1,8 @@
-"""One partition as its reader sees it, and the records that wait to be handed out.
+"""The consumer's position in each partition, and its buffer of fetched records.
 
-Decides: which of the records that arrive are handed out. Does not decide: what the node is told.
-
-Invariants: records of a partition are handed out in the order of their offsets, each once, until somebody seeks.
-What arrives after a seek was sent and before the node confirms it belongs to the old place and is dropped; so is
-what arrives for a paused partition, which then is read again from its position when it is resumed.
+Invariants: the records of a partition are handed out in offset order, each once, until a seek. Records that arrive
+between a seek and its confirmation are from the old position, and are dropped. So are those of a paused partition,
+which is read again from its position when it is resumed.
 """
 
 from __future__ import annotations
@@ -21,13 +19,13 @@ if TYPE_CHECKING:
 
 
 UNKNOWN: Final = -1
-"""The offset of a partition in which the node has not found yet where to begin."""
+"""The offset of a partition whose start position the node has not resolved yet."""
 _NO_GAP: Final = range(0)
 
 
 class TopicPartitionState:
-    """`position`: the offset handed out next; `fetched`: the one that arrives next; `acknowledged`: the next one
-    that is not dealt with, None if nothing was acknowledged since the start or a seek."""
+    """Tracks the consumer's offsets in one assigned partition. `position` is the next offset to hand out, `fetched` the
+    next to arrive, and `acknowledged` the next to process (None after the start or a seek)."""
 
     __slots__ = (
         "acknowledged",
@@ -51,13 +49,13 @@ class TopicPartitionState:
         self.high_watermark = -1
         self.is_paused = False
         self.has_dropped = False
-        """Records were dropped because it is paused: resuming has to go back."""
+        """Records were dropped while the partition was paused, so resuming has to seek back."""
         self.seek: tuple[int, Position] | None = None
-        """Request id and place of the newest seek that is not confirmed."""
+        """The request id and position of the newest seek that the node has not confirmed."""
 
     @property
     def resume_position(self) -> Position | None:
-        """Where it is read on, also where that is not known as an offset yet. None: as if it were new."""
+        """The position from which a new stream continues this partition; None to start as for a new partition."""
         if self.seek is not None:
             return self.seek[1]
         return None if self.position == UNKNOWN else Position.at(self.position)
@@ -79,7 +77,7 @@ class TopicPartitionState:
 
 
 class _Chunk:
-    """Records of one partition in the order of their offsets; those before `next` were handed out."""
+    """The records of one partition from one response, in offset order. Those before `next` were handed out."""
 
     __slots__ = ("next", "progress", "records", "size_bytes", "skips_to")
 
@@ -98,7 +96,7 @@ class _Chunk:
 
 
 class FetchBuffer:
-    """Records that arrived, in order of arrival. `size_bytes` counts a chunk until its last record is handed out."""
+    """Holds fetched records in order of arrival. `size_bytes` counts a chunk until its last record is handed out."""
 
     def __init__(self) -> None:
         self._chunks: deque[_Chunk] = deque()
@@ -108,7 +106,7 @@ class FetchBuffer:
         return self._count
 
     def add(self, progress: TopicPartitionState, arrived: PartitionRecords) -> int:
-        """Keep what is to be handed out, and return how many records were dropped."""
+        """Buffer the arrived records, except stale ones and duplicates. Returns how many were dropped."""
         progress.high_watermark = arrived.high_watermark
         records: Sequence[ConsumedRecord] = arrived.records
         count = len(records)
@@ -132,7 +130,7 @@ class FetchBuffer:
         return count - len(records)
 
     def skip(self, progress: TopicPartitionState, skipped: Skipped) -> None:
-        """The position moves there when the records that wait are handed out."""
+        """Advance the position over offsets without records, once the buffered records before them are taken."""
         progress.high_watermark = skipped.high_watermark
         if progress.seek is not None or not UNKNOWN < progress.fetched < skipped.offset:
             return
@@ -147,7 +145,7 @@ class FetchBuffer:
             last.skips_to = skipped.offset
 
     def drop(self, progress: TopicPartitionState) -> int:
-        """Forget what waits for this partition, and return how many records that were."""
+        """Discard the buffered records of a partition, and return their number."""
         dropped = sum(chunk.left for chunk in self._chunks if chunk.progress is progress)
         if dropped:
             self._chunks = deque(chunk for chunk in self._chunks if chunk.progress is not progress)
@@ -157,7 +155,7 @@ class FetchBuffer:
         return dropped
 
     def move(self, progress: TopicPartitionState, offset: int) -> None:
-        """What arrives next begins here; what waits is handed out before."""
+        """Apply an offset reset: new records begin at `offset`, and those already buffered are handed out first."""
         progress.fetched, progress.gap = offset, _NO_GAP
         if not any(chunk.progress is progress for chunk in self._chunks):
             progress.position = offset
@@ -176,7 +174,7 @@ class FetchBuffer:
         return to_record(chunk.progress.tp, chunk.records[chunk.next])
 
     def take(self) -> tuple[TopicPartitionState, ConsumerRecord] | None:
-        """The next record, which is handed out by this."""
+        """Remove and return the next record, and advance the position of its partition."""
         if not self._chunks:
             return None
         chunk = self._chunks[0]
@@ -194,10 +192,10 @@ class FetchBuffer:
 
 
 def to_record(tp: TopicPartition, raw: ConsumedRecord) -> ConsumerRecord:
-    """The record as callers see it."""
+    """Convert a record of the gRPC API to a `ConsumerRecord`."""
     key: bytes | None = raw.key
     value: bytes | None = raw.value
-    # Only what is empty may be absent.
+    # HasField is needed only to tell an empty key or value from a null one.
     if not key and not raw.HasField("key"):
         key = None
     if not value and not raw.HasField("value"):

@@ -1,15 +1,13 @@
-"""What a consumer knows and wants, across the streams that it opens one after another.
+"""The consumer's state machine: assignment, positions, acknowledgements, commits and flow control.
 
-Decides: where partitions are read on after a stream broke, what the node is told and when, which records are
-acknowledged. Does not decide: when a stream is opened, or where. Pure: `now_ms` is an argument, in ms of one steady
-clock. Inputs are what callers ask for and what the node says; outputs are requests (`take_requests`), events for
-callbacks (`take_events`), and outcomes of commits and seeks, told to promises.
+It does no I/O, and `now_ms` comes from one monotonic clock. Inputs are the program's calls and the node's responses.
+Outputs are requests (`take_requests`), rebalance events (`take_events`), and the futures of commits and seeks.
 
-Positions outlive streams. A member of a group whose place was kept (the same generation) reads on behind the last
-record that it handed out; if the group was divided anew meanwhile, not before what the group has committed. Nothing
-is skipped: where the node would begin elsewhere it is told to seek.
+Positions outlive streams. A member that is still in the same generation continues after the last record that it handed
+out; after a rebalance, not before the group's committed offset. No record is skipped: if the node would begin
+elsewhere, it gets a seek.
 
-Credit: what is handed out or dropped is granted again, in lots of half the window, for records and for bytes.
+Flow control: credit for records and bytes that were handed out or dropped is granted again, half a window at a time.
 
 Rebalance: between `Revoking` and `Assigned` no record is handed out. The node gets `Release` when the records that were
 handed out before are done. So the group waits for the work in progress, and not for the buffer.
@@ -28,21 +26,21 @@ from odradek.client.records import INT64_MAX, ConsumerRecord, Position, TopicPar
 from odradek.v1 import record_service_pb2 as pb
 
 ACKNOWLEDGE_DELAY_MS: Final = 100
-"""Acknowledgements are gathered for so long."""
+"""How long acknowledgements are collected before they are sent in one request."""
 _NO_GENERATION: Final = -1
 
 EventKind: TypeAlias = Literal["assigned", "revoked"]
 
 
 class RebalanceEvent(NamedTuple):
-    """Something that callers may want to hear of."""
+    """Tells `on_assigned` or `on_revoked` that partitions were assigned or revoked."""
 
     kind: EventKind
     partitions: tuple[TopicPartition, ...]
 
 
 class ConsumerState:
-    """See the module."""
+    """Tracks a consumer's partitions, commits and seeks across reconnects, and queues the requests for its node."""
 
     def __init__(self, config: ConsumerConfig) -> None:
         self._config = config
@@ -50,7 +48,7 @@ class ConsumerState:
         self._buffer = FetchBuffer()
         self._generation = _NO_GENERATION
         self._is_assigned = False
-        """This stream said what it reads: requests that speak of partitions make sense."""
+        """The current stream has received its assignment, so requests about partitions can be sent."""
         self._is_revoking = False
         self.owes_release = False
         self._was_told_revoked = False
@@ -59,7 +57,7 @@ class ConsumerState:
         self._credit_due = 0
         self._credit_step = max(1, config.credit // 2)
         self._used_bytes = 0
-        """Received and not granted again."""
+        """Bytes that were received, and for which no new credit was granted yet."""
         self._bytes_step = max(1, config.max_buffered_bytes // 2)
         self._handed: dict[TopicPartitionState, int] = {}
         self._unsent: dict[TopicPartitionState, None] = {}
@@ -79,11 +77,11 @@ class ConsumerState:
 
     @property
     def buffered(self) -> int:
-        """Records that can be taken."""
+        """The number of buffered records."""
         return len(self._buffer)
 
     def progress(self, tp: TopicPartition) -> TopicPartitionState:
-        """InvalidRequestError: not assigned to this consumer."""
+        """Return the state of a partition. Raises InvalidRequestError if it is not assigned to this consumer."""
         found = self._partitions.get(TopicPartition(*tp))
         if found is None:
             raise InvalidRequestError(
@@ -106,7 +104,7 @@ class ConsumerState:
         return record
 
     def put_back(self, records: Sequence[ConsumerRecord[Any, Any]]) -> None:
-        """These records were taken last, and did not reach the program: read them again."""
+        """Rewind to the first of `records`, which were taken last but did not reach the program."""
         for tp, offset in {record.topic_partition: record.offset for record in reversed(records)}.items():
             if (progress := self._partitions.get(tp)) is not None and progress.seek is None:
                 progress.position = self._handed[progress] = offset
@@ -127,7 +125,7 @@ class ConsumerState:
             self._outbox.append(pb.ConsumeRequest(release=pb.Release(generation=self._generation)))
 
     def acknowledge_handed(self, now_ms: int) -> None:
-        """All that was handed out is dealt with."""
+        """Acknowledge all records that were handed out."""
         if self._handed:
             if self._config.can_commit:
                 for progress, offset in self._handed.items():
@@ -135,7 +133,7 @@ class ConsumerState:
             self._handed.clear()
 
     def acknowledge(self, record: ConsumerRecord[Any, Any], now_ms: int) -> None:
-        """This record, and all before it in its partition, are dealt with. Nothing if the partition is gone."""
+        """Acknowledge a record and all before it in its partition, if that partition is still assigned."""
         progress = self._partitions.get(TopicPartition(record.topic, record.partition))
         if progress is not None and self._config.can_commit:
             self._has_acknowledged = True
@@ -151,8 +149,8 @@ class ConsumerState:
             self._unsent_since_ms = now_ms
 
     def commit(self, offsets: Mapping[TopicPartition, int] | None, promise: Future[Any]) -> None:
-        """Commit these offsets, or without any what was acknowledged; where nothing ever was acknowledged one by
-        one, all that was handed out. The promise gets None, or CommitFailedError."""
+        """Commit `offsets`, or else the acknowledged records, or else (if the program never acknowledges) all that were
+        handed out. `promise` gets None or CommitFailedError."""
         if offsets is None:
             self._commits_handed = not self._config.auto_commit
             wanted = {
@@ -184,7 +182,7 @@ class ConsumerState:
         return None if offset is None else progress.past_gap(offset)
 
     def seek(self, tp: TopicPartition, position: Position, promise: Future[Any]) -> None:
-        """Read on from there. The promise gets the offset. InvalidRequestError: not assigned."""
+        """Move a partition to `position`. `promise` gets the offset. Raises InvalidRequestError if not assigned."""
         progress = self.progress(tp)
         progress.acknowledged, progress.gap = None, range(0)
         self._unsent.pop(progress, None)
@@ -205,7 +203,7 @@ class ConsumerState:
             self._outbox.append(_seek_request(request_id, progress.tp, position))
 
     def pause(self, tps: Iterable[TopicPartition]) -> None:
-        """Hand out nothing of these until they are resumed. InvalidRequestError: not assigned."""
+        """Stop handing out records of these partitions. Raises InvalidRequestError if one is not assigned."""
         paused = [one for one in [self.progress(tp) for tp in tps] if not one.is_paused]
         for progress in paused:
             progress.is_paused = True
@@ -216,7 +214,7 @@ class ConsumerState:
             self._outbox.append(_pause_request(paused))
 
     def resume(self, tps: Iterable[TopicPartition]) -> None:
-        """InvalidRequestError: not assigned."""
+        """Continue paused partitions. Raises InvalidRequestError if one is not assigned."""
         resumed = [one for one in [self.progress(tp) for tp in tps] if one.is_paused]
         request = pb.ConsumeRequest()
         for progress in resumed:
@@ -230,12 +228,12 @@ class ConsumerState:
     # -- the stream
 
     def first_request(self) -> pb.ConsumeRequest:
-        """Opens a stream, and grants a whole window of credit."""
+        """Build the request that opens a stream and grants a whole window of credit."""
         positions = {tp: one.resume_position for tp, one in self._partitions.items()}
         return self._config.first_request({tp: at for tp, at in positions.items() if at is not None})
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
-        """The stream is gone, and with it all that was under way. True: `error` is only that of a transaction."""
+        """Drop the buffer and unsent requests of a stream that ended. True: `error` concerns only a transaction."""
         self._buffer.clear()
         self._outbox.clear()
         self._credit_due = self._used_bytes = 0
@@ -246,7 +244,7 @@ class ConsumerState:
         return False
 
     def on_response(self, response: pb.ConsumeResponse) -> None:
-        """What the node says."""
+        """Apply one response of the Consume stream."""
         kind = response.WhichOneof("event")
         if kind == "records":
             for arrived in response.records.partitions:
@@ -330,7 +328,7 @@ class ConsumerState:
                 promise.set_exception(_not_assigned(progress.tp))
 
     def _resume_reading(self, progress: TopicPartitionState, offset: int, is_same_generation: bool) -> None:
-        """A new stream reads a partition that an earlier one read. `offset` is where it would begin."""
+        """Continue a partition that an earlier stream read. `offset` is where the new stream would begin."""
         if self._config.can_commit and progress.acknowledged is not None and progress.acknowledged > offset:
             self._unsent[progress] = None
             self._unsent_since_ms = self._unsent_since_ms or 0
@@ -340,7 +338,7 @@ class ConsumerState:
             return
         is_kept = is_same_generation or not self._config.is_member
         is_behind = progress.position < offset and not is_kept
-        # A stream that reads given partitions was told where: what it answers is what is left of that.
+        # With manual assignment the Assign request carried the position, so the node's offset is the right one.
         if progress.position in (offset, UNKNOWN) or is_behind or self._config.partitions is not None:
             progress.move_to(offset)
         else:
@@ -355,7 +353,7 @@ class ConsumerState:
                 self._outbox.append(_seek_request(request_id, progress.tp, position))
         for request_id, (wanted, promise) in list(self._commits.items()):
             if self._config.is_member and any(tp not in self._partitions for tp in wanted):
-                # Somebody else reads there now, and would be set back.
+                # Another member owns a partition now, and this commit would move its offset back.
                 del self._commits[request_id]
                 if not promise.done():
                     promise.set_exception(CommitFailedError(dict.fromkeys(wanted, "ILLEGAL_GENERATION")))
@@ -399,7 +397,7 @@ class ConsumerState:
 
     @property
     def has_requests_due(self) -> bool:
-        """There is something to tell the node now."""
+        """Whether a request should be sent now, without waiting for `next_deadline`."""
         return (
             bool(self._outbox)
             or self._credit_due >= self._credit_step
@@ -408,13 +406,13 @@ class ConsumerState:
         )
 
     def next_deadline(self) -> int | None:
-        """When acknowledgements are to be sent, in ms; None: there are none, or nobody to tell."""
+        """Return when the collected acknowledgements are due, in ms; None if there are none, or no assigned stream."""
         if not self._unsent or not self._is_assigned:
             return None
         return (self._unsent_since_ms or 0) + ACKNOWLEDGE_DELAY_MS
 
     def take_requests(self, now_ms: int, *, is_last: bool = False) -> list[pb.ConsumeRequest]:
-        """What the node is to be told now, in order. `is_last`: there will be no other occasion."""
+        """Return the requests that are due, in order. `is_last`: the stream closes, so send all acknowledgements."""
         requests, self._outbox = self._outbox, []
         deadline = self.next_deadline()
         if deadline is not None and (is_last or self._is_revoking or requests or deadline <= now_ms):
@@ -440,7 +438,7 @@ class ConsumerState:
         return request
 
     def fail(self, error: OdradekError) -> None:
-        """There will be no other stream: nobody waits any longer."""
+        """Fail all pending commits and seeks, because the consumer opens no further stream."""
         for _, promise in [*self._commits.values(), *self._seeks.values()]:
             if promise is not None and not promise.done():
                 promise.set_exception(error)

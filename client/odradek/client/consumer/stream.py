@@ -1,8 +1,7 @@
-"""The streams of a consumer: opens one, reads and writes it, and opens the next when it breaks.
+"""Runs the consumer's gRPC Consume stream, and reconnects to another node when it breaks.
 
-Decides: at which address, after which pause, and when to stop. Does not decide the requests (`consumer_state`). Once
-any node has answered, a stream that ends with UNAVAILABLE or breaks is opened again without a limit. Other failures are
-final, or retried a few times.
+Once any node has answered, a stream that ends with UNAVAILABLE or breaks is opened again without a limit. Other
+failures are final, or retried a few times. `state` builds the requests.
 """
 
 from __future__ import annotations
@@ -31,15 +30,15 @@ METADATA: Final = Rpc("LogService/Metadata", log_pb.MetadataRequest, log_pb.Meta
 FIRST_CONTACT_MS: Final = 30_000
 """If no node answers for so long after the start, the consumer fails."""
 CLOSE_TIMEOUT_S: Final = 10.0
-"""For the node to commit and to leave the group."""
+"""How long `close` waits for the node to commit and to leave the group."""
 RETRIES_MAX: Final = 5
 CREATION_S: Final = 2.0
 """A topic that does not exist for so long is reported: the producer that creates it often starts a moment later."""
 _LOOK_UP_TIMEOUT_MS: Final = 5_000
 _EXPIRED: Final = "the login has expired"
-"""A node says so when it ends a stream whose login it had accepted."""
+"""The message with which a node ends a stream whose login it had accepted."""
 _EXPIRIES_MAX: Final = 8
-"""In a row, which takes about 3 s. A program may get its next token a moment after the old one has ended."""
+"""Retries in a row after an expired login, about 3 s: a program may get its next token a moment late."""
 _AGAIN: Final = frozenset({"UNAVAILABLE", "CANCELLED", "DEADLINE_EXCEEDED"})
 _FEW_TIMES: Final = frozenset({"INTERNAL", "UNKNOWN", "RESOURCE_EXHAUSTED", "NOT_FOUND", "DATA_LOSS"})
 
@@ -47,7 +46,7 @@ log = logging.getLogger(__name__)
 
 
 class ReconnectingStream:
-    """Calls `on_change` when records, events or a failure have arrived."""
+    """Keeps one Consume stream open, and calls `on_change` when records, events or a failure have arrived."""
 
     def __init__(
         self,
@@ -72,7 +71,7 @@ class ReconnectingStream:
         self._look_up: asyncio.Task[None] | None = None
 
     def wake(self) -> None:
-        """There may be requests to send, at once or at a deadline."""
+        """Send the state's requests if any are due, or else set a timer for its next deadline."""
         if self._state.has_requests_due or self._is_closing:
             self._awake.set()
         elif self._timer is None and (deadline := self._state.next_deadline()) is not None:
@@ -84,7 +83,7 @@ class ReconnectingStream:
         self._awake.set()
 
     def reopen(self) -> None:
-        """Drop the stream with all that is under way. A member keeps its place, because it has an instance id."""
+        """Cancel the stream and open a new one. A member keeps its partitions, because it has an instance id."""
         if not self._is_closing and self.failure is None:
             self._task.cancel()
             self._state.on_disconnected()
@@ -127,7 +126,7 @@ class ReconnectingStream:
                     log.info("the Consume stream to %s ended (%s); opening another one", address, error)
                 await asyncio.sleep(self._connection.backoff_ms(self._failures, error.retry_after_ms) / 1000)
                 self._failures += 1
-        except Exception as error:  # the boundary of this task: the callers that wait for records get it
+        except Exception as error:  # a bug: the callers that wait for records get it
             self.failure = OdradekError("CLIENT_ERROR", repr(error))
             self.failure.__cause__ = error
             self._on_change()
@@ -145,7 +144,7 @@ class ReconnectingStream:
         return error.status not in _FEW_TIMES or self._failures >= RETRIES_MAX
 
     async def _serve(self, address: str) -> OdradekError:
-        """One stream, from its first request to its end. Returns why it ended."""
+        """Run one stream from its first request to its end, and return the error that ended it."""
         try:
             stream = self._connection.open_stream(address, CONSUME)
         except OdradekError as error:
@@ -165,7 +164,7 @@ class ReconnectingStream:
         except grpc.aio.AioRpcError as failed:
             return await self._connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
-            # What gRPC raises for a stream that failed before anything could be written to it.
+            # gRPC raises these for a stream that failed before anything could be written to it.
             ended = _StreamStatus(
                 await stream.code(), await stream.details(), await stream.trailing_metadata()
             )
@@ -200,8 +199,8 @@ class ReconnectingStream:
             log.debug("the stream takes no more requests: %s", error)
 
     async def _learn_addresses(self) -> None:
-        """Of the nodes; and report topics that do not exist."""
-        # Another name than these would be a denial in the audit log. A pattern has none, and gets a listing.
+        """Learn the addresses of the nodes from Metadata, and warn of subscribed topics that do not exist."""
+        # Ask only for the consumer's own topics: any other may be a denial in the audit log. A pattern lists all.
         named = self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
         try:
             missing = await self._find(named)
@@ -213,7 +212,7 @@ class ReconnectingStream:
             log.debug("the addresses of the nodes were not found: %s", error)
 
     async def _find(self, topics: Sequence[str]) -> list[str]:
-        """Those that do not exist."""
+        """Request the metadata of `topics`, learn the nodes' addresses, and return the topics that do not exist."""
         request = log_pb.MetadataRequest(topics=topics)
         found = await self._connection.call(METADATA, request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
         self._connection.learn(f"{node.host}:{node.port}" for node in found.nodes)

@@ -1,7 +1,8 @@
 """Common uses of a log: work queues, subscribers, request and reply, idempotence, event sourcing, sagas.
 
 Each is a small module on top of `Producer` and `Consumer`. Its docstring says when to use it, what it guarantees, and
-what not. Names are imported at first use. Guide: docs/use/patterns.md. Programs to run: client/examples/patterns.
+what not. Start with `pubsub`, then `work_queue`. Names are imported at first use. Guide: docs/use/patterns.md. Programs
+to run: client/examples/patterns.
 """
 
 from __future__ import annotations

@@ -66,7 +66,7 @@ log = logging.getLogger(__name__)
 
 
 class SagaEvent(NamedTuple):
-    """Something that happened in a saga. `cause_id` is empty for the first event."""
+    """An event of a choreographed saga. `cause_id` is the id of the event that led to it, or empty for the first."""
 
     type: str
     saga_id: str
@@ -82,14 +82,15 @@ React: TypeAlias = Callable[[SagaEvent], Awaitable[Emitted | None] | Emitted | N
 
 @dataclass(frozen=True, slots=True)
 class Reaction:
-    """`failure`: the type of the event that is published if `react` fails, with {"error": ..., "cause": data}."""
+    """A participant's handler for one event type. If `react` fails, an event of the type `failure` is published, with
+    {"error": ..., "cause": data}."""
 
     react: React
     failure: str | None = None
 
 
 def event_of(record: ConsumerRecord) -> SagaEvent | None:
-    """None: the record is no event of a saga."""
+    """Parse a record as a saga event; None if it is not one."""
     kind, event_id = text_of(record.headers, EVENT_TYPE), text_of(record.headers, EVENT_ID)
     if kind is None or event_id is None or record.key is None:
         return None
@@ -102,7 +103,7 @@ def event_of(record: ConsumerRecord) -> SagaEvent | None:
 
 
 def follow_ups(cause: SagaEvent, service: str, emitted: Emitted) -> list[SagaEvent]:
-    """The events that a service emits: the same ids, whenever it reacts to the same cause."""
+    """Build the events that a service emits for `cause`. Their ids are the same when the reaction is repeated."""
     return [
         SagaEvent(kind, cause.saga_id, data, f"{cause.event_id}/{service}/{number}", cause.event_id)
         for number, (kind, data) in enumerate(emitted)
@@ -112,7 +113,7 @@ def follow_ups(cause: SagaEvent, service: str, emitted: Emitted) -> list[SagaEve
 async def emit(
     writer: Writer, topic: str, kind: str, saga_id: str, data: Any = None, *, event_id: str | None = None
 ) -> SagaEvent:
-    """Publish the first event of a saga. Give it an id to be able to do so again."""
+    """Publish the first event of a saga. With an `event_id`, the call can safely be repeated."""
     event = SagaEvent(kind, saga_id, data, event_id or uuid.uuid4().hex)
     await _publish(writer, topic, event)
     return event
@@ -128,7 +129,7 @@ async def _publish(writer: Writer, topic: str, event: SagaEvent) -> None:
 
 
 class Participant:
-    """One service. `skipped_count`: events whose id was known. See the module."""
+    """Runs one service of a choreographed saga: reacts to events with events. `skipped_count` counts duplicates."""
 
     def __init__(
         self,
@@ -155,7 +156,7 @@ class Participant:
         self.skipped_count = 0
 
     async def run(self) -> None:
-        """Until `stop`. Raises what a reaction without a failure event raised at last. OdradekError."""
+        """React to events until `stop`. Raises OdradekError, or the last error of a reaction without `failure`."""
         async with self._log.writer() as self._writer:
             await self._lane.run()
 
@@ -203,12 +204,12 @@ class Participant:
                 await _publish(self._writer, self._topic, failure)
 
     async def _react(self, event: SagaEvent, reaction: Reaction) -> Emitted | None:
-        """The events that follow. None: stopped while waiting to try again."""
+        """Run a reaction with retries, and return its events; None if the participant was stopped during a backoff."""
         attempts = 0
         while True:
             try:
                 return await self._runner.call(reaction.react, event) or ()
-            except Exception as error:  # the boundary: whatever a reaction raises is a failed attempt
+            except Exception as error:  # whatever a reaction raises is a failed attempt
                 attempts += 1
                 work = f"the reaction to {event.type} of {event.saga_id}"
                 delay_ms = self._retry.on_failure(work, attempts, error, self._random)

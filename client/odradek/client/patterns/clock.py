@@ -1,4 +1,4 @@
-"""Time, as a port: tests let it pass without waiting."""
+"""The clock of the patterns, which tests replace so that time passes without waiting."""
 
 from __future__ import annotations
 
@@ -8,18 +8,22 @@ from typing import Protocol
 
 
 class Clock(Protocol):
+    """Tells the wall-clock time, and sleeps until a given time."""
+
     def now_ms(self) -> int:
-        """Since 1970, as record timestamps."""
+        """Return the ms since 1970, as in record timestamps."""
 
     async def sleep_until(self, at_ms: int) -> None: ...
 
 
 class SystemClock:
+    """The `Clock` of the operating system."""
+
     def now_ms(self) -> int:
         return int(time.time() * 1000)
 
     async def sleep_until(self, at_ms: int) -> None:
-        """A clock that is set back meanwhile makes it longer, never shorter."""
+        """Sleep until `at_ms`. If the clock is set back meanwhile, the sleep gets longer, never shorter."""
         left_ms = at_ms - self.now_ms()
         while left_ms > 0:
             await asyncio.sleep(left_ms / 1000)
@@ -27,7 +31,7 @@ class SystemClock:
 
 
 async def sleep_unless(stopping: asyncio.Event, clock: Clock, until_ms: int) -> bool:
-    """Sleep until then; False: `stopping` was set before."""
+    """Sleep until `until_ms`. Returns False, at once, when `stopping` is set."""
     if until_ms > clock.now_ms() and not stopping.is_set():
         waits = [
             asyncio.ensure_future(clock.sleep_until(until_ms)),

@@ -1,7 +1,7 @@
-"""Which answer belongs to which question. Pure.
+"""Matches replies to pending requests by their correlation ids.
 
-Ids are "<name>-<number>": the name is unique to this asker, so that an answer to a question which was given up is
-told from one that was never asked here, without keeping old ids.
+Ids are "<name>-<number>", and the name is unique to one requester. So a late reply can be told from a reply for another
+requester without keeping old ids.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ T = TypeVar("T")
 
 
 class Arrival(Enum):
-    """What an id that comes with an answer is."""
+    """Classifies a reply by its correlation id: expected, late or unknown."""
 
     EXPECTED = "expected"
     LATE = "late"
-    """Given up, or answered before."""
+    """The request has timed out, or was answered before."""
     UNKNOWN = "unknown"
-    """Not ours."""
+    """The reply is for another requester."""
 
 
 class CorrelationTable(Generic[T]):
-    """Questions that wait for their answers, each with something of the asker's: a promise, say."""
+    """Holds a waiter, such as a future, for each pending request, by correlation id."""
 
     def __init__(self, name: str) -> None:
         self._prefix = f"{name}-"
@@ -34,14 +34,14 @@ class CorrelationTable(Generic[T]):
         return len(self._waiting)
 
     def ask(self, waiter: T) -> str:
-        """The id of a new question."""
+        """Register a request, and return its correlation id."""
         correlation_id = f"{self._prefix}{self._asked}"
         self._asked += 1
         self._waiting[correlation_id] = waiter
         return correlation_id
 
     def arrive(self, correlation_id: str | None) -> tuple[Arrival, T | None]:
-        """An answer came; whoever waits for it is forgotten and returned."""
+        """Classify a reply, and remove and return its waiter, if it has one."""
         waiter = None if correlation_id is None else self._waiting.pop(correlation_id, None)
         if waiter is not None:
             return Arrival.EXPECTED, waiter
@@ -53,6 +53,6 @@ class CorrelationTable(Generic[T]):
         self._waiting.pop(correlation_id, None)
 
     def give_up_all(self) -> list[T]:
-        """All that waited."""
+        """Remove and return all waiters."""
         waiting, self._waiting = list(self._waiting.values()), {}
         return waiting

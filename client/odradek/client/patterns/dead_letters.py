@@ -1,9 +1,9 @@
-"""The headers of a record that failed: where it came from, and why it is here. Pure.
+"""The names of retry and dead letter topics, and the headers that record the origin and error of a failed record.
 
 Names and values follow those of Kafka Connect (`__connect.errors.topic`): decimal digits or UTF-8 text.
 
     __odradek.errors.topic, .partition, .offset, .timestamp   the record that failed, as it was first read
-    __odradek.errors.group                                    whose work it was
+    __odradek.errors.group                                    the consumer group that failed
     __odradek.errors.exception.class.name, .exception.message
     __odradek.errors.attempts                                 how often it was tried
     __odradek.errors.due                                      in a retry topic: not to be tried before, ms since 1970
@@ -41,7 +41,7 @@ def dead_letter_topic(topic: str) -> str:
 
 
 def retry_topic(topic: str, group_id: str) -> str:
-    """Of one group: others that read the same topic have no part in its failures."""
+    """Return the name of a group's retry topic. Each group has its own, so that it gets only its own failures."""
     return f"{topic}.{group_id}.retry"
 
 
@@ -53,7 +53,7 @@ def attempts_of(record: ConsumerRecord) -> int:
 def failed_headers(
     record: ConsumerRecord, group_id: str, attempts: int, error: BaseException, due_ms: int | None = None
 ) -> tuple[Header, ...]:
-    """The headers of `record`, as it was first read, and what is to be known of its failure."""
+    """Return the original headers of `record`, plus those that describe its origin and failure."""
     kind = type(error)
     headers = [
         *without(record.headers, _OF_FAILURE),
@@ -72,7 +72,7 @@ def failed_headers(
 
 
 def as_first_read(record: ConsumerRecord) -> ConsumerRecord:
-    """A record out of a retry topic, with the place and time that it had at first, and its attempts.
+    """Restore the original topic, partition, offset and timestamp of a record from a retry topic; keep its attempts.
 
     A record without the headers, which somebody else wrote there, stays as it is.
     """
@@ -86,7 +86,7 @@ def as_first_read(record: ConsumerRecord) -> ConsumerRecord:
 
 
 def redriven_headers(record: ConsumerRecord) -> tuple[Header, ...]:
-    """Of a dead letter that is sent back: as if it were new, except for the number of its redrives."""
+    """Return the headers of a dead letter that is sent back: without its failure, and with one more redrive."""
     redrives = (number_of(record.headers, REDRIVES) or 0) + 1
     return (*without(record.headers, (*_OF_FAILURE, REDRIVES)), field(REDRIVES, redrives))
 

@@ -1,20 +1,18 @@
-"""Keys that were seen before, within bounds. Pure: `now_ms` is an argument.
-
-Invariants: at most `max_count` keys are kept, the oldest leave first; a key older than `max_age_ms` counts as never
-seen. Remembering a key again makes it young again.
-"""
+"""A bounded set of recently seen keys, for detecting duplicates."""
 
 from __future__ import annotations
 
 
 class DedupWindow:
+    """Remembers up to `max_count` keys for `max_age_ms` each. The oldest leave first; adding a key renews it."""
+
     def __init__(self, max_count: int = 100_000, max_age_ms: int = 24 * 3_600_000) -> None:
         if max_count < 1 or max_age_ms < 1:
             raise ValueError("max_count and max_age_ms must be at least 1")
         self.max_count = max_count
         self.max_age_ms = max_age_ms
         self._seen_ms: dict[bytes, int] = {}
-        """In the order in which they were remembered."""
+        """The time at which each key was seen, in order of insertion."""
 
     def __len__(self) -> int:
         return len(self._seen_ms)

@@ -1,4 +1,4 @@
-"""From the records of an event topic to the state of aggregates. Pure.
+"""The record format of event sourcing, and the fold that computes the state of aggregates from these records.
 
 A record is a commit: the events that one command led to, all or none, as the log writes no two records atomically.
 
@@ -6,8 +6,8 @@ A record is a commit: the events that one command led to, all or none, as the lo
     value    JSON: [{"type": "deposited", "data": {"amount": 5}}, ...]
     headers  commit_id: unique; expected_version: how many events the aggregate had when the command was decided
 
-The rule that makes the log an arbiter: a commit counts if its `expected_version` is the number of events that counted
-before it, in the order of the log; otherwise it lost a race, and every reader passes over it alike.
+The log's order resolves conflicts: a commit counts if its `expected_version` is the number of events that counted
+before it. Otherwise it lost a race, and every reader skips it.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ S = TypeVar("S")
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Something that happened. `data` is anything that JSON holds."""
+    """A domain event of an aggregate. `data` is anything that JSON holds."""
 
     type: str
     data: Mapping[str, Any] = field(default_factory=dict)
 
 
 class StoredEvent(NamedTuple):
-    """An event that counts, and where it is. `version`: its number in its aggregate, from 1."""
+    """An accepted event with its position in the log. `version` is its number in its aggregate, from 1."""
 
     aggregate_id: str
     version: int
@@ -48,7 +48,7 @@ class StoredEvent(NamedTuple):
 
 
 class ConflictError(Exception):
-    """Another commit was first: decide again, on what the aggregate is now."""
+    """Another writer changed the aggregate first. Run the command again on the new state."""
 
     def __init__(self, aggregate_id: str, expected_version: int, version: int) -> None:
         super().__init__(
@@ -65,7 +65,7 @@ def _same(value: Any) -> Any:
 
 @dataclass(frozen=True)
 class Aggregate(Generic[S]):
-    """A kind of aggregate: where each begins, and how an event changes it.
+    """Defines a type of aggregate: its initial state, and how an event changes the state.
 
     `evolve` returns the new state and leaves the old one alone. It runs before an event is written, and again whenever
     the event is read. `to_json` and `from_json` are for snapshots, of states that are not JSON by themselves.
@@ -86,7 +86,7 @@ class Aggregate(Generic[S]):
 
 @dataclass(frozen=True, slots=True)
 class Versioned(Generic[S]):
-    """An aggregate at a version, which is the number of its events. `offset` is that of its last commit, or -1."""
+    """The state of an aggregate with its version (its number of events) and the offset of its last commit, or -1."""
 
     state: S
     version: int = 0
@@ -96,6 +96,8 @@ class Versioned(Generic[S]):
 
 @dataclass(frozen=True, slots=True)
 class Commit:
+    """The events of one command, which are stored as one record with the version that the command expected."""
+
     aggregate_id: str
     commit_id: str
     expected_version: int
@@ -118,7 +120,7 @@ class Commit:
 
     @classmethod
     def of(cls, record: ConsumerRecord) -> Commit | None:
-        """None: the record is no commit."""
+        """Parse a record as a commit; None if it is not one."""
         commit_id = header_fields.text_of(record.headers, COMMIT_ID)
         expected_version = header_fields.number_of(record.headers, EXPECTED_VERSION)
         if commit_id is None or expected_version is None or record.key is None or record.value is None:
@@ -130,7 +132,7 @@ class Commit:
 
 
 class EventFold(Generic[S]):
-    """All aggregates of the records that were applied, which come in the order of each partition."""
+    """Computes the state of all aggregates from the records of an event topic, applied in partition order."""
 
     def __init__(self, aggregate: Aggregate[S]) -> None:
         self._aggregate = aggregate
@@ -138,14 +140,14 @@ class EventFold(Generic[S]):
         self._aggregates: dict[str, Versioned[S]] = {}
         self._changed: set[str] = set()
         self.lost_count = 0
-        """Commits that lost a race."""
+        """The number of commits that were skipped because they lost a race."""
 
     def get(self, aggregate_id: str) -> Versioned[S]:
-        """Version 0 if nothing ever happened to it."""
+        """Return the state of an aggregate; the initial one at version 0 if it has no events."""
         return self._aggregates.get(aggregate_id, self._nothing)
 
     def restore(self, aggregate_id: str, versioned: Versioned[S]) -> None:
-        """Begin with a snapshot: commits that it covers are passed over."""
+        """Start an aggregate from a snapshot. `apply` then skips the commits that the snapshot covers."""
         self._aggregates[aggregate_id] = versioned
 
     def check(self, commit: Commit) -> None:
@@ -157,7 +159,7 @@ class EventFold(Generic[S]):
         self._aggregate.fold(_events_of(commit.value), state)
 
     def apply(self, record: ConsumerRecord) -> tuple[Commit, list[StoredEvent] | None] | None:
-        """The commit and its events; None instead of events: it lost a race. None: nothing new, or no commit."""
+        """Apply a record, and return its commit and events (None if it lost a race); None if it is no new commit."""
         commit = Commit.of(record)
         if commit is None:
             return None
@@ -196,7 +198,7 @@ class EventFold(Generic[S]):
         return {aggregate_id: self._aggregates[aggregate_id] for aggregate_id in changed}
 
     def put_back_changed(self, aggregate_ids: Iterable[str]) -> None:
-        """They could not be saved: they are still changed."""
+        """Mark aggregates as changed again, because their snapshots could not be saved."""
         self._changed.update(aggregate_ids)
 
 

@@ -56,7 +56,7 @@ _NOT_OPEN: Final = "the store is not open: use `async with EventStore(...) as st
 
 
 class Committed(NamedTuple):
-    """Where the events of a command are, and the version of the aggregate after them."""
+    """The position of a command's events in the log, and the version of the aggregate after them."""
 
     topic: str
     partition: int
@@ -65,7 +65,7 @@ class Committed(NamedTuple):
 
 
 class EventStore(Generic[S]):
-    """Aggregates of one kind in one topic, which is created if need be. An async context manager; see the module.
+    """Stores the events of one type of aggregate in a topic, which it creates. An async context manager.
 
     Entering it reads `snapshots`, if any, and the events since.
     """
@@ -161,7 +161,7 @@ class EventStore(Generic[S]):
         """
         turn = self._turns.setdefault(aggregate_id, asyncio.Lock())
         for attempt in range(1, attempts + 1):
-            # Commands that wait for their turn here do not race each other.
+            # The lock keeps this store's commands on one aggregate from conflicting with each other.
             async with turn:
                 now = self.get(aggregate_id)
                 events = decide(now.state)
@@ -175,7 +175,7 @@ class EventStore(Generic[S]):
         raise ValueError("attempts must be at least 1")
 
     async def snapshot(self) -> int:
-        """Save the aggregates that changed since the last time, and how far they go. How many it were."""
+        """Save the aggregates that changed since the last snapshot, with the read positions. Returns their number."""
         if self._snapshots is None or self._follower is None:
             raise ValueError("snapshot() needs an open store that was created with snapshots=...")
         # No await between the two: states may be ahead of positions, not behind.
@@ -193,7 +193,7 @@ class EventStore(Generic[S]):
         return len(states)
 
     async def _restore(self) -> dict[int, Position]:
-        """Where to begin in each partition."""
+        """Load the snapshots, and return the position from which to read each partition."""
         if self._snapshots is None:
             return {}
         found = await self._snapshots.load()

@@ -98,7 +98,7 @@ def _ended_with(error: BaseException) -> RuntimeError:
 
 
 def from_any_handler(stop: Callable[[T], None]) -> Callable[[T], None]:
-    """For `stop` of a service: the call of a handler in a thread goes to the event loop."""
+    """Decorate a service's `stop`, so that a call from a handler's thread is passed to the event loop."""
 
     @functools.wraps(stop)
     def on_the_loop(service: T) -> None:
@@ -120,5 +120,5 @@ async def result_of(returned: object) -> Any:
 
 
 def error_text(error: BaseException) -> str:
-    """Class and message, short enough for a record."""
+    """Format the class and message of an error, short enough for a record."""
     return f"{type(error).__qualname__}: {error}"[:_ERROR_CHARACTERS_MAX]

@@ -1,4 +1,4 @@
-"""Headers as fields with text in them: numbers are decimal digits, text is UTF-8, as Kafka Connect writes them."""
+"""Reads and writes record headers as text: UTF-8, and numbers as decimal digits, as Kafka Connect does."""
 
 from __future__ import annotations
 

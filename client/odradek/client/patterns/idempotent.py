@@ -1,4 +1,4 @@
-"""A handler that does each thing once, although a log delivers at least once.
+"""Deduplicates records for a handler, so that it processes each once although delivery is at least once.
 
 When: handling a record twice would do harm (a payment, an email), and the handler cannot see that it was done already.
 An upsert by key does not need this.
@@ -50,14 +50,14 @@ class StoreNotOpenError(ClosedError):
 
 
 class SeenStore(Protocol):
-    """Remembers keys for a while."""
+    """Remembers the keys of the records that an `IdempotentHandler` has processed."""
 
     async def contains(self, key: bytes) -> bool: ...
     async def add(self, key: bytes) -> None: ...
 
 
 def message_key(record: ConsumerRecord) -> bytes:
-    """The header `message_id`, else the place of the record."""
+    """Return the deduplication key of a record: its header `message_id`, else its topic, partition and offset."""
     for name, value in record.headers:
         if name == MESSAGE_ID and value is not None:
             return value
@@ -65,7 +65,7 @@ def message_key(record: ConsumerRecord) -> bytes:
 
 
 class IdempotentHandler:
-    """See the module. `skipped_count`: records that were known."""
+    """Wraps a handler, and skips records whose key is already in `store`. `skipped_count` counts them."""
 
     def __init__(
         self, handler: Handler, store: SeenStore, *, key: Callable[[ConsumerRecord], bytes] = message_key
@@ -81,7 +81,7 @@ class IdempotentHandler:
         await self.attempt(record, None)
 
     async def attempt(self, record: ConsumerRecord, timeout_ms: int | None) -> None:
-        """The call with the `attempt_timeout_ms` of a `WorkQueue`, which cannot end a plain function."""
+        """Handle a record within the `attempt_timeout_ms` of a `WorkQueue`. The timeout cannot end a plain function."""
         if is_async(self._handler):
             async with asyncio.timeout(None if timeout_ms is None else timeout_ms / 1000):
                 await self._once(record, self._handler)
@@ -115,7 +115,7 @@ class IdempotentHandler:
 
 
 class MemorySeenStore:
-    """Keys of this process."""
+    """Keeps the keys of processed records in the memory of this process."""
 
     def __init__(
         self,
@@ -135,7 +135,7 @@ class MemorySeenStore:
 
 
 class TopicSeenStore:
-    """Keys in a topic, which is created with a retention of `max_age_ms`. An async context manager."""
+    """Keeps the keys of processed records in a topic with a retention of `max_age_ms`. An async context manager."""
 
     def __init__(
         self,
@@ -170,7 +170,7 @@ class TopicSeenStore:
         await self._open.aclose()
 
     async def contains(self, key: bytes) -> bool:
-        """Raises where `add` could not store the key, so that the work is not begun: TypeError, ClosedError."""
+        """Look up a key. Raises TypeError or ClosedError if `add` would, so that the handler does not start."""
         if not isinstance(key, bytes):
             raise TypeError(f"the key of a record must be bytes, not {type(key).__name__}")
         if self._window.contains(key, self._clock.now_ms()):
@@ -179,7 +179,7 @@ class TopicSeenStore:
         return False
 
     async def add(self, key: bytes) -> None:
-        """Returns when it is in the log. After an OdradekError only this process knows the key."""
+        """Store a key, and wait until it is in the topic. After an OdradekError only this process knows it."""
         now_ms = self._clock.now_ms()
         self._window.add(key, now_ms)
         await self._open_writer().publish(self._topic, None, key, timestamp_ms=now_ms)

@@ -1,6 +1,6 @@
-"""Records that are being handled at the same time, and how far their partitions are done. Pure.
+"""Tracks records that are processed concurrently, to find the offset that each partition may commit.
 
-A log remembers one offset for each partition: everything before it is done. Records that are handled side by side
+A group commits one offset for each partition: everything before it is done. Records that are handled side by side
 finish in any order, so what may be acknowledged is the last record of the finished prefix.
 
 Invariant: `finish` never returns a record behind one of its partition that began and has not finished.
@@ -15,7 +15,7 @@ from odradek.client.records import ConsumerRecord, TopicPartition
 
 
 class Ticket:
-    """One record that is being handled."""
+    """Marks one record as in progress or finished."""
 
     __slots__ = ("is_finished", "record")
 
@@ -25,6 +25,8 @@ class Ticket:
 
 
 class InFlight:
+    """Keeps the unacknowledged records of each partition in offset order."""
+
     def __init__(self) -> None:
         self._tickets: dict[TopicPartition, deque[Ticket]] = {}
 
@@ -33,14 +35,14 @@ class InFlight:
         return sum(map(len, self._tickets.values()))
 
     def begin(self, record: ConsumerRecord) -> Ticket:
-        """Call it in the order in which records are read."""
+        """Register a record as in progress. Call this in the order in which records are read."""
         ticket = Ticket(record)
         self._tickets.setdefault(record.topic_partition, deque()).append(ticket)
         return ticket
 
     def finish(self, ticket: Ticket) -> ConsumerRecord | None:
-        """The record that is to be acknowledged now, with all before it; None: an earlier one is not finished, or
-        the partition was taken away meanwhile."""
+        """Mark a record as finished, and return the last record that can be acknowledged now. Returns None if an
+        earlier one is unfinished, or the partition was revoked."""
         ticket.is_finished = True
         # Any number of tickets can wait behind one slow record.
         ticket.record = ticket.record._replace(key=None, value=None, headers=())
@@ -51,6 +53,6 @@ class InFlight:
         return last
 
     def keep_only(self, partitions: Collection[TopicPartition]) -> None:
-        """Other partitions are somebody else's now: what is unfinished there will be read again."""
+        """Forget the records of all other partitions: their new owners read the unfinished ones again."""
         for tp in [tp for tp in self._tickets if tp not in partitions]:
             del self._tickets[tp]

@@ -1,6 +1,6 @@
-"""What the patterns need of a cluster, as ports: to write, to read, and to know where partitions end.
+"""The interfaces through which patterns reach a cluster, and `Cluster`, which implements them with the client.
 
-Decides: how a pattern opens a producer or a consumer of its own. Every pattern takes `servers`: "host:port,...", or
+Every pattern takes `servers`: "host:port,...", or
 anything that is a `Log`: a `Cluster` with settings of one's own, or a log in memory in a test.
 
     queue = WorkQueue(Cluster("localhost:50051", producer={"compression": "zstd"}), "emails", "mailers", handler)
@@ -27,7 +27,7 @@ _QUIET_POLLS: Final = 150
 
 
 class Writer(Protocol):
-    """What a pattern uses of `Producer`."""
+    """The methods of `Producer` that patterns use."""
 
     async def send(
         self,
@@ -53,7 +53,7 @@ class Writer(Protocol):
 
 
 class Reader(Protocol):
-    """What a pattern uses of `Consumer`."""
+    """The methods of `Consumer` that patterns use."""
 
     def __aiter__(self) -> AsyncIterator[ConsumerRecord]: ...
     async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord]: ...
@@ -65,14 +65,14 @@ class Reader(Protocol):
 
 
 class Bounds(NamedTuple):
-    """Of a partition: the oldest offset that is kept, and the one that the next record gets."""
+    """The log start offset and the end offset of a partition."""
 
     start: int
     end: int
 
 
 class Log(Protocol):
-    """A cluster, as patterns see it."""
+    """Gives a pattern its producers and consumers, creates its topics, and looks up their offsets."""
 
     def writer(self) -> AbstractAsyncContextManager[Writer]: ...
 
@@ -81,14 +81,14 @@ class Log(Protocol):
     async def create_topic(
         self, topic: str, *, partition_count: int | None = None, configs: Mapping[str, str] | None = None
     ) -> None:
-        """Nothing if it is there already, whatever its settings."""
+        """Create a topic, unless it exists, with whatever settings."""
 
     async def bounds(self, topic: str) -> dict[TopicPartition, Bounds]:
-        """Of all partitions. UnknownTopicError."""
+        """Return the start and end offsets of all partitions of a topic. Raises UnknownTopicError."""
 
 
 class Cluster:
-    """The `Log` behind an address. `security`, `producer` and `consumer` apply to all that a pattern opens here."""
+    """Connects patterns to a real cluster. `security`, `producer` and `consumer` apply to every client it opens."""
 
     def __init__(
         self,
@@ -140,7 +140,7 @@ class Cluster:
         from odradek.client.admin import Admin
 
         async with Admin(self._servers, security=self._security) as admin:
-            # To ask may be repeated until a node answers; to create may not.
+            # Look the topic up first: GetTopic is retried until a node answers, and CreateTopic is not.
             try:
                 await admin.get_topic(topic)
             except UnknownTopicError:
@@ -163,7 +163,7 @@ def log_of(servers: str | Log) -> Log:
 
 
 async def read_to(reader: Reader, ends: Mapping[TopicPartition, int]) -> AsyncIterator[list[ConsumerRecord]]:
-    """All records up to these offsets (and maybe a few behind them), as they come.
+    """Yield batches of records until the reader has reached the offsets `ends`. A few later records may be included.
 
     TimeoutError: none came for half a minute, although the log said that there are more.
     """

@@ -43,7 +43,7 @@ Handler: TypeAlias = Callable[[ConsumerRecord], Awaitable[None] | None]
 
 
 class Subscriber:
-    """See the module. `topics`, or `topic_pattern`: a regular expression for whole names."""
+    """Calls a handler for every record of `topics`, or of the topics whose whole name matches `topic_pattern`."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class Subscriber:
         self._lane = WorkerLane(log_of(servers), self._handle, 1, settings)
 
     async def run(self) -> None:
-        """Until `stop`. Raises what the handler raised. OdradekError: nothing can be read."""
+        """Handle records until `stop`. Raises the handler's error, or OdradekError if the consumer fails."""
         await self._lane.run()
 
     async def ready(self) -> None:

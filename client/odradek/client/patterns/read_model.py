@@ -35,7 +35,7 @@ from odradek.client.records import ConsumerRecord, TopicPartition
 
 
 class RecordLocation(Protocol):
-    """Where a record is: a `Committed`, or the metadata of a producer."""
+    """The partition and offset of a record, as in a `Committed` or a `RecordMetadata`."""
 
     @property
     def partition(self) -> int: ...
@@ -44,7 +44,7 @@ class RecordLocation(Protocol):
 
 
 class ReadModel:
-    """An async context manager. Entering it reads all events of the topic. An error of `project` ends it."""
+    """Feeds a topic's events to `project`, until that raises. Entering it (`async with`) reads all earlier events."""
 
     def __init__(self, servers: str | Log, topic: str, project: Callable[[StoredEvent], None]) -> None:
         if is_async(project):
@@ -64,11 +64,11 @@ class ReadModel:
         await self._follower.__aexit__(*exc)
 
     async def wait_for(self, place: RecordLocation) -> None:
-        """Until the view contains the record at this place. Raises what ended the model."""
+        """Wait until the view contains the record at `place`. Raises the error that ended the model."""
         await self._follower.wait_for(TopicPartition(self._topic, place.partition), place.offset + 1)
 
     async def catch_up(self) -> None:
-        """Until the view contains all that was written before this call."""
+        """Wait until the view contains all events that were written before this call."""
         await self._follower.catch_up()
 
     def position(self, partition: int) -> int:

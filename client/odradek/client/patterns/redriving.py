@@ -79,7 +79,7 @@ async def redrive(
 def _plan(
     letters: Iterable[ConsumerRecord], to: str | None, predicate: Predicate | None, left: int | None
 ) -> list[tuple[ConsumerRecord, str | None]]:
-    """Letters and where they go, None for the end of the dead letters; with `left` of them going elsewhere it ends."""
+    """Pair each letter with its target topic (None: back to the dead letters), until `left` letters have a target."""
     plan: list[tuple[ConsumerRecord, str | None]] = []
     for letter in letters:
         if left == 0:
@@ -98,7 +98,7 @@ def _plan(
 
 
 async def _move(writer: Writer, reader: Reader, plan: Iterable[tuple[ConsumerRecord, str | None]]) -> int:
-    """Write them, and remember it when all are written. How many went elsewhere."""
+    """Write the letters, and commit their offsets when all are written. Returns how many went to a target topic."""
     promises: list[asyncio.Future[RecordMetadata]] = []
     places: dict[TopicPartition, int] = {}
     moved = 0

@@ -67,7 +67,7 @@ log = logging.getLogger(__name__)
 
 
 class RemoteError(Exception):
-    """The handler at the other end raised this. `kind` is the name of its class."""
+    """The responder's handler raised an exception. `kind` is the name of its class."""
 
     def __init__(self, kind: str, message: str) -> None:
         super().__init__(kind, message)
@@ -80,7 +80,7 @@ class RemoteError(Exception):
 
 @dataclass(slots=True)
 class RequesterCounts:
-    """Replies: to waiting requests, too late or repeated, and for other requesters."""
+    """Counts a requester's replies: expected ones, late or repeated ones, and those for other requesters."""
 
     answered: int = 0
     late: int = 0
@@ -88,7 +88,7 @@ class RequesterCounts:
 
 
 class Requester:
-    """Asks. `reply_topic` is `<topic>.replies` unless given, and is created. See the module."""
+    """Sends requests to a topic and waits for their replies. It creates `reply_topic`, by default `<topic>.replies`."""
 
     def __init__(
         self,
@@ -144,7 +144,7 @@ class Requester:
         headers: Headers = (),
         timeout_ms: int | None = None,
     ) -> bytes | None:
-        """Ask, and return the value of the answer. RemoteError, TimeoutError, ClosedError, OdradekError."""
+        """Send a request, and return the value of its reply. Raises RemoteError, TimeoutError or an OdradekError."""
         if self._writer is None or self._receiving is None or self._receiving.done():
             raise ClosedError("the requester is not open")
         timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
@@ -170,7 +170,7 @@ class Requester:
         try:
             async for record in reader:
                 self._on_reply(record)
-        except Exception as error:  # the boundary of this task: the waiting requests raise it
+        except Exception as error:  # the waiting requests raise it
             self._fail_all(error)
             raise
         finally:
@@ -203,17 +203,17 @@ class Requester:
 
 @dataclass(slots=True)
 class ResponderCounts:
-    """Requests: answered (also with an error), past their deadline, and without an address that takes a reply."""
+    """Counts a responder's requests: answered (also with an error), expired, and without a usable reply topic."""
 
     answered: int = 0
     failed: int = 0
-    """Those of the answered whose answer was an error."""
+    """The answered requests whose reply was an error."""
     expired: int = 0
     undeliverable: int = 0
 
 
 class Responder:
-    """The handler returns the answer (a str is sent as UTF-8), or raises what the requester gets."""
+    """Answers the requests of a topic with what its handler returns (a str as UTF-8) or raises."""
 
     def __init__(
         self,
@@ -280,7 +280,7 @@ class Responder:
             value = (
                 returned.encode() if isinstance(returned, str) else serialized("the answer", returned, None)
             )
-        except Exception as error:  # the boundary: whatever the handler raises is an answer
+        except Exception as error:  # whatever the handler raises is an answer
             await reply(None, headers=[*self._failed(request, error), correlation])
             return
         try:

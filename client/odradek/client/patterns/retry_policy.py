@@ -1,8 +1,4 @@
-"""How often a failed piece of work is tried, and how long to wait before. `Random` is an argument.
-
-The wait doubles (`factor`) from `first_delay_ms` up to `max_delay_ms`, and varies by `jitter` (0.2: up to a fifth
-more or less), so that what failed together does not come back together.
-"""
+"""The retry policy of the patterns: the number of attempts, and exponential backoff with jitter."""
 
 from __future__ import annotations
 
@@ -14,11 +10,17 @@ log = logging.getLogger(__name__)
 
 
 class Reject(Exception):
-    """Raised by a handler: this record will never succeed, do not try it again."""
+    """A handler raises this for a record that can never succeed, so that it is not retried."""
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
+    """Says how often to try a handler, and how long to wait between attempts.
+
+    The wait grows by `factor` from `first_delay_ms` to `max_delay_ms`, and varies by `jitter` (0.2: by up to a fifth),
+    so that records that failed together are not retried together.
+    """
+
     max_attempts: int = 5
     first_delay_ms: int = 1_000
     factor: float = 2.0
@@ -43,7 +45,7 @@ class RetryPolicy:
         return round(delay * (1 + self.jitter * (2 * random.random() - 1)))
 
     def on_failure(self, work: str, attempts: int, error: BaseException, random: Random) -> int | None:
-        """`delay_ms`, and a line in the log that says what failed and what happens next."""
+        """Log a failed attempt and what happens next, and return `delay_ms` for it."""
         delay_ms = self.delay_ms(attempts, error, random)
         if isinstance(error, Reject):
             log.info("%s was rejected: %s", work, error)

@@ -69,7 +69,7 @@ log = logging.getLogger(__name__)
 
 
 class StepContext(NamedTuple):
-    """What a step knows. `key` is the same whenever this step of this saga runs: make it idempotent by it."""
+    """The argument of a saga step. `key` is the same at every run of that step: use it as an idempotency key."""
 
     saga_id: str
     key: str
@@ -82,7 +82,7 @@ Action: TypeAlias = Callable[[StepContext], Any]
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """`action` returns what JSON holds. Without a `compensation` there is nothing to undo."""
+    """One step of a saga: an `action`, whose result must fit JSON, and an optional `compensation` that undoes it."""
 
     name: str
     action: Action
@@ -90,7 +90,7 @@ class Step:
 
 
 class Saga:
-    """Steps by name, in order."""
+    """Defines a saga: its name and its steps, in order."""
 
     def __init__(self, name: str, steps: Sequence[Step]) -> None:
         self.name = name
@@ -106,7 +106,7 @@ async def start_saga(writer: Writer, topic: str, saga_id: str, data: Any = None)
 
 @dataclass(slots=True)
 class _SagaInstance:
-    """A saga in a partition of this runner."""
+    """One started saga in a partition of this runner, with the task that drives it."""
 
     saga_id: str
     tp: TopicPartition
@@ -116,7 +116,7 @@ class _SagaInstance:
 
 
 class SagaRunner:
-    """Carries out the sagas of a topic, which is created if need be. See the module."""
+    """Runs the sagas of a topic step by step, and compensates those that fail. It creates the topic."""
 
     def __init__(
         self,
@@ -141,11 +141,11 @@ class SagaRunner:
         self._stable = asyncio.Event()
         """Cleared during a rebalance, in which no attempt starts."""
         self._attempt_count = 0
-        """Attempts whose outcome is not written yet."""
+        """The number of attempts whose outcome is not written yet."""
         self._reader: Reader | None = None
         self._instances: dict[str, _SagaInstance] = {}
         self._loading: dict[TopicPartition, int] = {}
-        """Partitions whose past is being read, and where it ends."""
+        """The partitions whose history is still being replayed, with the offset at which it ends."""
         self._assigned: frozenset[TopicPartition] | None = None
         self._asked: dict[str, list[asyncio.Future[Outcome]]] = {}
         self._ready = asyncio.Event()
@@ -197,7 +197,7 @@ class SagaRunner:
             instance.changed.set()
 
     async def start(self, saga_id: str, data: Any = None) -> None:
-        """Returns when it is certain to be carried out, by this runner or another one. OdradekError."""
+        """Start a saga. Once this returns, the start is in the log and some runner takes it. Raises OdradekError."""
         await start_saga(self._open_writer(), self._topic, saga_id, data)
 
     async def outcome(self, saga_id: str) -> Outcome:
@@ -210,7 +210,7 @@ class SagaRunner:
         return await promise
 
     def stuck(self) -> dict[str, str]:
-        """Sagas here whose compensation failed, and why."""
+        """Return the ids of this runner's sagas whose compensation failed, each with its error."""
         return {
             saga_id: instance.state.error
             for saga_id, instance in self._instances.items()
@@ -339,7 +339,7 @@ class SagaRunner:
     async def _attempt(
         self, instance: _SagaInstance, number: int, what: RunStep | CompensateStep | EndSaga, attempt: int
     ) -> SagaEntry | int:
-        """The entry to write, or the delay in ms before the next attempt."""
+        """Run a step or compensation once. Returns the entry to write, or the delay in ms before the next attempt."""
         if isinstance(what, EndSaga):
             return SagaEntry(number, what.kind)
         step = self._saga.steps[what.step]
@@ -355,7 +355,7 @@ class SagaRunner:
         context = StepContext(instance.saga_id, key, instance.state.data, instance.state.results)
         try:
             result = await self._runner.call(action, context)
-        except Exception as error:  # the boundary: whatever a step raises is a failed attempt
+        except Exception as error:  # whatever a step raises is a failed attempt
             delay_ms = retry.on_failure(f"step {key}", attempt, error, self._random)
             return SagaEntry(number, failed, step.name, error_text(error)) if delay_ms is None else delay_ms
         return SagaEntry(number, done, step.name, result if done is Kind.DONE else None)

@@ -1,4 +1,4 @@
-"""The course of one saga, out of the entries of its log. Pure.
+"""The state machine of one saga, which replays the entries of the saga's log and says what to do next.
 
 Entries are numbered 0, 1, 2, ... within their saga. One with a number that is not the next is passed over: it was
 written twice, or by a runner that did not know that another had taken its place; the first in the log counts.
@@ -18,7 +18,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 
 class Kind(Enum):
-    """What an entry says."""
+    """The type of an entry in a saga's log."""
 
     STARTED = "started"
     DONE = "done"
@@ -31,7 +31,7 @@ class Kind(Enum):
 
 
 class SagaEntry(NamedTuple):
-    """`data`: the input of the saga, the result of the step, or the text of the error.
+    """One entry in a saga's log. `data` is the input of the saga, the result of the step, or the text of the error.
 
     `took_effect`: the step failed after its action had returned, so it is compensated too. Runners of earlier releases
     ignore this field.
@@ -51,7 +51,7 @@ class SagaEntry(NamedTuple):
 
     @classmethod
     def from_json(cls, text: bytes) -> SagaEntry | None:
-        """None: no entry."""
+        """Parse an entry; None if the text is not one."""
         try:
             found = json.loads(text)
             return cls(
@@ -66,19 +66,19 @@ class SagaEntry(NamedTuple):
 
 
 class RunStep(NamedTuple):
-    """Carry out this step."""
+    """Tells the runner to run the action of a step."""
 
     step: str
 
 
 class CompensateStep(NamedTuple):
-    """Compensate this step, which was carried out."""
+    """Tells the runner to run the compensation of a step that took effect."""
 
     step: str
 
 
 class EndSaga(NamedTuple):
-    """Nothing is left to do but to say so."""
+    """Tells the runner to write the saga's final entry, COMPLETED or COMPENSATED."""
 
     kind: Kind
 
@@ -88,7 +88,7 @@ Next: TypeAlias = RunStep | CompensateStep | EndSaga | None
 
 @dataclass(slots=True)
 class SagaState:
-    """One saga with these steps. `outcome`: COMPLETED, COMPENSATED, STUCK, or None while it goes on."""
+    """Tracks the progress of one saga. `outcome` is COMPLETED, COMPENSATED, STUCK, or None while the saga runs."""
 
     steps: Sequence[str]
     data: Any = None
@@ -100,7 +100,7 @@ class SagaState:
     _is_going_back: bool = False
 
     def apply(self, entry: SagaEntry) -> bool:
-        """False: the entry is passed over."""
+        """Apply an entry of the log. Returns False if it is skipped as a duplicate or out of order."""
         if entry.number != self.next_number or (entry.number == 0) != (entry.kind is Kind.STARTED):
             return False
         self.next_number += 1
@@ -127,7 +127,7 @@ class SagaState:
         return True
 
     def next(self) -> Next:
-        """What is to be done now. None: nothing; it has not begun, has ended, or is stuck."""
+        """Return the runner's next action; None if the saga has not begun, has ended, or is stuck."""
         if self.next_number == 0 or self.outcome is not None:
             return None
         if self._is_going_back:
@@ -137,7 +137,7 @@ class SagaState:
 
 
 class Outcome(NamedTuple):
-    """How a saga ended."""
+    """The result of a saga: how it ended, the results of its steps, and its error."""
 
     kind: Kind
     results: Mapping[str, Any]

@@ -1,4 +1,4 @@
-"""Services run until they are stopped. All of them have the same three methods.
+"""The life cycle that all long-running patterns share (`run`, `ready`, `stop`), and `running`, which manages it.
 
     async with running(queue, subscriber):
         ...             # both are ready; an error in one of them cancels this block and is raised
@@ -16,6 +16,8 @@ from typing import Protocol
 
 
 class Service(Protocol):
+    """A pattern that consumes records until it is stopped, such as a `WorkQueue` or a `Subscriber`."""
+
     async def run(self) -> None:
         """Work until `stop` is called and the records in progress are finished. Cancelling it abandons them."""
 

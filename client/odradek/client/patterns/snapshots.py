@@ -27,7 +27,7 @@ _POSITION: Final = b"position/"
 
 
 class StateSnapshot(NamedTuple):
-    """`state` as JSON holds it."""
+    """The saved state of one aggregate as JSON data, with its version and the position of its last commit."""
 
     state: Any
     version: int
@@ -37,20 +37,22 @@ class StateSnapshot(NamedTuple):
 
 @dataclass(slots=True)
 class Snapshots:
-    """See the module."""
+    """The saved states of aggregates, and for each partition the offset before which they cover every commit."""
 
     states: dict[str, StateSnapshot] = field(default_factory=dict)
     positions: dict[int, int] = field(default_factory=dict)
 
 
 class SnapshotStore(Protocol):
+    """Loads and saves the snapshots of an `EventStore`."""
+
     async def load(self) -> Snapshots: ...
     async def save(self, snapshots: Snapshots) -> None:
         """Replace the older snapshots of these aggregates; others stay."""
 
 
 class MemorySnapshots:
-    """For tests, and as a pattern for stores of one's own."""
+    """Keeps snapshots in memory, for tests and as an example of a `SnapshotStore`."""
 
     def __init__(self) -> None:
         self._kept = Snapshots()
@@ -64,7 +66,7 @@ class MemorySnapshots:
 
 
 class SnapshotTopic:
-    """Keeps snapshots in a topic of their own."""
+    """Keeps the snapshots of an `EventStore` in a compacted topic."""
 
     def __init__(self, servers: str | Log, topic: str) -> None:
         self._log = log_of(servers)

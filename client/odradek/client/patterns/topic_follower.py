@@ -1,10 +1,6 @@
-"""Reads a topic from a start position and keeps reading: the shell of the stores that keep their data in a topic.
+"""Replays a topic and then follows it, for the stores that keep their data in a topic.
 
-Decides: when the reader has caught up, and which callers wait for which offset. Does not decide what records mean: it
-calls `apply` with each, in the order of its partition. An error of `apply` or of the reader ends it, and all callers
-that wait, now or later, get that error.
-
-Entering it (`async with`) returns when everything that was in the topic was applied.
+An error of `apply` or of the consumer ends the follower, and all callers that wait, now or later, get that error.
 """
 
 from __future__ import annotations
@@ -19,7 +15,8 @@ from odradek.client.records import ConsumerRecord, Position, TopicPartition
 
 
 class TopicFollower:
-    """`start`: for all partitions, or for those of a mapping. `partitions`: only these, by number."""
+    """Calls `apply` for each record of a topic in partition order. Entering it (`async with`) waits until it has caught
+    up. `start` is one position, or one for each partition; `partitions` selects some by number."""
 
     def __init__(
         self,
@@ -46,7 +43,7 @@ class TopicFollower:
         wanted = [tp for tp in bounds if self._wanted is None or tp.partition in self._wanted]
         if not wanted:
             raise ValueError(f"topic {self._topic} has none of the partitions {self._wanted}")
-        # An empty partition is read to its end, whether or not its reader can tell yet.
+        # An empty partition counts as caught up, even before the consumer knows its position.
         self._reached = {tp: bounds[tp].end if bounds[tp].start == bounds[tp].end else -1 for tp in wanted}
         self._following = asyncio.create_task(self._follow({tp: self._start_of(tp) for tp in wanted}))
         try:
@@ -67,11 +64,11 @@ class TopicFollower:
         return list(self._reached)
 
     def position(self, tp: TopicPartition) -> int:
-        """The offset that is applied next; all before it are. -1: nothing was read yet."""
+        """Return the next offset to apply in a partition; -1 if nothing was read yet."""
         return self._reached[tp]
 
     async def wait_for(self, tp: TopicPartition, offset: int) -> None:
-        """Until everything before `offset` was applied. KeyError: a partition that is not followed. ClosedError."""
+        """Wait until all records before `offset` are applied. Raises ClosedError, or KeyError for another partition."""
         if self._reached[tp] >= offset:
             return
         if self._following is None or self._following.done():
@@ -81,7 +78,7 @@ class TopicFollower:
         await promise
 
     async def catch_up(self) -> None:
-        """Until all that was written before this call was applied."""
+        """Wait until all records that were written before this call are applied."""
         bounds = await self._log.bounds(self._topic)
         for tp in self._reached:
             await self.wait_for(tp, bounds[tp].end)
@@ -101,7 +98,7 @@ class TopicFollower:
                     for record in await self._reader.poll():
                         self._apply(record)
                     self._advance()
-        except Exception as failed:  # the boundary of this task: the waiting callers raise it
+        except Exception as failed:  # the waiting callers raise it
             error = failed
         finally:
             self._error = error
@@ -110,7 +107,7 @@ class TopicFollower:
                     promise.set_exception(error)
 
     def _on_assigned(self, _: object) -> None:
-        """Where reading begins behind all records, there is no other sign of that."""
+        """Update the positions: if reading begins after the last record, no record would trigger that."""
         self._advance()
 
     def _advance(self) -> None:

@@ -78,7 +78,7 @@ class WorkQueueSettings(TypedDict, total=False):
 
 @dataclass(slots=True)
 class WorkCounts:
-    """Counters of this worker: records handled, sent to the retry topic, and sent to the dead letters."""
+    """Counts the records that this worker has handled, sent to the retry topic, and sent to the dead letter topic."""
 
     done: int = 0
     retried: int = 0
@@ -86,7 +86,7 @@ class WorkCounts:
 
 
 class WorkQueue:
-    """One worker. See the module. Settings:
+    """One worker of a work queue: handles records concurrently, with retries and a dead letter topic. Settings:
 
     * `retry`: 5 attempts, 1 s to 60 s apart, unless said otherwise.
     * `concurrency` (10): handlers that run at once. `waiting` (1000): retries that wait in memory.
@@ -131,7 +131,7 @@ class WorkQueue:
         self._fresh = WorkerLane(
             self._log, self._on_fresh, concurrency, {"topics": (topic,), "group_id": group_id}
         )
-        # Its own group: retries that wait do not hold up the division of fresh work.
+        # Retries have their own group, so that those that wait do not delay a rebalance of the main topic.
         self._retries = WorkerLane(
             self._log,
             self._on_retry,
@@ -141,7 +141,7 @@ class WorkQueue:
         )
 
     async def run(self) -> None:
-        """Work until `stop`. OdradekError: nothing can be read, or a failed record cannot be put aside."""
+        """Work until `stop`. Raises OdradekError if reading fails, or a retry or dead letter cannot be written."""
         await self._create_topics()
         async with self._log.writer() as self._writer, running(self._fresh, self._retries):
             await self._stopping.wait()
@@ -187,7 +187,8 @@ class WorkQueue:
                     return True
         if self._stopping.is_set() and record.offset > self._newest_retried.get(tp, -1):
             return False
-        # Left in its place, it would make the next worker repeat the finished records behind it.
+        # Publish the retry again: left unacknowledged, it would make the next worker repeat the finished records behind
+        # it.
         await self._writer.publish(record.topic, record.value, record.key, headers=record.headers)
         return True
 
@@ -196,7 +197,7 @@ class WorkQueue:
             await self._runner.call(self._handler, record, self._attempt_timeout_ms)
         except StoreNotOpenError:  # every record would become a dead letter
             raise
-        except Exception as error:  # the boundary: whatever a handler raises is a failed attempt
+        except Exception as error:  # whatever a handler raises is a failed attempt
             await self._put_aside(record, attempts + 1, error)
         else:
             self.counts.done += 1

@@ -1,10 +1,7 @@
-"""Reads records and runs the handler for several at once: the shell of queue, subscriber, responder and participant.
+"""The consume loop of `WorkQueue`, `Subscriber`, `Responder` and `Participant`.
 
-Decides: how many records are in progress (`window`, `window_bytes`), and when one is acknowledged: when it and all
-before it in its partition are finished. Does not decide what a failure of the handler means. An error that the handler
-raises ends the lane, and the next reader of the partition gets the unfinished records again.
-
-With a window of 1 records are handled in the order of their partitions.
+A record is acknowledged when it and all before it in its partition are finished. An error of the handler ends the lane,
+and the next reader of the partition gets the unfinished records again.
 """
 
 from __future__ import annotations
@@ -23,10 +20,12 @@ if TYPE_CHECKING:
     from odradek.client.consumer import ConsumerSettings
 
 Handle: TypeAlias = Callable[[ConsumerRecord], Awaitable[bool]]
-"""True: the record is done. False: do not acknowledge it, so that it is read again later."""
+"""Processes a record. It returns False to leave the record unacknowledged, so that it is read again later."""
 
 
 class WorkerLane:
+    """Runs a consumer, and handles up to `window` records or `window_bytes` at once. A window of 1 keeps order."""
+
     def __init__(
         self,
         log: Log,
@@ -51,7 +50,7 @@ class WorkerLane:
         self._is_stopping = False
 
     async def run(self) -> None:
-        # What waits in this process is read again by others when partitions move: it should not be much.
+        # Keep the prefetch small: after a rebalance, other members fetch the buffered records again.
         ours: ConsumerSettings = {
             "credit": max(2, 2 * self._window),
             "auto_commit": False,

@@ -1,15 +1,11 @@
-"""Puts records into batches, and batches into calls.
+"""The producer's record accumulator: collects records into batches, and batches into Produce calls.
 
-Decides: which batch takes a record, which batches go into one call, what happens after an outcome, and when the next
-step is due. Does not decide how calls are made. Pure: `now_ms` is an argument, in ms of one steady clock. The outcome
-of a record goes to its promise.
+It does no I/O, and `now_ms` comes from one monotonic clock. A record of an unknown topic waits outside of any batch.
+Records without a key stay with one partition until its batch is sent or full (KIP-480). A batch is sent when it is
+full, has waited for `linger_ms`, or when a caller flushes or waits for room. At most one batch per partition and
+`MAX_CALLS_PER_NODE` calls per node are in flight, so that a busy node gets fewer and larger calls.
 
-A record whose topic is not known yet waits outside of any batch. Records without a key stay with one partition until
-its batch is sent or full, then with another (KIP-480). A batch is sent when it is full, has waited for `linger_ms`, or
-when a caller flushes or waits for room. At most one batch per partition and `MAX_CALLS_PER_NODE` calls per node are in
-progress, so that a busy node gets fewer and larger calls.
-
-In a transaction the first record that fails is the end of all others, and a partition gets no other identity.
+In a transaction the first record that fails also fails all others, and a partition never gets a new producer id.
 """
 
 from __future__ import annotations
@@ -34,18 +30,18 @@ from odradek.proto.kafka.partitioner import Partitioner
 
 MAX_CALLS_PER_NODE: Final = 5
 MAX_CALL_BYTES: Final = 3 * 1024 * 1024
-"""Of batches in one call, unless one batch alone is larger: gRPC servers refuse messages above 4 MiB by default."""
+"""The size limit of one call, unless a single batch is larger: gRPC servers refuse more than 4 MiB by default."""
 UNKNOWN_TOPIC_PATIENCE_MS: Final = 30_000
-"""A topic that is still unknown after so long does not exist."""
+"""Records for a topic that is still unknown after this time fail with UnknownTopicError."""
 UNKNOWN_PARTITION_PATIENCE_MS: Final = 2_000
-"""The same for a partition of a known topic. The node that answers may not have a new partition in its metadata yet."""
+"""How long records wait for an unknown partition of a known topic: the node's metadata may not have it yet."""
 _BACKOFF_MS: Final = 50
 _BACKOFF_MAX_MS: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
 class BatchLimits:
-    """What a batch may be: bytes uncompressed, times in ms."""
+    """The producer settings that govern batches. Sizes are uncompressed bytes, and times are ms."""
 
     batch_bytes: int
     linger_ms: int
@@ -56,7 +52,7 @@ class BatchLimits:
 
 
 class WaitingRecord(NamedTuple):
-    """A record whose topic is not known."""
+    """A record that waits for the metadata of its topic."""
 
     partition: int | None
     entry: Entry
@@ -66,7 +62,7 @@ class WaitingRecord(NamedTuple):
 
 
 class ProduceCall(NamedTuple):
-    """Batches for one node. `timeout_ms`: no batch may wait longer."""
+    """The batches of one Produce call to one node. `timeout_ms` is the time left for the batch that expires first."""
 
     node_id: int
     batches: list[ProducerBatch]
@@ -74,7 +70,7 @@ class ProduceCall(NamedTuple):
 
 
 class _TopicQueues:
-    """The queues of one topic, and the partition that takes records without a key."""
+    """The batch queues of one topic, and the sticky partition for records without a key."""
 
     __slots__ = ("partition_count", "queues", "sticky")
 
@@ -85,7 +81,7 @@ class _TopicQueues:
 
 
 class RecordAccumulator:
-    """See the module. `freed_bytes` grows with everything that needs no room any more."""
+    """Batches records by partition, and retries or fails the batches. `freed_bytes` sums up all finished records."""
 
     def __init__(
         self, limits: BatchLimits, cluster: ProducerMetadata, partitioner: Partitioner, random: Random
@@ -101,12 +97,12 @@ class RecordAccumulator:
         self._identity: BatchIdentity | None = None
         self.freed_bytes = 0
         self.is_buffer_exhausted = False
-        """A caller waits for room: batches do not linger."""
+        """A caller waits for room in the buffer, so batches do not linger."""
         self.wants_identity = False
         self.has_written = False
         """A batch of the transaction is acknowledged."""
         self.failure: BaseException | None = None
-        """Of the first record that has failed in the transaction."""
+        """The error of the first record that failed in the current transaction."""
         self.unreachable = ""
         """For the message of a timeout: the addresses that do not answer."""
 
@@ -140,7 +136,7 @@ class RecordAccumulator:
         batch = queue.open
         limit = self._limits.batch_bytes
         if batch is not None and batch.size + size <= limit:
-            # What `ProducerBatch.append` does, without the call: this is the way of nearly every record.
+            # `ProducerBatch.append`, inlined: nearly every record takes this path.
             batch.entries.append(entry)
             batch.promises.append(promise)
             batch.size += size
@@ -161,7 +157,7 @@ class RecordAccumulator:
             known.sticky = None
 
     def on_topics(self, known: dict[str, int], refused: dict[str, OdradekError], now_ms: int) -> None:
-        """What a look-up said: partition counts of topics, and errors of others."""
+        """Apply a Metadata response: `known` has the partition counts of topics, `refused` the errors of the others."""
         for topic, partition_count in known.items():
             if partition_count == 0:
                 continue
@@ -179,7 +175,7 @@ class RecordAccumulator:
                 continue
             self._cluster.mark_stale(topic)
             if isinstance(error, UnknownTopicError):
-                # Perhaps it is being created.
+                # The topic may be in the middle of its creation.
                 late = now_ms - UNKNOWN_TOPIC_PATIENCE_MS
                 count = sum(1 for waiting in waiting_here if waiting.since_ms <= late)
                 self._fail_waiting(topic, count, error)
@@ -189,7 +185,7 @@ class RecordAccumulator:
     def _append_waiting(self, topic: str, waiting: WaitingRecord) -> None:
         try:
             self.append(topic, *waiting)
-        except Exception as error:  # the boundary of the program's partitioner
+        except Exception as error:  # the program's partitioner may raise anything
             self.freed_bytes += waiting.size
             self.note_failure(error)
             if not waiting.promise.done():
@@ -206,7 +202,7 @@ class RecordAccumulator:
                     self._give_up(batch, UnknownTopicError("UNKNOWN_TOPIC_OR_PARTITION", text, 3))
 
     def on_moved(self, partitions: Iterable[tuple[str, int]]) -> None:
-        """These partitions have a new leader: what waited for that waits no longer."""
+        """End the retry backoff of partitions that have a new leader."""
         for topic, partition in partitions:
             known = self._topics.get(topic)
             queue = None if known is None else known.queues.get(partition)
@@ -214,12 +210,12 @@ class RecordAccumulator:
                 queue.retry_at_ms = 0
 
     def on_identity(self, identity: BatchIdentity) -> None:
-        """The identity for partitions that have none."""
+        """Set the producer id and epoch for partitions that have none."""
         self._identity = identity
         self.wants_identity = False
 
     def begin_transaction(self, identity: BatchIdentity) -> None:
-        """All partitions begin at sequence 0. No record may be left."""
+        """Restart all partitions at sequence 0 with the transaction's identity. No record may be pending."""
         assert not self._active and not self._waiting
         for known in self._topics.values():
             known.queues = {}
@@ -232,18 +228,18 @@ class RecordAccumulator:
     # -- batches out
 
     def flush(self) -> int:
-        """Let nothing of what is here linger. Returns a mark for `is_flushed`."""
+        """Close all open batches, so that none lingers. Returns a mark for `is_flushed`."""
         for queue in self._active:
             self._close(self._topics[queue.topic], queue)
         return max((batch.id for queue in self._active for batch in queue.batches()), default=-1)
 
     def is_flushed(self, mark: int) -> bool:
-        """Whether all is decided that was here when `flush` gave the mark."""
+        """Whether all batches that existed when `flush` returned `mark` are acknowledged or have failed."""
         return not any(batch.id <= mark for queue in self._active for batch in queue.batches())
 
     @property
     def has_waiting(self) -> bool:
-        """Records whose topic is not known yet."""
+        """Whether any record waits for the metadata of its topic."""
         return bool(self._waiting)
 
     def drain(self, now_ms: int) -> list[ProduceCall]:
@@ -299,7 +295,7 @@ class RecordAccumulator:
         return False
 
     def next_deadline(self, now_ms: int) -> int | None:
-        """When `drain` has something to do if nothing else happens, in ms; None: never."""
+        """Return the time in ms of the next linger, retry or delivery deadline; None if there is none."""
         deadlines: list[int] = []
         for queue in self._active:
             if queue.in_flight is not None:
@@ -318,11 +314,11 @@ class RecordAccumulator:
     # -- outcomes
 
     def on_call_ended(self, node_id: int) -> None:
-        """A call to this node is over, however it ended."""
+        """Free the slot of a call to this node, whether the call succeeded or failed."""
         self._calls[node_id] -= 1
 
     def on_success(self, batch: ProducerBatch, base_offset: int, log_append_time_ms: int) -> None:
-        """The batch is written. Offset -1: the partition no longer knows where."""
+        """Complete a batch that was written. `base_offset` is -1 if the partition no longer knows its offset."""
         if batch.queue not in self._active:  # after `fail_all`
             return
         self.has_written = True
@@ -331,7 +327,7 @@ class RecordAccumulator:
         self._free(batch)
 
     def on_failure(self, batch: ProducerBatch, error: OdradekError, now_ms: int) -> None:
-        """The batch failed. `producer_outcomes` decides what follows."""
+        """Retry, split or fail a batch after an error, as `outcomes` classifies it."""
         queue = batch.queue
         if queue not in self._active:
             return
@@ -369,7 +365,7 @@ class RecordAccumulator:
         queue.retry_at_ms = now_ms + round(wait * (0.75 + self._random.random() / 2))
 
     def _renumber(self, queue: PartitionQueue, batch: ProducerBatch) -> None:
-        """The partition lost sight of its producer: begin there as one that it never saw."""
+        """Restart a partition with a new producer id, because its leader has lost the state of the old one."""
         queue.forget_numbers(batch)
         self._forget_identity(queue)
 
@@ -379,7 +375,7 @@ class RecordAccumulator:
         queue.identity = None
 
     def _give_up(self, batch: ProducerBatch, error: OdradekError) -> None:
-        """The oldest batch of its queue, not under way, fails."""
+        """Fail the oldest batch of a queue. The batch must not be in flight."""
         queue = batch.queue
         if batch.base_sequence >= 0 and batch.is_unknown:
             self._forget_identity(queue)
@@ -443,7 +439,7 @@ class RecordAccumulator:
             del self._waiting[topic]
 
     def on_denied(self, error: OdradekError) -> None:
-        """The cluster refuses this client. Give up all records that do not wait behind a batch under way."""
+        """Fail all records that do not wait behind a batch in flight, because the cluster denies this client access."""
         for topic in list(self._waiting):
             self._fail_waiting(topic, len(self._waiting[topic]), error)
         for queue in list(self._active):
@@ -451,7 +447,7 @@ class RecordAccumulator:
                 self._give_up(batch, error)
 
     def fail_all(self, error: OdradekError) -> None:
-        """Give up everything, also what is under way."""
+        """Fail all records, also those in flight."""
         for topic in list(self._waiting):
             self._fail_waiting(topic, len(self._waiting[topic]), error)
         for queue in list(self._active):

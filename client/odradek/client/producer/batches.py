@@ -1,12 +1,9 @@
-"""The batches of one partition: which one is open, which go next, and how they are numbered.
+"""The producer's queue of batches for one partition, and their sequence numbers.
 
-Decides: the order of batches, their sequence numbers, and what a failed batch does to both. Does not decide:
-when a batch is sent (`producer_accumulator`), or to whom (`producer_cluster`).
-
-Invariants: at most one batch of a partition is under way, and batches are sent in the order in which they were
-opened. A batch keeps identity, sequence and bytes for as long as nobody knows whether it was written. Sequences
-have no gap: a batch that was certainly not written gives its numbers back, and after one that perhaps was, the
-partition goes on under an identity that it never had, so that nothing can be taken for a repetition (KIP-98).
+Invariants: at most one batch of a partition is in flight, and batches are sent in the order in which they were opened.
+A batch keeps its producer id, sequence and bytes while it is unknown whether it was written. Sequences have no gap: a
+batch that was certainly not written gives its numbers back. After one that may have been written, the partition
+continues with a new producer id, so that the leader takes no later batch for a duplicate (KIP-98).
 """
 
 from __future__ import annotations
@@ -24,7 +21,7 @@ _ids = count()
 
 
 class Promise(Protocol):
-    """What is told how a record fared: an `asyncio.Future`, or the future of the synchronous producer."""
+    """Receives the result of one record: an `asyncio.Future`, or the future of the synchronous producer."""
 
     def done(self) -> bool: ...
     def set_result(self, result: RecordMetadata, /) -> None: ...
@@ -32,7 +29,7 @@ class Promise(Protocol):
 
 
 class ProducerBatch:
-    """Records of one partition that are written together, or not at all. Sizes in bytes, times in ms."""
+    """The records of one partition that are written together or not at all, with their futures and retry state."""
 
     __slots__ = (
         "attempts",
@@ -71,7 +68,7 @@ class ProducerBatch:
         self.size += size
 
     def encode(self, codec: int) -> bytes:
-        """The bytes to send: the same ones at every attempt."""
+        """Return the encoded batch, which is cached so that every attempt sends the same bytes."""
         if self.encoded is None:
             self.encoded = encode_batch(
                 self.entries, codec=codec, identity=self.identity, base_sequence=self.base_sequence
@@ -79,7 +76,7 @@ class ProducerBatch:
         return self.encoded
 
     def succeed(self, base_offset: int, log_append_time_ms: int) -> None:
-        """Tell every record where it is. `base_offset` -1: written, but nobody remembers where."""
+        """Complete the future of every record. `base_offset` is -1 if the batch was written at an unknown offset."""
         topic, partition = self.queue.topic, self.queue.partition
         step = 0 if base_offset < 0 else 1
         offset = base_offset
@@ -125,13 +122,13 @@ class PartitionQueue:
         return self.open is None and not self.closed and self.in_flight is None
 
     def close_open(self) -> None:
-        """Nothing more goes into the open batch, if there is one."""
+        """Close the open batch, if there is one, for further records."""
         if self.open is not None:
             self.closed.append(self.open)
             self.open = None
 
     def batches(self) -> list[ProducerBatch]:
-        """All of them, in order."""
+        """Return all batches, oldest first: in flight, closed, open."""
         first = [] if self.in_flight is None else [self.in_flight]
         last = [] if self.open is None else [self.open]
         return [*first, *self.closed, *last]
@@ -148,7 +145,7 @@ class PartitionQueue:
         self.next_sequence = (self.next_sequence + len(batch.entries)) & _MAX_SEQUENCE
 
     def take(self) -> ProducerBatch:
-        """The oldest closed batch, which is under way from now on."""
+        """Return the oldest closed batch, and mark it as in flight."""
         assert self.in_flight is None, f"{self.topic}-{self.partition} has a batch under way"
         batch = self.closed.popleft()
         batch.attempts += 1
@@ -156,19 +153,19 @@ class PartitionQueue:
         return batch
 
     def put_back(self, batch: ProducerBatch) -> None:
-        """The batch under way is tried again, before all others."""
+        """Requeue the batch in flight at the front, for a retry."""
         assert self.in_flight is batch, f"batch {batch.id} is not under way"
         self.in_flight = None
         self.closed.appendleft(batch)
 
     def finish(self, batch: ProducerBatch) -> None:
-        """The batch under way is written."""
+        """Remove the batch in flight, because it was written."""
         assert self.in_flight is batch, f"batch {batch.id} is not under way"
         self.in_flight = None
         self.retry_at_ms = 0
 
     def give_up(self, batch: ProducerBatch) -> None:
-        """The oldest batch, which is not under way, will not be tried again."""
+        """Remove the oldest batch for good. It must not be in flight."""
         assert self.in_flight is None, f"{self.topic}-{self.partition} has a batch under way"
         if self.closed and self.closed[0] is batch:
             self.closed.popleft()
@@ -178,7 +175,7 @@ class PartitionQueue:
         self.forget_numbers(batch)
 
     def forget_numbers(self, batch: ProducerBatch) -> None:
-        """Take back identity and sequence of the newest batch that has any; see the invariants above."""
+        """Take back the sequence of the newest numbered batch, or drop the producer id if it may be written."""
         if batch.base_sequence == NO_SEQUENCE:
             return
         if batch.is_unknown:
@@ -195,7 +192,7 @@ class PartitionQueue:
         self.forget_numbers(batch)
         self.closed.popleft()
         middle = len(batch.entries) // 2
-        # The size of a record is not kept: what they have in common is divided by their number.
+        # The sizes of single records are not kept, so each half gets a share by its number of records.
         content = batch.size - BATCH_OVERHEAD
         first = content * middle // len(batch.entries)
         for part, size in ((slice(middle, None), content - first), (slice(0, middle), first)):

@@ -1,10 +1,7 @@
-"""The partition leaders that a producer knows, and when it looks them up again.
+"""The producer's cache of cluster metadata, and the schedule of its refreshes.
 
-Decides: the leader of a partition, which topics to look up, and when. Does not decide which node is asked, or what
-waits for the answer. Times are in ms of one steady clock.
-
-Invariants: knowledge of a partition never goes back to an older leader epoch while the topic stays the same one.
-A look-up is due at once for what is newly missing, and with growing pauses while answers do not help.
+Invariants: a partition's leader epoch never goes back while the topic id stays the same. A refresh is due at once for
+newly missing metadata, and backs off while the responses bring no change. Times are ms of one monotonic clock.
 """
 
 from __future__ import annotations
@@ -19,16 +16,16 @@ if TYPE_CHECKING:
     from odradek.v1.log_service_pb2 import MetadataResponse, TopicMetadata
 
 MAX_AGE_MS: Final = 300_000
-"""What is known is looked up again after so long: partitions may have been added."""
+"""Metadata is refreshed after this time, because partitions may have been added."""
 _BACKOFF_MS: Final = 25
 _BACKOFF_MAX_MS: Final = 400
 _FORGET_MS: Final = 2_000
-"""Look-ups that did not help so long ago do not make the next one wait."""
+"""The backoff between refreshes starts again after a pause of this length."""
 
 
 @dataclass(slots=True)
 class KnownTopic:
-    """`leaders` and `epochs` by partition; leader -1: none."""
+    """The cached leader and leader epoch of each partition of a topic. A leader of -1 means none."""
 
     topic_id: bytes
     leaders: dict[int, int] = field(default_factory=dict)
@@ -41,7 +38,7 @@ class KnownTopic:
 
 @dataclass(frozen=True, slots=True)
 class MetadataUpdate:
-    """What an answer has changed: topics there are, topics there are not, and partitions with a new leader."""
+    """The changes from one Metadata response: known topics, topics with errors, and partitions with a new leader."""
 
     known: dict[str, int]
     """Partition counts by topic."""
@@ -50,7 +47,7 @@ class MetadataUpdate:
 
 
 class ProducerMetadata:
-    """Nodes, topics and leaders. See the module."""
+    """Caches the addresses of nodes and the leaders of partitions, and says which topics to refresh when."""
 
     def __init__(self, random: Random, *, max_age_ms: int = MAX_AGE_MS) -> None:
         self._random = random
@@ -67,19 +64,19 @@ class ProducerMetadata:
 
     @property
     def addresses(self) -> dict[int, str]:
-        """Of the nodes that are alive, by node id."""
+        """The addresses of the live nodes, by node id."""
         return self._addresses
 
     def address_of(self, node_id: int) -> str:
         return self._addresses[node_id]
 
     def partition_count(self, topic: str) -> int:
-        """0: the topic is not known."""
+        """Return the number of partitions of a topic, or 0 if it is not known."""
         known = self._topics.get(topic)
         return 0 if known is None else known.partition_count
 
     def leader_of(self, topic: str, partition: int) -> int | None:
-        """A node whose address is known. None: the topic is looked up again, and that is all there is to do."""
+        """Return the id of a partition's leader. If it or its address is unknown, request a refresh and return None."""
         known = self._topics.get(topic)
         leader = -1 if known is None else known.leaders.get(partition, -1)
         if leader in self._addresses:
@@ -94,11 +91,11 @@ class ProducerMetadata:
         return led or list(known.leaders)
 
     def mark_stale(self, topic: str) -> None:
-        """What is known of the topic turned out wrong, or something is missing."""
+        """Request a refresh of a topic whose metadata is wrong or missing."""
         self._stale[topic] = None
 
     def on_hint(self, topic: str, partition: int, leader_id: int, leader_epoch: int) -> bool:
-        """A node that is not the leader named the leader. True: that is news, and its address is known."""
+        """Apply the current leader from an error response. Returns True if it is newer, and its address is known."""
         known = self._topics.get(topic)
         if known is None or leader_id not in self._addresses:
             return False
@@ -109,7 +106,7 @@ class ProducerMetadata:
         return True
 
     def due(self, now_ms: int) -> tuple[str, ...]:
-        """The topics to look up now, which from then on are being looked up. Empty: none."""
+        """Return the topics to refresh now, if any, and note that their request is in flight."""
         if self._asked is not None or now_ms < self._not_before_ms:
             return ()
         if self._topics and now_ms >= self._refreshed_ms + self._max_age_ms:
@@ -123,7 +120,7 @@ class ProducerMetadata:
         return self._asked
 
     def next_deadline(self) -> int | None:
-        """When `due` has an answer, in ms; None while a look-up is under way or nothing is known to ask for."""
+        """Return when the next refresh is due, in ms; None while one is in flight, or if there are no topics."""
         if self._asked is not None:
             return None
         if self._stale:
@@ -131,7 +128,7 @@ class ProducerMetadata:
         return self._refreshed_ms + self._max_age_ms if self._topics else None
 
     def on_failed(self, now_ms: int, error: OdradekError) -> None:
-        """No node answered."""
+        """Note that the Metadata request failed, and schedule its retry."""
         assert self._asked is not None, "nothing was asked"
         self.last_error = error
         if not isinstance(
@@ -144,7 +141,7 @@ class ProducerMetadata:
         self._pause(now_ms)
 
     def on_metadata(self, response: MetadataResponse, now_ms: int) -> MetadataUpdate:
-        """The answer to what was `due`."""
+        """Apply the Metadata response for the topics that `due` returned."""
         assert self._asked is not None, "nothing was asked"
         self._asked = self.last_error = None
         self._addresses = {node.node_id: f"{node.host}:{node.port}" for node in response.nodes}

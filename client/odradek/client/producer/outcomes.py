@@ -1,10 +1,7 @@
-"""What an error means for the batch that met it.
+"""Classifies Produce errors: whether to retry a batch, whether it may be written, and whether its leader moved.
 
-Decides: try again or give up, whether the batch may have been written nevertheless, and whether the leader has
-to be looked up anew. Does not decide: when it is tried again, nor what becomes of its sequence.
-
-An error of a call (a gRPC status) says nothing about what the node did before it, unless the node refused the
-call for what it asks. Source: the retriable errors of Apache Kafka's producer.
+A gRPC status says nothing about what the node did before it, unless the node rejected the request itself. Source: the
+retriable errors of Apache Kafka's producer.
 """
 
 from __future__ import annotations
@@ -18,21 +15,21 @@ from odradek.client.errors import OdradekError
 
 
 class BatchAction(Enum):
-    """What is done with the batch."""
+    """What the producer does with a batch after an error."""
 
     RETRY = auto()
-    """The same bytes again."""
+    """Send the same bytes again."""
     RENUMBER = auto()
-    """Again under a new identity, if it was certainly not written."""
+    """Send the batch again with a new producer id, if it was certainly not written."""
     SPLIT = auto()
-    """In two halves, if it was certainly not written."""
+    """Send the batch again in two halves, if it was certainly not written."""
     SUCCEED = auto()
-    """It was written by an earlier attempt."""
+    """Acknowledge the batch: an earlier attempt wrote it."""
     FAIL = auto()
 
 
 class BatchOutcome(NamedTuple):
-    """`is_unknown`: it may have been written. `is_misdirected`: the leader may be another node now."""
+    """The handling of an error. `is_unknown`: the batch may be written. `is_misdirected`: the leader may have moved."""
 
     action: BatchAction
     is_unknown: bool = False
@@ -49,7 +46,7 @@ _SPLIT: Final = BatchOutcome(BatchAction.SPLIT)
 _FAIL: Final = BatchOutcome(BatchAction.FAIL)
 
 _BY_REASON: Final[dict[str, BatchOutcome]] = {
-    # Also the answer to what was appended already where a leader is replaced.
+    # A leader that is replaced gives this error also for batches that it has already appended.
     "NOT_LEADER_OR_FOLLOWER": _UNKNOWN,
     "LEADER_NOT_AVAILABLE": _MISDIRECTED,
     "UNKNOWN_TOPIC_OR_PARTITION": _MISDIRECTED,
@@ -66,7 +63,7 @@ _BY_REASON: Final[dict[str, BatchOutcome]] = {
     "NETWORK_EXCEPTION": _UNKNOWN,
     "KAFKA_STORAGE_ERROR": _UNKNOWN,
     "UNKNOWN_SERVER_ERROR": BatchOutcome(BatchAction.FAIL, is_unknown=True),
-    "CLIENT_ERROR": BatchOutcome(BatchAction.FAIL, is_unknown=True),  # ours
+    "CLIENT_ERROR": BatchOutcome(BatchAction.FAIL, is_unknown=True),  # a bug in this client
     "OUT_OF_ORDER_SEQUENCE_NUMBER": _RENUMBER,
     "UNKNOWN_PRODUCER_ID": _RENUMBER,
     "INVALID_PRODUCER_EPOCH": _RENUMBER,
@@ -92,14 +89,14 @@ _REFUSING_STATUSES: Final = frozenset(
 
 
 def batch_outcome(error: OdradekError) -> BatchOutcome:
-    """What `error` means for a batch, whether it is the outcome of that batch or the end of the whole call."""
+    """Classify the error of one batch, or of the whole call that carried it."""
     if not error.status:
         found = _BY_REASON.get(error.reason)
         if found is not None:
             return found
         return _MISDIRECTED if error.is_retriable else _FAIL
     if error.status == "RESOURCE_EXHAUSTED":
-        # By a limit of sizes, which gRPC itself refuses with these words, or because the node has too much to do.
+        # The call is either too large (gRPC itself says "larger than max"), or the node is overloaded.
         return _SPLIT if "larger than max" in error.message or error.reason == "MESSAGE_TOO_LARGE" else _WAIT
     if error.status in _REFUSING_STATUSES:
         return _BY_REASON.get(error.reason, _FAIL)

@@ -1,7 +1,7 @@
-"""The producer: takes records, sends them in batches, and gives a future for each.
+"""The asyncio producer: takes records, and returns a future for the delivery of each.
 
-Decides: which settings are valid, and which callers wait while the buffer is full. Does not decide which records are
-valid (`producer_arguments`), or when and how batches are sent (`producer_accumulator`, `producer_sender`).
+This module has the settings, the limit of the buffer and the `transaction` block. `accumulator` batches the records,
+and `sender` sends them.
 """
 
 from __future__ import annotations
@@ -62,6 +62,8 @@ class ProducerSettings(TypedDict, Generic[V, K], total=False):
 
 @dataclass(frozen=True, slots=True)
 class _ProducerConfig:
+    """The producer's settings with their defaults. Raises ValueError for an invalid one."""
+
     client_id: str = DEFAULT_CLIENT_ID
     security: Security | None = None
     acks: str = "all"
@@ -92,7 +94,7 @@ class _ProducerConfig:
 
 
 class Producer(Generic[V, K]):
-    """Writes records. An async context manager for one event loop. Leaving it waits for all deliveries.
+    """Writes records to topics. An async context manager for one event loop. Leaving it waits for all deliveries.
 
         async with Producer("localhost:50051") as producer:
             metadata = await producer.publish("greetings", b"hello", key=b"world")
@@ -147,7 +149,7 @@ class Producer(Generic[V, K]):
         self._transactions: ProducerTransactions | None = None
         self._is_in_transaction = False
         self._open: object = None if chosen.transactional_id else True
-        """None while no record may be sent. Otherwise another object for each transaction."""
+        """None while no record may be sent. Otherwise a token, which is a new object for each transaction."""
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
         self._is_ended = False
@@ -325,7 +327,7 @@ class Producer(Generic[V, K]):
         self._open = object()
 
     async def _end(self, consumer: Consumer[Any, Any] | None, error: BaseException | None) -> None:
-        """`error` has ended the block. This raises only what the program should get instead of it."""
+        """Commit the transaction, or abort it if `error` ended the block. Raises only what replaces `error`."""
         assert self._transactions is not None
         self._open, cause, is_committed = None, error, False
         try:
@@ -416,7 +418,7 @@ class Producer(Generic[V, K]):
             await self._connection.close()
 
     async def _wait_for_room(self, size: int) -> None:
-        """Return when there is room for `size` bytes, which are taken then."""
+        """Wait until the buffer has room for `size` bytes, and reserve them."""
         assert self._loop is not None and self._sender is not None
         granted: asyncio.Future[None] = self._loop.create_future()
         self._room.append((size, granted))
@@ -438,7 +440,7 @@ class Producer(Generic[V, K]):
             raise _misuse("the transaction has ended while the record waited for room in the buffer")
 
     def _on_progress(self) -> None:
-        """Something is decided: let in whom there is room for, in the order in which they came."""
+        """After records have finished: admit waiting senders in order while there is room, and wake `flush`."""
         if self._sender is not None and self._sender.failure is not None and self._failure is None:
             self._failure = self._sender.failure
             self._is_closed = True

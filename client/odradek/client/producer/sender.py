@@ -1,7 +1,7 @@
-"""Makes the calls that the accumulator and the cluster view of a producer ask for.
+"""The producer's I/O: sends the Produce, Metadata and InitProducerId calls.
 
-Decides only how long a call may take. A step runs after each event and deadline, and starts the calls that are due.
-Every call is a task that reports its outcome and schedules the next step.
+A step runs after each event and deadline, and starts the calls that `accumulator` and `metadata` say are due. Every
+call is a task that reports its outcome and schedules the next step.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ INIT_PRODUCER_ID: Final = Rpc(
 )
 
 REQUEST_TIMEOUT_MS: Final = 10_000
-"""One attempt to write a batch; the next one finds out what became of it."""
+"""The timeout of one Produce attempt. The retry finds out whether the batch was written."""
 LOOK_UP_TIMEOUT_MS: Final = 5_000
 _IDENTIFY_PAUSE_S: Final = 0.1
 _OFF_LOOP_BYTES: Final = 32 * 1024
@@ -39,7 +39,7 @@ log = logging.getLogger(__name__)
 
 
 class Sender:
-    """Runs on the loop in which it is made. `on_progress` is called after every outcome."""
+    """Runs a producer's calls on the current event loop, and calls `on_progress` after each outcome."""
 
     def __init__(
         self,
@@ -66,16 +66,16 @@ class Sender:
         self._is_identifying = False
         self._is_closed = False
         self.failure: OdradekError | None = None
-        """A fault of this client, after which it does nothing more."""
+        """The error of a bug in this client, after which the sender has stopped."""
 
     def wake(self) -> None:
-        """Something happened: look soon what is to do."""
+        """Schedule a step, which starts the calls that are due."""
         if not self._is_scheduled and not self._is_closed:
             self._is_scheduled = True
             self._loop.call_soon(self._on_due)
 
     async def close(self) -> None:
-        """Start nothing more, and end what is under way."""
+        """Start no further calls, and cancel those in flight."""
         self._is_closed = True
         if self._timer is not None:
             self._timer.cancel()
@@ -90,7 +90,7 @@ class Sender:
             return
         try:
             self._step()
-        except Exception as error:  # the boundary of this callback
+        except Exception as error:  # a bug, which the event loop would only log
             self._crash(error)
 
     def _step(self) -> None:
@@ -164,7 +164,7 @@ class Sender:
                 outcomes = [OdradekError("INTERNAL", text, status="INTERNAL")] * len(batches)
         except OdradekError as error:
             outcomes = [error] * len(batches)
-        except Exception as error:  # the boundary of this call: other partitions continue
+        except Exception as error:  # fail only these batches: other partitions continue
             ours = OdradekError("CLIENT_ERROR", repr(error))
             ours.__cause__ = error
             outcomes = [ours] * len(batches)

@@ -1,4 +1,4 @@
-"""The calls of a producer at its transaction coordinator, and what their errors mean for the program.
+"""The producer's calls to its transaction coordinator, and the errors that the program gets from them.
 
 A commit without an answer is repeated and never followed by an abort (KAFKA-17754). If its outcome stays unknown, the
 producer is finished. An abort without an answer is harmless, because the producer never commits that transaction.
@@ -43,11 +43,11 @@ ABORT: Final = Rpc(
 ABORT_TIMEOUT_MS: Final = 5_000
 """An abort holds up an exception or a cancellation for at most so long."""
 _TIMED_OUT: Final = ("INVALID_PRODUCER_EPOCH", "PRODUCER_FENCED")
-"""Of a write and of a commit. A fenced producer gets them too, but cannot abort."""
+"""The errors of a write and of a commit after the transaction timed out. A fenced producer also fails to abort."""
 
 
 class ProducerTransactions:
-    """`patience_ms` limits a call with its retries. Starts to take the id at once, on the running loop."""
+    """Initializes a transactional id, and ends its transactions. `patience_ms` limits each call with its retries."""
 
     def __init__(
         self, connection: ClusterConnection, transactional_id: str, timeout_ms: int, patience_ms: int
@@ -67,7 +67,7 @@ class ProducerTransactions:
         await asyncio.gather(self._starting, return_exceptions=True)
 
     async def begin(self) -> BatchIdentity:
-        """The identity of the batches of the next transaction."""
+        """Return the producer id and epoch for the next transaction, after any pending initialization or abort."""
         if self.fatal is not None:
             raise self.fatal
         if self._current is None and not self._starting.done():
@@ -98,14 +98,14 @@ class ProducerTransactions:
         await self._connection.call(SEND_OFFSETS, request, timeout_ms=self._patience_ms)
 
     async def commit(self) -> None:
-        """After an error that has not set `fatal`, the transaction is certainly not committed."""
+        """Commit the transaction. After an error that has not set `fatal`, it is certainly not committed."""
         request, deadline_ms = (
             pb.CommitTransactionRequest(transaction=self._current),
             steady_ms() + self._patience_ms,
         )
         advice = "a new producer with this transactional_id goes on when the outcome is decided"
         unknown = CommitUnknownError("COMMIT_UNKNOWN", f"the transaction may be committed, or not: {advice}")
-        self.fatal, attempt = unknown, 0  # also what a cancellation leaves
+        self.fatal, attempt = unknown, 0  # stays set if the commit is cancelled
         while True:
             address = self._connection.preferred
             timeout_ms = max(1, min(CONNECT_TIMEOUT_MS, deadline_ms - steady_ms()))
@@ -126,7 +126,7 @@ class ProducerTransactions:
                 return
 
     async def abort(self) -> None:
-        """Does nothing after a commit whose outcome is unknown."""
+        """Abort the transaction, unless the outcome of its commit is unknown."""
         if self.fatal is None:
             self._owes_abort = True
             with suppress(OdradekError):
@@ -142,7 +142,7 @@ class ProducerTransactions:
         self._owes_abort = False
 
     def explain(self, cause: BaseException) -> BaseException:
-        """After `abort`: the error for the program, for one of a record or of a call."""
+        """After `abort`, convert the error of a record or call to the one that the program gets."""
         if self.fatal is not None:
             return self.fatal
         if not isinstance(cause, OdradekError):

@@ -6,7 +6,7 @@
         producer.publish("greetings", b"hello")
 
 Each class has the settings, methods and errors of its namesake in `odradek.client`, which it runs on an event loop in
-the background. Threads can share a client. Guide: docs/use/python.md.
+the background (start with `background`). Threads can share a client. Guide: docs/use/python.md.
 """
 
 from odradek.client.sync.admin import Admin

@@ -9,7 +9,7 @@ from odradek.client.sync.background import BlockingClient, blocking
 
 
 class Admin(BlockingClient[admin.Admin]):
-    """`odradek.client.Admin` without `await`. Methods that are async iterators there return lists."""
+    """The blocking form of `odradek.client.Admin`. Methods that are async iterators there return lists."""
 
     def __init__(
         self,

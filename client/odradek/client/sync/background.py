@@ -1,7 +1,7 @@
-"""The event loop that all synchronous clients of a process share, and the life of a client on it.
+"""Runs asyncio clients for synchronous callers, on one background event loop for each process.
 
-Decides: a client starts at its first use, and again in a forked process. One that is not closed is closed when it is
-collected, or when the process exits.
+A client starts at its first use, and again in a forked process. One that is not closed is closed when it is collected,
+or when the process exits.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ EXIT_TIMEOUT_S: Final = 10.0
 
 
 class Closable(Protocol):
+    """An asyncio client that the background loop can close."""
+
     async def close(self) -> None: ...
     async def __aexit__(self, kind: Any, error: Any, trace: Any) -> None: ...
 
@@ -38,7 +40,7 @@ Reply = SimpleQueue[tuple[Any, BaseException | None]]
 
 
 class BackgroundLoop:
-    """An event loop in a daemon thread, which starts with the first call."""
+    """Runs the clients' event loop in a daemon thread, which starts with the first call."""
 
     def __init__(self, inherited: BackgroundLoop | None = None) -> None:
         # Collecting the clients of the parent process would touch its connections.
@@ -126,7 +128,7 @@ async def _answer(function: Callable[[], Any], reply: Reply) -> None:
         if inspect.isasyncgen(returned):
             returned = [one async for one in returned]
         reply.put((await returned if inspect.isawaitable(returned) else returned, None))
-    except BaseException as error:  # the boundary of this task: the waiting thread raises it
+    except BaseException as error:  # the waiting thread raises it
         reply.put((None, error))
 
 
@@ -144,7 +146,7 @@ if hasattr(os, "register_at_fork"):
 
 
 class BlockingClient(Generic[C]):
-    """What the synchronous clients have in common. `make` creates the asyncio client."""
+    """The base class of the synchronous clients: starts and closes the asyncio client that `make` creates."""
 
     _background: BackgroundLoop | None = None
     _is_closed = False
@@ -180,7 +182,7 @@ class BlockingClient(Generic[C]):
             _background.run(partial(_background.close, self._client, how))
 
     def _started(self) -> BackgroundLoop:
-        """Once this has returned, `_client` belongs to this process."""
+        """Start the client if necessary, anew after a fork, and return the loop that it runs on."""
         if self._background is not _background:
             with _background.lock:
                 if self._is_closed:
@@ -208,7 +210,7 @@ def blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Co
 @overload
 def blocking(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]: ...
 def blocking(method: Callable[..., Any]) -> Callable[..., Any]:
-    """A method of an asyncio client as a method of a `BlockingClient`, with the same arguments and docstring."""
+    """Wrap a method of an asyncio client as a blocking method, with the same arguments and docstring."""
 
     @wraps(method)
     def call(self: BlockingClient[Any], /, *args: Any, **kwargs: Any) -> Any:

@@ -1,6 +1,6 @@
 """The consumer for code without asyncio.
 
-Decides: `on_assigned` and `on_revoked` run in the thread that asks for records, as in Kafka's clients. So they never
+`on_assigned` and `on_revoked` run in the thread that asks for records, as in Kafka's clients. So they never
 overlap with that thread's work on a record, and can call the consumer.
 """
 
@@ -24,14 +24,14 @@ _ITERATION_POLL_MS: Final = 60_000
 
 @dataclass(slots=True)
 class _Taken:
-    """What one read took from the consumer. It goes back if the caller is interrupted before it has that."""
+    """The records or the callback that one poll took. They are put back if the calling thread is interrupted."""
 
     records: list[ConsumerRecord[Any, Any]] = field(default_factory=list)
     callback: Callable[[], object] | None = None
 
 
 class _PolledConsumer(consumer.Consumer[Any, Any]):
-    """Runs on the event loop, and hands out the calls of the program's callbacks like records."""
+    """The asyncio consumer behind `sync.Consumer`. It passes rebalance callbacks to the polling thread."""
 
     def __init__(self, bootstrap: str, settings: consumer.ConsumerSettings[Any, Any]) -> None:
         super().__init__(bootstrap, **settings)
@@ -49,7 +49,7 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         await self.called_back.wait()
 
     async def read(self, taken: _Taken, max_records: int, deadline_ms: int) -> None:
-        """Until there are records, a callback is due, or the deadline has passed."""
+        """Poll into `taken` until there are records, a callback is due, or the deadline has passed."""
         taken.records = await self.poll(max_records, 0)
         while not taken.records and self._due is None and (left_ms := deadline_ms - steady_ms()) > 0:
             if self._is_stopped:
@@ -66,7 +66,7 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
 
 
 class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
-    """`odradek.client.Consumer` without `await`: a context manager and an iterator.
+    """The blocking form of `odradek.client.Consumer`: a context manager and an iterator.
 
     Threads that share it get different records. With `auto_commit`, the next call of any of them acknowledges the
     records of all. `stop`, from a signal handler or another thread, ends the iteration.

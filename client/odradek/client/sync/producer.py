@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 
 
 class _Delivery(Future[RecordMetadata]):
-    """A future whose users cannot stop the event loop.
+    """The future of one record, which a waiting thread cannot use in a way that blocks the event loop.
 
     Ctrl-C or a signal handler can leave the lock of a Future held. So waiting does not use that lock.
     """
@@ -80,7 +80,7 @@ class _Delivery(Future[RecordMetadata]):
 
 
 class _QueueProducer(producer.Producer[Any, Any]):
-    """Runs on the event loop, except for `put`."""
+    """The asyncio producer behind `sync.Producer`, with a queue that other threads fill through `put`."""
 
     def __init__(self, bootstrap: str, settings: producer.ProducerSettings[Any, Any]) -> None:
         super().__init__(bootstrap, **settings)
@@ -90,7 +90,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
         self._is_drain_due = False
         self._reported = ""
         self.queued_bytes = 0
-        """An estimate, because threads add to it without a lock."""
+        """The size of the queued records. It is an estimate, because threads add to it without a lock."""
 
     def put(self, background: BackgroundLoop, *arguments: Any, is_reported: bool) -> Future[RecordMetadata]:
         if self._is_ended:
@@ -124,7 +124,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
                 record, future = self._queue.popleft()
                 try:
                     await self._buffer(record, future)
-                except Exception as error:  # the boundary of this task
+                except Exception as error:  # fail this record, and continue with the others
                     future.set_exception(error)
 
     async def flush(self) -> None:
@@ -132,7 +132,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
         await super().flush()
 
     async def _end(self, consumer: Any, error: BaseException | None) -> None:
-        """The records in the queue belong to the transaction."""
+        """End the transaction, after moving the queued records into it."""
         if error is None:
             try:
                 await self.drain()
@@ -151,7 +151,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
             await self.drain()  # fails the records that are left
 
     def _report(self, error: BaseException | None) -> None:
-        """Unlike those of asyncio, these futures say nothing if the program does not read them."""
+        """Log a failed delivery, but not the same error twice in a row. Unlike asyncio's, these futures log nothing."""
         text = str(error or "")
         if text and text != self._reported:
             log.warning("records were not delivered: %s", text)
@@ -159,7 +159,7 @@ class _QueueProducer(producer.Producer[Any, Any]):
 
 
 class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
-    """`odradek.client.Producer` without `await`. The records of each thread keep their order."""
+    """The blocking form of `odradek.client.Producer`. The records of each thread keep their order."""
 
     def __init__(self, bootstrap: str, **settings: Unpack[producer.ProducerSettings[V, K]]) -> None:
         super().__init__(lambda: _QueueProducer(bootstrap, settings))

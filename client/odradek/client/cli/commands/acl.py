@@ -27,7 +27,7 @@ _RESOURCES: Final = {
     "user": "",
     "delegation_token": "",
 }
-"""With what completes their names."""
+"""The resource types, each with the kind of name that shell completion offers for it."""
 _CONFIGS: Final = ("describe_configs", "alter_configs")
 _CHECKED: Final = {
     "topic": ("read", "write", "create", "delete", "alter", "describe", *_CONFIGS),
@@ -43,7 +43,7 @@ _ROLES: Final = {
     "producer": {"topic": ("write", "describe", "create"), "transactional_id": ("write", "describe")},
     "consumer": {"topic": ("read", "describe"), "group": ("read",)},
 }
-"""As those of `kafka-acls`."""
+"""The operations that --producer and --consumer grant, as in `kafka-acls`."""
 _EXAMPLES: Final = """\
   odradek acl add alice --producer --topic orders
   odradek acl add bob --consumer --topic orders --group billing
@@ -125,7 +125,7 @@ def _acls(options: argparse.Namespace) -> list[Acl]:
 
 
 def _check_operations(acls: list[Acl]) -> Iterator[NameProblem]:
-    """Each --operation goes with each resource. So some pairs without effect are no reason to refuse the others."""
+    """Find ACLs whose operation does not apply to their resource type. That is an error only if it holds for all."""
     odd = [acl for acl in acls if acl.operation not in ("all", *_CHECKED[acl.resource_type])]
     for acl in odd:
         known = _CHECKED[acl.resource_type]
@@ -158,7 +158,7 @@ async def _add(options: argparse.Namespace) -> int:
 
 
 async def _delete(options: argparse.Namespace) -> int:
-    """Takes any name, because other tools store any."""
+    """Delete ACLs. Even impossible names are accepted, because other tools may have stored them."""
     from odradek.client.cli.rendering import Table
 
     acls = _acls(options)

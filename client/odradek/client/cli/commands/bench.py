@@ -1,4 +1,4 @@
-"""`odradek bench produce|consume`: throughput and latency of a topic, with this machine's client."""
+"""`odradek bench produce|consume`: measures the throughput and latency of a topic with the Python client."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ async def _produce(options: argparse.Namespace) -> int:
         linger_ms=options.linger,
         batch_bytes=options.batch_size,
     ) as producer:
-        # The first record finds out leaders and identity, which is not what is measured.
+        # A first record fetches metadata and the producer id, which should not be measured.
         await producer.publish(options.topic, b"begin")
         await load.run(producer)
     _show(options, load.done, load.done * options.size, load.elapsed_s, load.latencies)
@@ -108,7 +108,7 @@ async def _produce(options: argparse.Namespace) -> int:
 
 
 class _Load:
-    """The records of one run."""
+    """Sends the records of one `bench produce` run, and collects their latencies."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         self._topic: str = options.topic
@@ -137,7 +137,7 @@ class _Load:
                 if self._rate is not None and (ahead_s := sent / self._rate - (now - begun)) > 0:
                     await asyncio.sleep(ahead_s)
                     now = clock()
-                # Under a given rate the record is late from the time that it was due.
+                # With --rate, latency counts from the time when the record was due, not when it was sent.
                 due = now if self._rate is None else begun + sent / self._rate
                 future = await producer.send(
                     self._topic,
@@ -198,7 +198,7 @@ async def _consume(options: argparse.Namespace) -> int:
                 )
                 now = clock()
                 if records:
-                    # The first records: what came before was connecting.
+                    # The clock starts at the first records, so that connecting is not measured.
                     begun, last, idle = (begun if count else now), now, 0
                 else:
                     idle += 1

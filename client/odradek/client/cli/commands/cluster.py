@@ -252,7 +252,7 @@ async def _elect_leaders(options: argparse.Namespace) -> int:
             question = "Elect leaders that may lack acknowledged records?"
             confirm(options, await leaderless(admin, partitions), question)
         outcomes = await admin.elect_leaders(partitions, unclean=options.unclean)
-    # What was fine before is no failure: nothing had to be done.
+    # A partition that already has the right leader is not shown, and is no failure.
     failed = [one for one in outcomes if one.error is None or one.error.reason != "ELECTION_NOT_NEEDED"]
     return _show_outcomes(options, failed)
 

@@ -1,7 +1,7 @@
-"""`odradek completion bash|zsh|fish`: shell completion, names of topics and groups from the cluster included.
+"""`odradek completion bash|zsh|fish`: shell completion, including the names of topics and groups in the cluster.
 
-The scripts are short: they ask `odradek completion words -- WORD...` what the last word may become. What that is
-follows from the same parsers that parse the command line."""
+The scripts call `odradek completion words -- WORD...`, which walks the real parsers to complete the last word. Users
+have these scripts installed, so that call and its output must stay as they are."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any, Final
 from odradek.client.cli import credentials, exits
 from odradek.client.cli.main import CommandParser, Verbs, say
 
-#: The cluster is asked no longer than that: a shell waits.
+#: The timeout for looking up names in the cluster, while the user's shell waits.
 LOOK_UP_S: Final = 1.5
 
 _BASH: Final = """\
@@ -106,7 +106,7 @@ def _words(options: argparse.Namespace) -> int:
 
 
 class Candidates:
-    """What may come next: words, and the kind of a name that only the cluster, or a file, knows."""
+    """The completions of one word: fixed words, and the kind of name to look up in the cluster or in files."""
 
     def __init__(
         self,
@@ -119,12 +119,12 @@ class Candidates:
         self.kind = kind
         #: The flags -s and --profile among the words so far.
         self.options = options or {}
-        #: What is before each of them in the same word, such as `--group=`.
+        #: The text before each candidate in the same word, such as `--group=`.
         self.prefix = prefix
 
 
 def candidates_for(parser: CommandParser, words: Sequence[str]) -> Candidates:
-    """What the last word may be, after those before it."""
+    """Walk the parsers along `words`, and return the candidates for the last word."""
     *before, last = words or [""]
     flags: dict[str, str] = {}
     waiting: argparse.Action | None = None
@@ -164,7 +164,7 @@ def candidates_for(parser: CommandParser, words: Sequence[str]) -> Candidates:
 
 
 def _positional(parser: CommandParser, taken: int, flags: dict[str, str]) -> Candidates:
-    """What the next argument without a flag is, after `taken` of them."""
+    """Return the candidates for the next positional argument, after `taken` of them."""
     for action in parser._get_positional_actions():
         if action.nargs in ("*", "+", argparse.REMAINDER) or taken == 0:
             return _wanted(action, flags)
@@ -173,7 +173,7 @@ def _positional(parser: CommandParser, taken: int, flags: dict[str, str]) -> Can
 
 
 def _wanted(action: argparse.Action, flags: dict[str, str], prefix: str = "") -> Candidates:
-    """The values of an argument."""
+    """Return the candidates for the value of an argument."""
     is_file = action.metavar in ("FILE", "DIR")
     return Candidates(
         action.choices or (), "file" if is_file else getattr(action, "completes", ""), flags, prefix
@@ -193,7 +193,7 @@ def _note(flags: dict[str, str], action: argparse.Action, value: str) -> None:
 
 
 def words_of(wanted: Candidates, environ: Any) -> list[str]:
-    """The words themselves. A cluster that does not answer knows none."""
+    """Expand candidates to words. A cluster that does not answer adds none."""
     words = wanted.words
     if wanted.kind == "file":
         return [FILES]
@@ -231,7 +231,7 @@ def _looked_up(wanted: Candidates) -> list[str]:
     try:
         return asyncio.run(ask())
     except Exception:
-        # Whatever is wrong, it is not said between the words of a command line.
+        # Stay silent: an error message would garble the line that the user is typing.
         return []
 
 

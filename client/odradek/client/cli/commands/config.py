@@ -54,7 +54,7 @@ def _resource(parser: CommandParser) -> None:
 
 
 def parse_resource(text: str) -> tuple[str, str]:
-    """The type and the name; the cluster is the node without a name."""
+    """Parse a resource into its type and name. `cluster` is the node with an empty name."""
     kind, found, name = text.partition(":")
     if text == "cluster":
         return "node", ""

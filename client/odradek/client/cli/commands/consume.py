@@ -146,7 +146,7 @@ async def _consume(options: argparse.Namespace) -> int:
                 return exits.OK
             if spec.kind == "offset":
                 await _check_starts(admin, list(positions), spec.value)
-            # An offset that is named and missing is an error; other places have a next record.
+            # An offset that is named and missing is an error; other positions have a next record.
             reads = {
                 "partitions": positions,
                 "offset_reset": "none" if spec.kind == "offset" else "earliest",
@@ -238,8 +238,8 @@ async def _check_starts(admin: Admin, partitions: list[TopicPartition], offset: 
 async def _not_at_end(
     admin: Admin, positions: dict[TopicPartition, Position], ends: dict[TopicPartition, int], spec: OffsetSpec
 ) -> dict[TopicPartition, Position]:
-    """Those that hold something to read before their end; as offsets, so that they mean the same when they are
-    read. Complains of partitions that end before a named offset."""
+    """Resolve positions to fixed offsets, and keep the partitions that have records before their end. Warns of
+    partitions that end before a named offset."""
     from odradek.client.records import Position
 
     offsets = {tp: one.value for tp, one in positions.items() if one.kind == "offset"}
@@ -257,8 +257,7 @@ async def _print_records(
     ends: dict[TopicPartition, int] | None,
     output: TrackedOutput[ConsumerRecord] | None,
 ) -> None:
-    """Print what comes until there is enough; with `ends`, until these are reached. With `output`, acknowledge what
-    its reader has taken."""
+    """Print records until -n or the offsets `ends` are reached. Acknowledge those that were read from `output`."""
     printer = (lambda record: pretty(record).encode()) if options.pretty else options.format
     left = options.num
     idle, passed = 0, 0

@@ -1,6 +1,6 @@
-"""`odradek doctor`: collect facts from the cluster and this machine, and print what `diagnosis` makes of them.
+"""`odradek doctor`: collects facts from the cluster and this machine, and prints the findings of `diagnosis`.
 
-Every question is asked for itself: what cannot be answered becomes a note, and the others go on."""
+The checks are independent: one that fails becomes a note, and the others continue."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ async def _doctor(options: argparse.Namespace) -> int:
 
 
 def exit_code(findings: list[DoctorFinding]) -> int:
-    """What the worst finding says."""
+    """Return the exit code for the most severe finding."""
     severities = {finding.severity for finding in findings}
     if "critical" in severities:
         return exits.FAILED
@@ -148,7 +148,7 @@ def _looked_at(facts: Facts) -> dict[str, int]:
 
 
 async def collect(admin: Admin, servers: str, watch_ms: int, groups: list[str]) -> Facts:
-    """All facts that the network has to say. Raises OdradekError if not even GetCluster is answered."""
+    """Collect all facts about the cluster. Raises OdradekError if even GetCluster fails."""
     cluster = await admin.get_cluster()
     unknown: list[str] = []
 
@@ -202,7 +202,7 @@ async def _dial(node_id: int, listener: Listener) -> DialedListener:
 
 
 async def dial(host: str, port: int) -> str | None:
-    """Why an address does not answer; None if it does."""
+    """Connect to an address, and return the reason of a failure, or None."""
     import socket
 
     try:
@@ -221,7 +221,7 @@ async def dial(host: str, port: int) -> str | None:
 
 
 async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding]) -> tuple[ClockFact, ...]:
-    """The clocks of the nodes that say what theirs is. `refusals` is told of nodes with which TLS fails."""
+    """Measure the clock offset of each live node. Nodes with which TLS fails are appended to `refusals`."""
     from odradek.client.errors import OdradekError
 
     found = []
@@ -239,7 +239,7 @@ async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding])
         except (OdradekError, TimeoutError) as error:
             if isinstance(error, OdradekError) and error.reason == "TLS_FAILED":
                 refusals.append(tls_failure(f"node {node.node_id} GRPC", error.message))
-            # That it cannot be dialed is found by dialing it.
+            # `_dial_all` reports a node that cannot be reached.
             continue
         if answer.time_ms:
             found.append(ClockFact(node.node_id, answer.time_ms - (before + after) / 2, (after - before) / 2))
@@ -247,7 +247,7 @@ async def _clocks(admin: Admin, cluster: Cluster, refusals: list[DoctorFinding])
 
 
 async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
-    """What a node finds unsafe about itself. Only it knows all its listeners and certificates."""
+    """Fetch a node's own security findings. Only the node knows all its listeners and certificates."""
     from odradek.client.descriptions import ConfigResource
 
     return [
@@ -288,7 +288,7 @@ async def _log_dirs(admin: Admin, cluster: Cluster, unknown: list[str]) -> tuple
 
 
 async def _watch_groups(admin: Admin, watch_ms: int, only: list[str]) -> tuple[GroupSample, ...]:
-    """Look at groups again and again for so long."""
+    """Sample the state and members of groups repeatedly for `watch_ms`."""
     from odradek.client.errors import UnknownGroupError
 
     loop = asyncio.get_running_loop()
@@ -314,7 +314,7 @@ async def _watch_groups(admin: Admin, watch_ms: int, only: list[str]) -> tuple[G
 
 
 def probe_fsync(directory: str) -> list[float]:
-    """How long each of some small writes took to be safe in this directory, in ms. Raises OSError."""
+    """Time some small writes with fsync in a directory, in ms. Raises OSError."""
     path = os.path.join(directory, f".odradek-doctor-{os.getpid()}")
     took = []
     descriptor = os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)

@@ -254,7 +254,7 @@ async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
 async def _offset_specs(
     admin: Admin, options: argparse.Namespace, spec: OffsetSpec
 ) -> dict[TopicPartition, OffsetSpec]:
-    """The partitions that are to be moved, each to `spec`."""
+    """Choose the partitions whose offsets change, and map each to `spec`."""
     chosen = await _chosen(admin, options.topic)
     if not options.topic:
         chosen = await _read_by(admin, options.group)
@@ -279,7 +279,7 @@ async def _chosen(admin: Admin, topics: list[tuple[str, list[int] | None]]) -> l
 
 
 async def _offsets_of_group(admin: Admin, options: argparse.Namespace) -> dict[TopicPartition, int]:
-    """Where another group is, in the topics that were chosen."""
+    """Return the committed offsets of the group of --to-group, in the chosen topics."""
     from odradek.client.records import TopicPartition
 
     other = {

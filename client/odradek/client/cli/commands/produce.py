@@ -112,12 +112,12 @@ def fill(parser: CommandParser) -> None:
 
 
 def input_format(template: str) -> InputFormat | Literal["json"]:
-    """The argument of -f. Raises ValueError."""
+    """Parse the argument of -f. Raises ValueError."""
     return "json" if template == "json" else InputFormat(template)
 
 
 def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Splitter:
-    """How the input becomes records."""
+    """Choose the function that splits the input into records, from -f, -K and --whole-files."""
     from odradek.client.cli.input_reader import whole
 
     chosen = [options.format is not None, options.key_delimiter is not None, options.whole_files]
@@ -216,7 +216,7 @@ async def _check_topic(options: argparse.Namespace, topic: str, partition: int |
 
 
 class _PartitionChecker:
-    """Sends records only to topics and partitions that exist: the producer would wait for others to be created."""
+    """Checks that the partitions which the input names exist, because the producer would wait for missing ones."""
 
     def __init__(self, options: argparse.Namespace) -> None:
         self._options = options
@@ -224,12 +224,12 @@ class _PartitionChecker:
         self._moved: set[str] = set()
 
     async def checked(self, record: InputRecord) -> InputRecord:
-        """The record with what counts of its place. Raises CommandError for a partition that %p names and the topic
-        does not have. A line of JSON only tells where the record was: there the key chooses another partition."""
+        """Return the record with the topic and partition to send it to. Raises CommandError if %p names a missing
+        partition. A line of JSON only tells where the record was, so its key then chooses another partition."""
         options = self._options
         is_json = options.format == "json"
         if is_json:
-            # Every line has these, so what the command names goes before them.
+            # Every JSON line has these fields, so the command's own arguments override them.
             record = record._replace(
                 topic=record.topic if options.topic == "-" else None,
                 partition=record.partition if options.partition is None else None,
@@ -322,7 +322,7 @@ async def _send_all(
             if written.error is not None:
                 return
     except (exits.CommandError, OdradekError, OSError, ValueError) as error:
-        # Of the input, or of a record that cannot be taken: what was sent before is still waited for.
+        # The input or one record is bad. The records that were sent before it are still flushed.
         written.error = written.error or (
             exits.CommandError(str(error)) if isinstance(error, ValueError) else error
         )

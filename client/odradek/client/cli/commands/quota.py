@@ -82,7 +82,7 @@ async def _set(options: argparse.Namespace) -> int:
 
 
 async def _delete(options: argparse.Namespace) -> int:
-    """A quota that is stored under the name as it was typed counts first, because other tools store any name."""
+    """Delete quotas. The name as it was typed is tried first, because other tools may have stored any name."""
     entity, values = _entity(options), dict.fromkeys(options.names)
     async with open_admin(options) as admin:
         if any(_name_problems(entity)) and entity not in [
@@ -105,7 +105,7 @@ def _entity(options: argparse.Namespace) -> QuotaEntity:
 
 
 def _meant(entity: QuotaEntity) -> QuotaEntity:
-    """User:alice is alice, as for `odradek acl`."""
+    """Strip `User:` from the user of an entity, so that it is written as for `odradek acl`."""
     user = name_checks.without_type(entity.user or "")
     return entity._replace(user="" if user == _DEFAULT else user) if user else entity
 

@@ -157,7 +157,7 @@ def _nodes(text: str) -> list[int]:
 
 
 def parse_settings(texts: list[str]) -> dict[str, str]:
-    """`NAME=VALUE` each."""
+    """Parse arguments of the form `NAME=VALUE`."""
     settings = {}
     for text in texts:
         name, found, value = text.partition("=")
