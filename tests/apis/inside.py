@@ -65,8 +65,12 @@ async def nothing_is_left(node: NodeInside) -> None:
     service: Any = node.services.consume
 
     async def left() -> tuple[int, int]:
-        return len(service), len(service._farewells)
+        return len(service), len(service._closing)
 
     await eventually(left, lambda found: found == (0, 0))
     names = [getattr(task.get_coro(), "__qualname__", "") for task in asyncio.all_tasks()]
-    assert not [name for name in names if name.startswith(("Consumer.", "Membership.", "Fetcher.", "_read"))]
+    assert not [
+        name
+        for name in names
+        if name.startswith(("StreamConsumer.", "GroupMembership.", "Fetcher.", "_read"))
+    ]

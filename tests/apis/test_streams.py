@@ -324,7 +324,7 @@ async def test_a_cut_stream_of_an_instance_comes_back_without_a_rebalance(
         assert (back.generation, set(back.assigned)) == (generation, mine)
 
     async def waited_for() -> int:
-        return len(node.services.consume._farewells)
+        return len(node.services.consume._closing)
 
     grace.over.set()  # the streams that were cut give up their place now, which is no longer theirs
     await eventually(waited_for, lambda found: found == 0)

@@ -84,7 +84,7 @@ def repeated_markers_written(patch):
 
 
 def markers_confirmed_before_they_are_replicated(patch):
-    original = markers._Write.__init__
+    original = markers._MarkerWrite.__init__
 
     def hasty(self, *arguments, **options):
         original(self, *arguments, **options)
@@ -92,11 +92,11 @@ def markers_confirmed_before_they_are_replicated(patch):
             self.resolve(ErrorCode.NONE)
             self.__class__ = Deaf
 
-    class Deaf(markers._Write):
+    class Deaf(markers._MarkerWrite):
         def resolve(self, value):
             pass
 
-    patch.setattr(markers._Write, "__init__", hasty)
+    patch.setattr(markers._MarkerWrite, "__init__", hasty)
 
 
 def markers_sent_only_once(patch):

@@ -14,7 +14,7 @@ from google.protobuf.message import Message
 from grpc import StatusCode
 
 from odradek.node.api.grpc.log_messages import ProduceBatches
-from odradek.node.api.grpc.methods import Call, Method, Servicer, Shape, Stream
+from odradek.node.api.grpc.methods import GrpcCall, GrpcMethod, MethodType, Servicer, Stream
 from odradek.node.api.grpc.refusal import RefusalError, refused
 from odradek.testing.delays import Delays
 from odradek.testing.faults import NO_PLAN, Fault, FaultPlan, Faults
@@ -35,11 +35,11 @@ class GrpcFaults:
         methods = [self._method(f"{service}/{method.name}", method) for method in servicer.methods]
         return Servicer(servicer.service, methods)
 
-    def _method(self, api: str, method: Method) -> Method:
+    def _method(self, api: str, method: GrpcMethod) -> GrpcMethod:
         faults = _MethodFaults(api, self._faults, self._delays)
-        if method.shape is Shape.UNARY:
+        if method.type is MethodType.UNARY:
 
-            async def unary(call: Call, request: Any) -> Any:
+            async def unary(call: GrpcCall, request: Any) -> Any:
                 plan = faults.plan(request)
                 await faults.before(plan)
                 response = await method.call(call, request)
@@ -48,11 +48,11 @@ class GrpcFaults:
 
             return method._replace(call=unary)
 
-        async def streaming(call: Call, stream: Stream) -> Any:
-            has_answer = method.shape is Shape.CLIENT_STREAM
+        async def streaming(call: GrpcCall, stream: Stream) -> Any:
+            has_answer = method.type is MethodType.CLIENT_STREAM
             plan = faults.plan(None, has_after=has_answer)
             await faults.before(plan)
-            faulty = _FaultyStream(stream, faults, method.shape)
+            faulty = _FaultyStream(stream, faults, method.type)
             response = await method.call(call, faulty)
             if has_answer:
                 for one in (plan, *faulty.plans):
@@ -102,7 +102,7 @@ class _MethodFaults:
 class _FaultyStream:
     """Wraps a gRPC stream, and applies faults to the messages that carry records."""
 
-    def __init__(self, plain: Stream, faults: _MethodFaults, shape: Shape) -> None:
+    def __init__(self, plain: Stream, faults: _MethodFaults, shape: MethodType) -> None:
         self._plain = plain
         self._faults = faults
         self._shape = shape
@@ -111,7 +111,7 @@ class _FaultyStream:
 
     async def read(self) -> Any | None:
         request = await self._plain.read()
-        if request is not None and (self._shape is Shape.CLIENT_STREAM or request.HasField("transact")):
+        if request is not None and (self._shape is MethodType.CLIENT_STREAM or request.HasField("transact")):
             plan = self._faults.plan(request)
             await self._faults.before(plan)
             self.plans.append(plan)

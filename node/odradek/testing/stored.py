@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from odradek.client.errors import OdradekError, UnknownTopicError, from_reason
 from odradek.client.records import ConsumerRecord
-from odradek.node.gateway.consume.reading import Reader
+from odradek.node.gateway.consume.reading import RecordReader
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
@@ -40,7 +40,7 @@ async def stored_records(ask: Ask, topic: str, *, committed: bool) -> list[Consu
             fetched = await _fetch(ask, topic, partition, position, committed)
             batches = bytes(fetched.records or b"")
             aborted = [(one.first_offset, one.producer_id) for one in fetched.aborted_transactions or ()]
-            for taken, behind in Reader().read(partition, batches, position, aborted=aborted):
+            for taken, behind in RecordReader().read(partition, batches, position, aborted=aborted):
                 position = behind
                 records += [
                     ConsumerRecord(

@@ -12,7 +12,7 @@ SESSION_MS = 5_000
 @pytest.fixture(autouse=True)
 def frequent_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
     """Members with `SESSION_MS` learn of a rebalance soon. A short session would expire on a busy machine."""
-    pause_s = membership.beat_pause_s
+    pause_s = membership.heartbeat_delay_s
     monkeypatch.setattr(
-        membership, "beat_pause_s", lambda ms, missed: pause_s(600 if ms == SESSION_MS else ms, missed)
+        membership, "heartbeat_delay_s", lambda ms, missed: pause_s(600 if ms == SESSION_MS else ms, missed)
     )

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from tests.support.in_process.data_path import CONTEXT, World
 
 from odradek.common.durations import new_durations
-from odradek.node.api.kafka.session import Session
+from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import NodeConfig
 from odradek.node.metadata.persistent_map import PersistentMap
@@ -57,7 +57,7 @@ class Node:
 
     def listen(self, limits, *shared):
         def open_session(connection):
-            return Session(
+            return KafkaSession(
                 connection, self.routes, lambda _, name: replace(CONTEXT, client_id=name), self.quotas
             )
 

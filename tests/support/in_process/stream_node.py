@@ -10,7 +10,7 @@ from inspect import signature
 from tests.support.in_process.virtual_loop import VirtualLoop
 
 from odradek.node.api.grpc import record_service
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.config import load_config
 from odradek.node.requests.api import settled
 from odradek.node.requests.router import after
@@ -90,7 +90,9 @@ class Node:
         await settle()
 
     def call(self, timeout_s=None):
-        return Call(self.services, self.services.router.own, None if timeout_s is None else after(timeout_s))
+        return GrpcCall(
+            self.services, self.services.router.own, None if timeout_s is None else after(timeout_s)
+        )
 
     async def publish(self, *records, topic="t", timeout_s=None, **fields):
         request = pb.PublishRequest(topic=topic, records=records, **fields)

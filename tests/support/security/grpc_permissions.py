@@ -10,7 +10,7 @@ from tests.support.security.kafka_permissions import batch
 
 from odradek.common.slices import finish
 from odradek.node.api.grpc import services
-from odradek.node.api.grpc.methods import Call, Shape
+from odradek.node.api.grpc.methods import GrpcCall, MethodType
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.v1 import log_service_pb2
 
@@ -120,10 +120,10 @@ async def call(node, user, name, fields):
     request = ParseDict(fields, REQUESTS[name]()) if isinstance(fields, dict) else fields
     if name == "Produce":
         request = finish(method.parse(request.SerializeToString()))
-    elif method.shape is not Shape.UNARY and not isinstance(request, Stream):
+    elif method.type is not MethodType.UNARY and not isinstance(request, Stream):
         request = Stream(request, is_consume=name == "Consume")
     try:
-        response = await method.call(Call(node, replace(CONTEXT, **user, listener="GRPC")), request)
+        response = await method.call(GrpcCall(node, replace(CONTEXT, **user, listener="GRPC")), request)
     except RefusalError as refusal:
         assert (DENIED in refusal.reason) == (refusal.status is StatusCode.PERMISSION_DENIED), refusal
         return refusal

@@ -6,7 +6,7 @@ import pytest
 from grpc import StatusCode
 
 from odradek.client import TopicPartition, UnknownTopicError
-from odradek.node.api.grpc.methods import Method, Servicer, Shape
+from odradek.node.api.grpc.methods import GrpcMethod, MethodType, Servicer
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.testing import Broker
 from odradek.testing.delays import Delays
@@ -42,9 +42,9 @@ class Records:
 
     def methods(self):
         return [
-            Method("Publish", self.publish, Shape.UNARY, None),
-            Method("PublishStream", self.publish_stream, Shape.CLIENT_STREAM, None),
-            Method("Consume", self.consume, Shape.BIDIRECTIONAL, None),
+            GrpcMethod("Publish", self.publish, MethodType.UNARY, None),
+            GrpcMethod("PublishStream", self.publish_stream, MethodType.CLIENT_STREAM, None),
+            GrpcMethod("Consume", self.consume, MethodType.BIDIRECTIONAL, None),
         ]
 
     async def publish(self, call, request):

@@ -20,15 +20,15 @@ _EPOCH_SHIFT: Final = 31
 NUMBER_MAX: Final = (1 << 46) - 1
 
 
-class Identity(NamedTuple):
+class NamedProducer(NamedTuple):
     """A producer id, and the number of the first record of a request."""
 
     producer_id: int
     number: int
 
-    def at(self, place: int) -> tuple[int, int, int]:
-        """Producer id, epoch and sequence of the batch that begins with the record at `place` of the request."""
-        number = self.number + place
+    def at(self, index: int) -> tuple[int, int, int]:
+        """Producer id, epoch and sequence of the batch that begins with the record at `index` of the request."""
+        number = self.number + index
         return self.producer_id, number >> _EPOCH_SHIFT, number & MAX_SEQUENCE
 
 
@@ -36,16 +36,16 @@ class ProducerPool:
     """The node's own producer names. `prefix` is another one for each start of each node."""
 
     def __init__(self, prefix: str) -> None:
-        self._free: list[Identity] = []
-        self._unused = (Identity(producer_id_of(f"{prefix}-{at}"), 0) for at in range(LENT_MAX))
+        self._free: list[NamedProducer] = []
+        self._unused = (NamedProducer(producer_id_of(f"{prefix}-{at}"), 0) for at in range(LENT_MAX))
 
-    def borrow(self) -> Identity | None:
+    def borrow(self) -> NamedProducer | None:
         """For one request, until `give_back`. None: too many are lent."""
         return self._free.pop() if self._free else next(self._unused, None)
 
-    def give_back(self, identity: Identity, record_count: int) -> None:
+    def give_back(self, identity: NamedProducer, record_count: int) -> None:
         """The request is over, whatever became of it: its numbers are not used again."""
-        self._free.append(Identity(identity.producer_id, identity.number + record_count))
+        self._free.append(NamedProducer(identity.producer_id, identity.number + record_count))
 
 
 def producer_id_of(name: str) -> int:

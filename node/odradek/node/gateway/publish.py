@@ -29,9 +29,9 @@ from weakref import WeakValueDictionary
 from odradek.common.slices import Steps, finish, run
 from odradek.node.cluster.auto_topics import AutoTopicCreation
 from odradek.node.controller.controller import Controller
-from odradek.node.gateway.named_producers import Identity, ProducerPool, producer_id_of
-from odradek.node.gateway.own_requests import PARTITIONS_MAX
-from odradek.node.gateway.transactions import Transaction
+from odradek.node.gateway.named_producers import NamedProducer, ProducerPool, producer_id_of
+from odradek.node.gateway.partition_requests import PARTITIONS_MAX
+from odradek.node.gateway.transactions import ProducerTransaction
 from odradek.node.metadata.image import TopicImage
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS, name_error
 from odradek.node.requests.api import Operation, Resource
@@ -88,12 +88,12 @@ class PublishCommand(NamedTuple):
     topic: str
     records: Sequence[Entry]
     partitions: Mapping[int, int]
-    """By the place of a record. For the other records, the key decides."""
+    """By the index of a record. For the other records, the key decides."""
     producer_name: str
     sequence: int
     """The number of the first record, for a producer with a name."""
     acks: int
-    transaction: Transaction | None = None
+    transaction: ProducerTransaction | None = None
 
 
 class PublishError(Exception):
@@ -104,11 +104,11 @@ class PublishError(Exception):
 
 
 @dataclass(slots=True)
-class _Write:
+class _PartitionWrite:
     """What is left to write to one partition."""
 
     partition: int
-    places: list[list[int]]
+    batches: list[list[int]]
     """Of the records of each batch."""
     size: int
     """Of the last batch, estimated."""
@@ -116,10 +116,10 @@ class _Write:
     failure: PublishError | None = None
 
 
-class _Job(NamedTuple):
+class _PublishJob(NamedTuple):
     context: RequestContext
     command: PublishCommand
-    identity: Identity | None
+    identity: NamedProducer | None
     deadline: float
     offsets: list[int]
     is_short: bool
@@ -170,10 +170,10 @@ class PublishService:
         name = command.producer_name
         identity = None
         if command.transaction is None:
-            identity = Identity(producer_id_of(name), command.sequence) if name else self._pool.borrow()
+            identity = NamedProducer(producer_id_of(name), command.sequence) if name else self._pool.borrow()
         offsets = [-1] * len(chosen)
         try:
-            await self._write(_Job(context, command, identity, deadline, offsets, is_short), writes)
+            await self._write(_PublishJob(context, command, identity, deadline, offsets, is_short), writes)
         finally:
             if identity is not None and not name:
                 self._pool.give_back(identity, len(chosen))
@@ -214,19 +214,19 @@ class PublishService:
         chosen: list[int] = []
         without_key = -1
         asked = command.partitions
-        for place, (_, key, _, _) in enumerate(command.records):
-            if place in asked:
-                if asked[place] >= count:
-                    fault = f"topic {command.topic} has no partition {asked[place]}, only 0 to {count - 1}"
-                    raise PublishError(ErrorCode.INVALID_REQUEST, f"record {place}: {fault}")
-                chosen.append(asked[place])
+        for index, (_, key, _, _) in enumerate(command.records):
+            if index in asked:
+                if asked[index] >= count:
+                    fault = f"topic {command.topic} has no partition {asked[index]}, only 0 to {count - 1}"
+                    raise PublishError(ErrorCode.INVALID_REQUEST, f"record {index}: {fault}")
+                chosen.append(asked[index])
             elif key is not None:
                 chosen.append(partition_for(key, count))
             else:
                 if without_key < 0:
                     without_key = self._without_key(command, count)
                 chosen.append(without_key)
-            if not place % RECORDS_PER_STEP or (key and len(key) > CACHED_KEY_SIZE):
+            if not index % RECORDS_PER_STEP or (key and len(key) > CACHED_KEY_SIZE):
                 yield
         return chosen
 
@@ -237,35 +237,35 @@ class PublishService:
         text = f"{command.producer_name}\0{command.sequence}".encode()
         return int.from_bytes(blake2b(text, digest_size=8).digest(), "big") % count
 
-    def _plan(self, command: PublishCommand, count: int) -> Steps[tuple[list[int], list[_Write]]]:
+    def _plan(self, command: PublishCommand, count: int) -> Steps[tuple[list[int], list[_PartitionWrite]]]:
         """The partition of each record, and the batches of each partition."""
         limit = min(self._log_config(command.topic).max_message_bytes, BATCH_BYTES_MAX) - BATCH_SLACK_BYTES
         chosen = yield from self._choose(command, count)
-        writes: dict[int, _Write] = {}
-        for place, size in enumerate(map(size_of, command.records)):
-            write = writes.get(chosen[place])
+        writes: dict[int, _PartitionWrite] = {}
+        for index, size in enumerate(map(size_of, command.records)):
+            write = writes.get(chosen[index])
             if write is None:
-                writes[chosen[place]] = _Write(chosen[place], [[place]], size)
+                writes[chosen[index]] = _PartitionWrite(chosen[index], [[index]], size)
             elif write.size + size > limit:
-                write.places.append([place])
+                write.batches.append([index])
                 write.size = size
             else:
-                write.places[-1].append(place)
+                write.batches[-1].append(index)
                 write.size += size
-            if not place % RECORDS_PER_STEP:
+            if not index % RECORDS_PER_STEP:
                 yield
         for partition, write in writes.items():
-            if command.producer_name and len(write.places) > BATCHES_RETAINED:
+            if command.producer_name and len(write.batches) > BATCHES_RETAINED:
                 raise PublishError(
                     ErrorCode.RECORD_LIST_TOO_LARGE,
-                    f"partition {partition} would get {len(write.places)} batches of {limit} bytes, and a request"
+                    f"partition {partition} would get {len(write.batches)} batches of {limit} bytes, and a request"
                     f" with a producer name or a transaction may have {BATCHES_RETAINED}: send fewer records",
                 )
         return chosen, list(writes.values())
 
     # -- writing
 
-    async def _write(self, job: _Job, writes: list[_Write]) -> None:
+    async def _write(self, job: _PublishJob, writes: list[_PartitionWrite]) -> None:
         """Until each is done or has its failure: all must finish before the identity is lent again."""
         while writes:
             if len(writes) > 1 and len(parts := await run(self._divide(job.command.topic, writes))) > 1:
@@ -280,20 +280,20 @@ class PublishService:
             answers = {one.index: one for one in response.responses[0].partition_responses}
             for write in writes:
                 _settle(job, write, answers[write.partition])
-            writes = [write for write in writes if write.places and write.failure is None]
+            writes = [write for write in writes if write.batches and write.failure is None]
             if writes and all(answers[write.partition].error_code for write in writes):
                 await self._pause(job.deadline - after(0))
 
-    def _divide(self, topic: str, writes: list[_Write]) -> Steps[list[list[_Write]]]:
+    def _divide(self, topic: str, writes: list[_PartitionWrite]) -> Steps[list[list[_PartitionWrite]]]:
         """Into those that share a Produce request. It goes to one leader, and is no larger than a full batch."""
         image = self._controller.image
-        parts: list[list[_Write]] = []
-        last: dict[int | None, tuple[list[_Write], int]] = {}
+        parts: list[list[_PartitionWrite]] = []
+        last: dict[int | None, tuple[list[_PartitionWrite], int]] = {}
         for write in writes:
-            place = image.partition(topic, write.partition)
-            leader = None if place is None else place.leader
+            partition_image = image.partition(topic, write.partition)
+            leader = None if partition_image is None else partition_image.leader
             part, size = last.get(leader, ([], 0))
-            more = write.size if len(write.places) == 1 else BATCH_BYTES_MAX
+            more = write.size if len(write.batches) == 1 else BATCH_BYTES_MAX
             if not part or len(part) == PARTITIONS_MAX or size + more > BATCH_BYTES_MAX:
                 part, size = [], 0
                 parts.append(part)
@@ -303,18 +303,18 @@ class PublishService:
         return parts
 
 
-def _request(job: _Job, writes: list[_Write]) -> Steps[ProduceRequest]:
+def _request(job: _PublishJob, writes: list[_PartitionWrite]) -> Steps[ProduceRequest]:
     """With the next batch of each partition. A retry builds it again, because the log stamps offsets in place."""
     records, topic = job.command.records, ProduceRequest.TopicProduceData(name=job.command.topic)
     transaction = job.command.transaction
     for write in writes:
-        places = write.places[0]
-        producer_id, epoch, sequence = (-1, -1, -1) if job.identity is None else job.identity.at(places[0])
+        indexes = write.batches[0]
+        producer_id, epoch, sequence = (-1, -1, -1) if job.identity is None else job.identity.at(indexes[0])
         if transaction is not None:
             producer_id, epoch = transaction.producer
             sequence = transaction.sequences.get((topic.name, write.partition), 0)
         batch = yield from new_batch_steps(
-            [records[place] for place in places],
+            [records[index] for index in indexes],
             producer_id=producer_id,
             producer_epoch=epoch,
             base_sequence=sequence,
@@ -332,16 +332,18 @@ def _request(job: _Job, writes: list[_Write]) -> Steps[ProduceRequest]:
     )
 
 
-def _settle(job: _Job, write: _Write, answer: ProduceResponse.PartitionProduceResponse) -> None:
+def _settle(
+    job: _PublishJob, write: _PartitionWrite, answer: ProduceResponse.PartitionProduceResponse
+) -> None:
     """Note the outcome of the first batch of `write`. Only a batch with an identity is resent when in doubt."""
     transaction = job.command.transaction
     if not answer.error_code:
         if transaction is not None:
             sequences, key = transaction.sequences, (job.command.topic, write.partition)
-            sequences[key] = (sequences.get(key, 0) + len(write.places[0])) & MAX_SEQUENCE
+            sequences[key] = (sequences.get(key, 0) + len(write.batches[0])) & MAX_SEQUENCE
         offsets, write.was_uncertain = job.offsets, False
-        for offset, place in enumerate(write.places.pop(0), answer.base_offset):
-            offsets[place] = offset
+        for offset, index in enumerate(write.batches.pop(0), answer.base_offset):
+            offsets[index] = offset
         return
     error, is_late = ErrorCode(answer.error_code), after(0) >= job.deadline
     write.was_uncertain |= error in _UNCERTAIN
@@ -349,7 +351,7 @@ def _settle(job: _Job, write: _Write, answer: ProduceResponse.PartitionProduceRe
         write.failure = PublishError(ErrorCode.REQUEST_TIMED_OUT)
     elif not error.retriable or is_late:
         faults = "; ".join(
-            f"record {write.places[0][one.batch_index]}: {one.batch_index_error_message}"
+            f"record {write.batches[0][one.batch_index]}: {one.batch_index_error_message}"
             for one in answer.record_errors
         )
         write.failure = PublishError(error, faults or answer.error_message)

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps, run
-from odradek.node.gateway.own_requests import drained
+from odradek.node.gateway.partition_requests import drained
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.transactions.states import ProducerIdAndEpoch
@@ -32,14 +32,14 @@ FENCED: Final = (
 _REPLACED: Final = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_ID_NOT_FOUND)
 
 
-class Transaction(NamedTuple):
+class ProducerTransaction(NamedTuple):
     transactional_id: str
     producer: ProducerIdAndEpoch
     sequences: dict[tuple[str, int], int]
     """Of the next batch of each partition; 0 for the others. `publish` advances them."""
 
 
-class Member(NamedTuple):
+class GroupMetadata(NamedTuple):
     group_id: str
     member_id: str = ""
     generation: int = -1
@@ -59,14 +59,16 @@ class TransactionRequests(NamedTuple):
     context: RequestContext
     deadline: float
 
-    async def init(self, transactional_id: str, timeout_ms: int) -> Transaction:
+    async def init(self, transactional_id: str, timeout_ms: int) -> ProducerTransaction:
         given = await self._ask(
             InitProducerIdRequest(transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
         )
-        return Transaction(transactional_id, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
+        return ProducerTransaction(
+            transactional_id, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {}
+        )
 
     async def send_offsets(
-        self, transaction: Transaction, member: Member, offsets: Iterable[tuple[str, int, int]]
+        self, transaction: ProducerTransaction, member: GroupMetadata, offsets: Iterable[tuple[str, int, int]]
     ) -> None:
         request = TxnOffsetCommitRequest(
             transactional_id=transaction.transactional_id,
@@ -87,7 +89,7 @@ class TransactionRequests(NamedTuple):
         await run(add())
         await self._ask(request)
 
-    async def end(self, transaction: Transaction, *, commits: bool) -> Transaction:
+    async def end(self, transaction: ProducerTransaction, *, commits: bool) -> ProducerTransaction:
         """Returns the next transaction."""
         name, (producer_id, epoch), _ = transaction
         given = await self._ask(
@@ -95,7 +97,7 @@ class TransactionRequests(NamedTuple):
                 transactional_id=name, producer_id=producer_id, producer_epoch=epoch, committed=commits
             )
         )
-        return Transaction(name, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
+        return ProducerTransaction(name, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {})
 
     async def _ask(self, request: Message) -> Any:
         """Not `Router.send`, which would report a commit as fenced although an earlier attempt may have succeeded."""

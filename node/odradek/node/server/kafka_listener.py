@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from odradek.node.api.kafka.login import SaslGate
-from odradek.node.api.kafka.session import Session
+from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import Connection, FrameHandler, Listener
 from odradek.node.node import Node
@@ -20,7 +20,9 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Listen
     security = node.config.security_of(name)
 
     def open_session(connection: Connection) -> FrameHandler:
-        session = partial(Session, connection, make_context=partial(context_of, name), quotas=node.quotas)
+        session = partial(
+            KafkaSession, connection, make_context=partial(context_of, name), quotas=node.quotas
+        )
         return SaslGate(node, name, connection, routes, session) if security.uses_sasl else session(routes)
 
     limits = connection_limits(node.config, name)

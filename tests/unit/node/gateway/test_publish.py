@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from tests.support.in_process.stream_node import on_node, settle
 
 from odradek.node.api.grpc.refusal import RefusalError
-from odradek.node.gateway.named_producers import LENT_MAX, NUMBER_MAX, Identity, ProducerPool
+from odradek.node.gateway.named_producers import LENT_MAX, NUMBER_MAX, NamedProducer, ProducerPool
 from odradek.node.gateway.publish import size_of
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -159,9 +159,9 @@ def test_a_name_is_lent_to_one_request_at_a_time():
     assert len({one.producer_id for one in lent}) == LENT_MAX
     assert all(1 << 62 <= one.producer_id < 1 << 63 for one in lent)
     pool.give_back(lent[0], 3)
-    assert pool.borrow() == Identity(lent[0].producer_id, 3)
+    assert pool.borrow() == NamedProducer(lent[0].producer_id, 3)
 
 
 def test_a_number_is_an_epoch_and_a_sequence():
-    assert Identity(7, MAX_SEQUENCE).at(1) == (7, 1, 0)
-    assert Identity(7, 0).at(NUMBER_MAX) == (7, 32767, MAX_SEQUENCE)
+    assert NamedProducer(7, MAX_SEQUENCE).at(1) == (7, 1, 0)
+    assert NamedProducer(7, 0).at(NUMBER_MAX) == (7, 32767, MAX_SEQUENCE)

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from odradek.node.gateway.transactions import Transaction, TransactionError, TransactionRequests
+from odradek.node.gateway.transactions import ProducerTransaction, TransactionError, TransactionRequests
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.transactions.states import ProducerIdAndEpoch
 from odradek.proto.kafka.errors import ErrorCode
@@ -30,4 +30,4 @@ async def test_a_commit_that_may_have_succeeded_is_not_reported_as_fenced(commit
 
     calls = TransactionRequests(SimpleNamespace(attempt=attempt), None, after(10))
     with pytest.raises(TransactionError, match=expected):
-        await calls.end(Transaction("t", ProducerIdAndEpoch(1, 0), {}), commits=commits)
+        await calls.end(ProducerTransaction("t", ProducerIdAndEpoch(1, 0), {}), commits=commits)

@@ -10,7 +10,7 @@ from tests.support.in_process.data_path import CONTEXT, World, at, batch, fetch_
 from tests.support.waiting import until
 
 from odradek.common.durations import new_durations
-from odradek.node.api.kafka.session import Session
+from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.net.limits import ConnectionLimits
 from odradek.node.net.listener import Listener
@@ -40,7 +40,7 @@ async def world():
 
     def open_session(connection):
         connection.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 100_000)
-        return Session(connection, routes, lambda *_: CONTEXT)
+        return KafkaSession(connection, routes, lambda *_: CONTEXT)
 
     world.memory = MemoryLimit(1 << 30)
     listener = Listener("", ConnectionLimits(1, 1, -1, 100_000), open_session, world.memory)

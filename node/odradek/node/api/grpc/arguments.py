@@ -9,7 +9,7 @@ from typing import Any, Final
 from odradek.common.slices import Steps
 from odradek.node.api.grpc.refusal import invalid, refused
 from odradek.node.gateway.publish import RECORDS_PER_STEP
-from odradek.node.gateway.transactions import Transaction
+from odradek.node.gateway.transactions import ProducerTransaction
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.node.runtime.regex import compile_pattern
 from odradek.node.transactions.states import ProducerIdAndEpoch
@@ -38,12 +38,12 @@ def short_id(value: str, field: str) -> str:
     return value
 
 
-def some(values: Sized, field: str) -> None:
+def non_empty(values: Sized, field: str) -> None:
     if not values:
         raise invalid(f"{field} is empty: give at least one", field=field)
 
 
-def chosen(value: int, names: Mapping[str, int], field: str) -> None:
+def one_of(value: int, names: Mapping[str, int], field: str) -> None:
     """`value` is one of those that `names`, the items of an enum, allow."""
     if value not in names.values():
         raise invalid(f"{field} {value}: allowed are {', '.join(names)}", field=field)
@@ -81,28 +81,28 @@ def records_of(
     """The records, and by their places the partitions that some of them ask for. One plain loop, for speed."""
     records: list[Entry] = []
     partitions: dict[int, int] = {}
-    for place, message in enumerate(messages):
+    for index, message in enumerate(messages):
         has = message.HasField
         timestamp = message.timestamp_ms if has("timestamp_ms") else now_ms
         if timestamp < 0:
             raise refused(
-                ErrorCode.INVALID_TIMESTAMP, f"record {place}: timestamp_ms {timestamp} must not be negative"
+                ErrorCode.INVALID_TIMESTAMP, f"record {index}: timestamp_ms {timestamp} must not be negative"
             )
         if has("partition"):
             if message.partition < 0:
-                raise invalid(f"record {place}: partition {message.partition} does not exist")
-            partitions[place] = message.partition
+                raise invalid(f"record {index}: partition {message.partition} does not exist")
+            partitions[index] = message.partition
         key = message.key if has("key") else None
         value = message.value if has("value") else None
         given = message.headers
         headers = [(one.key, one.value if one.HasField("value") else None) for one in given] if given else ()
         records.append((timestamp, key, value, headers))
-        if given or not place % RECORDS_PER_STEP or len(value or b"") > SMALL_BYTES:
+        if given or not index % RECORDS_PER_STEP or len(value or b"") > SMALL_BYTES:
             yield
     return records, partitions
 
 
-def transaction_of(message: record_pb2.Transaction) -> Steps[Transaction]:
+def transaction_of(message: record_pb2.Transaction) -> Steps[ProducerTransaction]:
     fault = "transaction: give the one from the last answer, or from InitTransactions"
     if (
         not message.transactional_id
@@ -117,10 +117,12 @@ def transaction_of(message: record_pb2.Transaction) -> Steps[Transaction]:
         sequences[one.topic, one.partition] = one.offset
         yield
     name = short_id(message.transactional_id, "transactional_id")
-    return Transaction(name, ProducerIdAndEpoch(message.producer_id, message.producer_epoch), sequences)
+    return ProducerTransaction(
+        name, ProducerIdAndEpoch(message.producer_id, message.producer_epoch), sequences
+    )
 
 
-def put_transaction(message: record_pb2.Transaction, transaction: Transaction) -> Steps[None]:
+def put_transaction(message: record_pb2.Transaction, transaction: ProducerTransaction) -> Steps[None]:
     """The reverse of `transaction_of`, into the field of an answer."""
     message.transactional_id = transaction.transactional_id
     message.producer_id, message.producer_epoch = transaction.producer

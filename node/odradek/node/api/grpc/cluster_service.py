@@ -13,13 +13,13 @@ from importlib import metadata
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, in_order, release, run
-from odradek.node.api.grpc.arguments import chosen, distinct_partitions, some
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, error_of, refused
-from odradek.node.api.grpc.topic_service import may
+from odradek.node.api.grpc.topic_service import is_allowed
 from odradek.node.cluster.addresses import GRPC_NODES_LISTENER
-from odradek.node.gateway.own_requests import drained
+from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import NO_LEADER
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
@@ -38,11 +38,11 @@ _ELECTION_S: Final = 4.0
 """How long `ask_voters` waits for an active controller."""
 
 
-async def get_cluster(call: Call, request: pb.GetClusterRequest) -> pb.GetClusterResponse:
+async def get_cluster(call: GrpcCall, request: pb.GetClusterRequest) -> pb.GetClusterResponse:
     return await run(_cluster(call))
 
 
-def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
+def _cluster(call: GrpcCall) -> Steps[pb.GetClusterResponse]:
     """Without Describe on the cluster, a client gets the counts of its topics and the addresses of its listener."""
     node, image = call.node, call.node.image
     sees_all = node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER)
@@ -50,17 +50,17 @@ def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
     replicas: Counter[int] = Counter()
     topic_count = under_replicated = under_min_in_sync = 0
     for name, topic in image.topics_by_name.items():
-        if not (sees_all or may(call, Operation.DESCRIBE, name)):
+        if not (sees_all or is_allowed(call, Operation.DESCRIBE, name)):
             yield
             continue
         topic_count += 1
         min_in_sync = node.log_config(name).min_insync_replicas
-        for place in topic.partitions:
-            leaders[place.leader] += 1
-            replicas.update(place.replicas)
-            under_replicated += len(place.isr) < len(place.replicas)
+        for partition_image in topic.partitions:
+            leaders[partition_image.leader] += 1
+            replicas.update(partition_image.replicas)
+            under_replicated += len(partition_image.isr) < len(partition_image.replicas)
             # As in Produce, min.insync.replicas asks for no more replicas than the partition has.
-            under_min_in_sync += len(place.isr) < min(min_in_sync, len(place.replicas))
+            under_min_in_sync += len(partition_image.isr) < min(min_in_sync, len(partition_image.replicas))
             yield
     controller_id = node.controller.active_controller_id
     answer = pb.GetClusterResponse(
@@ -84,7 +84,7 @@ def _cluster(call: Call) -> Steps[pb.GetClusterResponse]:
     return answer
 
 
-async def get_quorum(call: Call, request: pb.GetQuorumRequest) -> pb.GetQuorumResponse:
+async def get_quorum(call: GrpcCall, request: pb.GetQuorumRequest) -> pb.GetQuorumResponse:
     asked = DescribeQuorumRequest()
     asked.topics = [asked.TopicData(topic_name="__cluster_metadata", partitions=[asked.PartitionData()])]
     if request.ask_voters:
@@ -92,7 +92,7 @@ async def get_quorum(call: Call, request: pb.GetQuorumRequest) -> pb.GetQuorumRe
         if response.error_code in (ErrorCode.NOT_CONTROLLER, ErrorCode.REQUEST_TIMED_OUT):
             return await _without_leader(call)
     else:
-        response = await call.ask(asked)
+        response = await call.send(asked)
     check(response.error_code)
     quorum = response.topics[0].partitions[0]
     # The leader reports its own time as its last fetch. The clock of this node may differ.
@@ -113,7 +113,7 @@ async def get_quorum(call: Call, request: pb.GetQuorumRequest) -> pb.GetQuorumRe
     return answer
 
 
-async def _without_leader(call: Call) -> pb.GetQuorumResponse:
+async def _without_leader(call: GrpcCall) -> pb.GetQuorumResponse:
     """The voters that this node knows of, and which of them answer."""
     node = call.node
     if not node.access.allows(call.context, Operation.DESCRIBE, Resource.CLUSTER):
@@ -125,7 +125,7 @@ async def _without_leader(call: Call) -> pb.GetQuorumResponse:
     return answer
 
 
-async def _ask_voters(call: Call, voters: list[int], answer: pb.GetQuorumResponse) -> None:
+async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumResponse) -> None:
     """Asks each voter for the shards that it leads, because only a leader knows how far its voters are.
 
     The node asks in its own name: the client's permission was checked before.
@@ -144,7 +144,7 @@ async def _ask_voters(call: Call, voters: list[int], answer: pb.GetQuorumRespons
             answer.shards.add(shard=number, leader_id=-1)
 
 
-async def _ask_voter(call: Call, voter: int) -> FindQuorumResponse:
+async def _ask_voter(call: GrpcCall, voter: int) -> FindQuorumResponse:
     router, deadline = call.node.router, after(_VOTER_TIMEOUT_S)
     response: FindQuorumResponse = await router.send(router.own, FindQuorumRequest(), deadline, to=voter)
     is_answer = response.error_code in (ErrorCode.NONE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
@@ -157,10 +157,10 @@ async def _ask_voter(call: Call, voter: int) -> FindQuorumResponse:
 
 
 async def list_reassignments(
-    call: Call, request: pb.ListReassignmentsRequest
+    call: GrpcCall, request: pb.ListReassignmentsRequest
 ) -> pb.ListReassignmentsResponse:
     paging = Paging("reassignments", [], request.page_size, request.page_token)
-    response = await call.ask(reassignment.ListPartitionReassignmentsRequest(topics=None))
+    response = await call.send(reassignment.ListPartitionReassignmentsRequest(topics=None))
     check(response.error_code)
     page, token = await run(paging.take_partitions(response.topics))
     moves = (
@@ -177,9 +177,9 @@ async def list_reassignments(
 
 
 async def alter_reassignments(
-    call: Call, request: pb.AlterReassignmentsRequest
+    call: GrpcCall, request: pb.AlterReassignmentsRequest
 ) -> pb.AlterReassignmentsResponse:
-    some(request.changes, "changes")
+    non_empty(request.changes, "changes")
     partitions = await run(distinct_partitions(request.changes, "changes"))
     asked = reassignment.AlterPartitionReassignmentsRequest(timeout_ms=call.timeout_ms())
 
@@ -192,7 +192,7 @@ async def alter_reassignments(
             yield
 
     await run(add_moves())
-    response = await call.ask(asked)
+    response = await call.send(asked)
     check(response.error_code, response.error_message)
     await run(release(asked.topics))
     results = (
@@ -205,8 +205,8 @@ async def alter_reassignments(
     return answer
 
 
-async def elect_leaders(call: Call, request: pb.ElectLeadersRequest) -> pb.ElectLeadersResponse:
-    chosen(request.type, dict(pb.ElectionType.items()), "type")
+async def elect_leaders(call: GrpcCall, request: pb.ElectLeadersRequest) -> pb.ElectLeadersResponse:
+    one_of(request.type, dict(pb.ElectionType.items()), "type")
     partitions = await run(distinct_partitions(request.partitions, "partitions"))
     is_unclean = request.type == pb.ELECTION_TYPE_UNCLEAN
     asked = reassignment.ElectLeadersRequest(election_type=int(is_unclean), timeout_ms=call.timeout_ms())
@@ -214,7 +214,7 @@ async def elect_leaders(call: Call, request: pb.ElectLeadersRequest) -> pb.Elect
         collect(asked.TopicPartitions(topic=topic, partitions=[index]) for topic, index in partitions)
     )
     asked.topic_partitions = named or None
-    response = await call.ask(asked)
+    response = await call.send(asked)
     topics = response.replica_election_results
     check(
         response.error_code, next((one.error_message for of in topics for one in of.partition_result), None)
@@ -228,17 +228,17 @@ async def elect_leaders(call: Call, request: pb.ElectLeadersRequest) -> pb.Elect
     return answer
 
 
-async def unregister_node(call: Call, request: pb.UnregisterNodeRequest) -> pb.UnregisterNodeResponse:
-    response = await call.ask(UnregisterBrokerRequest(broker_id=request.node_id))
+async def unregister_node(call: GrpcCall, request: pb.UnregisterNodeRequest) -> pb.UnregisterNodeResponse:
+    response = await call.send(UnregisterBrokerRequest(broker_id=request.node_id))
     check(response.error_code, response.error_message, node_id=str(request.node_id))
     return pb.UnregisterNodeResponse()
 
 
-async def list_log_dirs(call: Call, request: pb.ListLogDirsRequest) -> pb.ListLogDirsResponse:
+async def list_log_dirs(call: GrpcCall, request: pb.ListLogDirsRequest) -> pb.ListLogDirsResponse:
     node_id = request.node_id
     if node_id != call.node.node_id and node_id not in call.node.image.brokers:
         raise refused(ErrorCode.BROKER_ID_NOT_REGISTERED, f"there is no node {node_id}", node_id=str(node_id))
-    response = await call.ask_node(node_id, DescribeLogDirsRequest(topics=None))
+    response = await call.send_to(node_id, DescribeLogDirsRequest(topics=None))
     check(response.error_code)
     answer = pb.ListLogDirsResponse()
 

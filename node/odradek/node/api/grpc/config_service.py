@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Final
 
 from odradek.common.slices import collect, run
-from odradek.node.api.grpc.arguments import chosen, required, some
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.arguments import non_empty, one_of, required
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.config.node_config import ConfigSource
@@ -38,7 +38,7 @@ _OPERATIONS: Final = {
 }
 
 
-async def list_configs(call: Call, request: pb.ListConfigsRequest) -> pb.ListConfigsResponse:
+async def list_configs(call: GrpcCall, request: pb.ListConfigsRequest) -> pb.ListConfigsResponse:
     resource, names = request.resource, sorted(request.names)
     kind, name, node_id = _resource(call, resource)
     paging = Paging("configs", [resource.type, resource.name, *names], request.page_size, request.page_token)
@@ -48,7 +48,7 @@ async def list_configs(call: Call, request: pb.ListConfigsRequest) -> pb.ListCon
             resource_type=kind, resource_name=name, configuration_keys=names or None
         )
     ]
-    (result,) = (await call.ask_node(call.node.node_id if node_id is None else node_id, asked)).results
+    (result,) = (await call.send_to(call.node.node_id if node_id is None else node_id, asked)).results
     check(result.error_code, result.error_message, name=resource.name)
     page, token = await run(paging.take(result.configs, lambda one: (one.name,)))
     answer = pb.ListConfigsResponse(next_page_token=token)
@@ -64,9 +64,9 @@ async def list_configs(call: Call, request: pb.ListConfigsRequest) -> pb.ListCon
     return answer
 
 
-async def update_configs(call: Call, request: pb.UpdateConfigsRequest) -> pb.UpdateConfigsResponse:
+async def update_configs(call: GrpcCall, request: pb.UpdateConfigsRequest) -> pb.UpdateConfigsResponse:
     kind, name, node_id = _resource(call, request.resource)
-    some(request.changes, "changes")
+    non_empty(request.changes, "changes")
     changes = await run(collect(map(_change, request.changes)))
     repeated = sorted(key for key, count in Counter(one.name for one in changes).items() if count > 1)
     if repeated:
@@ -75,7 +75,7 @@ async def update_configs(call: Call, request: pb.UpdateConfigsRequest) -> pb.Upd
     asked.resources = [asked.AlterConfigsResource(resource_type=kind, resource_name=name, configs=changes)]
     # Kafka changes the settings of a node only through that node. This API does it through any node.
     call.context = replace(call.context, received_by=node_id)
-    (result,) = (await call.ask(asked)).responses
+    (result,) = (await call.send(asked)).responses
     error = result.error_code
     if kind is ResourceType.BROKER and error == ErrorCode.INVALID_REQUEST:
         # The rest of the request is checked above. Kafka uses INVALID_CONFIG only for topics.
@@ -84,7 +84,7 @@ async def update_configs(call: Call, request: pb.UpdateConfigsRequest) -> pb.Upd
     return pb.UpdateConfigsResponse()
 
 
-def _resource(call: Call, resource: pb.ConfigResource) -> tuple[ResourceType, str, int | None]:
+def _resource(call: GrpcCall, resource: pb.ConfigResource) -> tuple[ResourceType, str, int | None]:
     """Kafka's type and name of a resource, and its id if it is one node."""
     name = resource.name
     if resource.type == pb.CONFIG_RESOURCE_TYPE_TOPIC:
@@ -105,7 +105,7 @@ def _resource(call: Call, resource: pb.ConfigResource) -> tuple[ResourceType, st
 
 def _change(change: pb.ConfigChange) -> IncrementalAlterConfigsRequest.AlterableConfig:
     required(change.name, "name of a change")
-    chosen(change.operation, dict(pb.ConfigOperation.items()), "operation")
+    one_of(change.operation, dict(pb.ConfigOperation.items()), "operation")
     operation = _OPERATIONS[change.operation]
     if operation is ConfigOperation.DELETE and change.value:
         raise invalid(f"{change.name}: CONFIG_OPERATION_DELETE takes no value")

@@ -1,4 +1,4 @@
-"""A Consume stream: checks the client's requests and passes them to its `Consumer`, which writes the responses.
+"""A Consume stream: checks the client's requests and passes them to its `StreamConsumer`, which writes the responses.
 
 Source: proto/odradek/v1/record_service.proto.
 """
@@ -13,20 +13,26 @@ from grpc import StatusCode
 from odradek.common.slices import Steps, run
 from odradek.node.api.grpc.arguments import (
     RECORDS_MAX,
-    chosen,
     distinct_partitions,
+    non_empty,
+    one_of,
     pattern_of,
     records_of,
     required,
     short_id,
-    some,
 )
 from odradek.node.api.grpc.log_service import isolation_of
-from odradek.node.api.grpc.methods import Call, Stream
+from odradek.node.api.grpc.methods import GrpcCall, Stream
 from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
-from odradek.node.gateway.consume.consumer import Consumer
+from odradek.node.gateway.consume.consumer import StreamConsumer
 from odradek.node.gateway.consume.exactly_once import TRANSACTION_TIMEOUT_MS, Transact
-from odradek.node.gateway.consume.subscription import EARLIEST, LATEST, ConsumeError, Position, Subscription
+from odradek.node.gateway.consume.subscription import (
+    EARLIEST,
+    LATEST,
+    ConsumeError,
+    SeekPosition,
+    Subscription,
+)
 from odradek.node.gateway.publish import PublishCommand
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.partition.replicas import ACKS_ALL
@@ -53,7 +59,7 @@ _RESETS: Final[dict[int, int | None]] = {
 }
 
 
-async def serve(call: Call, stream: Stream) -> None:
+async def serve(call: GrpcCall, stream: Stream) -> None:
     """One stream, to its end. Raises RefusalError."""
     try:
         async with asyncio.timeout(FIRST_REQUEST_S):
@@ -78,7 +84,7 @@ async def serve(call: Call, stream: Stream) -> None:
             min(TRANSACTION_TIMEOUT_MS, node.config.transaction_max_timeout_ms),
         )
         subscription = subscription._replace(transaction_timeout_ms=timeout_ms, isolation_level=1)
-    consumer = Consumer(
+    consumer = StreamConsumer(
         node.router,
         node.access,
         node.controller,
@@ -110,7 +116,7 @@ class _WrongRequestError(ConsumeError):
         self.refusal = refusal
 
 
-async def _read(call: Call, stream: Stream, consumer: Consumer) -> None:
+async def _read(call: GrpcCall, stream: Stream, consumer: StreamConsumer) -> None:
     """Hand on what the reader asks for, until it half-closes or is gone."""
     try:
         while (request := await stream.read()) is not None:
@@ -124,7 +130,7 @@ async def _read(call: Call, stream: Stream, consumer: Consumer) -> None:
             if request.HasField("transact"):
                 await consumer.transact(await run(_transact_of(request.transact, call.node.wall_ms())))
             del request  # an idle stream holds no records
-        if consumer.may_come_back:
+        if consumer.is_static_member:
             # When a client disconnects, gRPC first reports the end of the requests, and cancels the call a moment
             # later. The wait tells this from a half-close, so that a client that comes back keeps its partitions.
             await asyncio.sleep(HALF_CLOSE_DOUBT_S)
@@ -144,7 +150,7 @@ def _check_credit(request: pb.ConsumeRequest) -> None:
         raise invalid(f"credit_bytes {request.credit_bytes}: must not be negative")
 
 
-def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> Steps[None]:
+def _hand_on(request: pb.ConsumeRequest, consumer: StreamConsumer) -> Steps[None]:
     _check_credit(request)
     action = request.WhichOneof("action")
     if action in (("acknowledge", "commit") if consumer.is_exactly_once else ("transact",)):
@@ -176,7 +182,7 @@ def _hand_on(request: pb.ConsumeRequest, consumer: Consumer) -> Steps[None]:
 
 
 def _transact_of(asked: pb.Transact, now_ms: int) -> Steps[Transact]:
-    some(asked.inputs, "inputs")
+    non_empty(asked.inputs, "inputs")
     yield from distinct_partitions(asked.inputs, "inputs")
     for one in asked.inputs:
         if not 0 <= one.first_offset <= one.last_offset:
@@ -265,7 +271,7 @@ def _check_topic(name: str) -> None:
         raise refused(ErrorCode.INVALID_TOPIC_EXCEPTION, f"subscribe: {reason}")
 
 
-def position_of(position: record_pb2.Position) -> Position:
+def position_of(position: record_pb2.Position) -> SeekPosition:
     """Raises RefusalError."""
     kind = position.WhichOneof("kind")
     if kind == "offset":
@@ -273,14 +279,14 @@ def position_of(position: record_pb2.Position) -> Position:
             raise invalid(
                 f"position: offset {position.offset} is negative; use edge for the first or the last offset"
             )
-        return Position(position.offset)
+        return SeekPosition(position.offset)
     if kind == "timestamp_ms":
         if position.timestamp_ms < 0:
             raise invalid(f"position: timestamp_ms {position.timestamp_ms} is negative")
-        return Position(timestamp=position.timestamp_ms)
+        return SeekPosition(timestamp=position.timestamp_ms)
     if kind == "edge":
-        chosen(position.edge, dict(record_pb2.Edge.items()), "edge")
-        return Position(timestamp=LATEST if position.edge == record_pb2.EDGE_LATEST else EARLIEST)
+        one_of(position.edge, dict(record_pb2.Edge.items()), "edge")
+        return SeekPosition(timestamp=LATEST if position.edge == record_pb2.EDGE_LATEST else EARLIEST)
     raise invalid("position: give an offset, a timestamp_ms or an edge")
 
 

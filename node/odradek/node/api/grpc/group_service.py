@@ -6,22 +6,24 @@ Source: proto/odradek/v1/group_service.proto.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
-from odradek.common.slices import Steps, in_order, release, run
-from odradek.node.api.grpc.arguments import chosen, distinct_partitions, required, some
-from odradek.node.api.grpc.group_positions import look_up, offsets_of
-from odradek.node.api.grpc.log_service import LATEST
-from odradek.node.api.grpc.methods import Call
+from odradek.common.slices import Steps, collect, in_order, release, run
+from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, one_of, required
+from odradek.node.api.grpc.log_service import EARLIEST, LATEST, timestamp_of
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
-from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, refused
-from odradek.node.gateway.own_requests import drained
+from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, is_retriable, refused
+from odradek.node.api.grpc.topic_service import require
+from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, drained, list_offsets
 from odradek.node.groups.classic.consumer_protocol import (
     CONSUMER_PROTOCOL_TYPE,
     MalformedAssignmentError,
     decode_assignment,
 )
+from odradek.node.requests.api import Operation
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
@@ -30,6 +32,7 @@ from odradek.proto.kafka.messages.classic_group import (
     LeaveGroupRequest,
     ListGroupsRequest,
 )
+from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest
 from odradek.v1 import group_service_pb2 as pb
 
@@ -49,13 +52,13 @@ _BY_MEMBERS: Final = (
 """The errors of a commit without a member id, if the group has members."""
 
 
-async def list_groups(call: Call, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
+async def list_groups(call: GrpcCall, request: pb.ListGroupsRequest) -> pb.ListGroupsResponse:
     """The first page of the merged first pages of all nodes.
 
     A coordinator that moves during the call may answer at its old node, at its new node, at both or at neither. So the
     result depends on the shards that have answered, and not on the nodes that were expected to lead them."""
     for state in request.states:
-        chosen(state, {name: number for name, number in pb.GroupState.items() if number}, "states")
+        one_of(state, {name: number for name, number in pb.GroupState.items() if number}, "states")
     paging = Paging("groups", sorted(set(request.states)), request.page_size, request.page_token)
     states = [name for name, number in _STATES.items() if number in request.states]
     if call.is_forwarded:
@@ -78,19 +81,19 @@ async def list_groups(call: Call, request: pb.ListGroupsRequest) -> pb.ListGroup
     return pb.ListGroupsResponse(groups=[groups[one] for one in page], next_page_token=token, errors=errors)
 
 
-async def _groups_at(call: Call, node: int, states: list[str], paging: Paging) -> pb.ListGroupsResponse:
+async def _groups_at(call: GrpcCall, node: int, states: list[str], paging: Paging) -> pb.ListGroupsResponse:
     """A page of the groups that one node coordinates."""
     answer = pb.ListGroupsResponse()
     try:
         asked = ListGroupsRequest(states_filter=states, include_shards=True)
-        listed = await call.ask_node(node, asked, LIST_TIMEOUT_S)
+        listed = await call.send_to(node, asked, LIST_TIMEOUT_S)
         page, answer.next_page_token = await run(
             paging.take(drained(listed.groups), lambda one: (one.group_id,))
         )
         by_id = {group.group_id: group for group in page}
         # Kafka's ListGroups lacks the assignor.
         for group in (
-            await call.ask_node(node, DescribeGroupsRequest(groups=list(by_id)), LIST_TIMEOUT_S)
+            await call.send_to(node, DescribeGroupsRequest(groups=list(by_id)), LIST_TIMEOUT_S)
         ).groups:
             answer.groups.add(
                 group_id=group.group_id,
@@ -111,9 +114,9 @@ async def _groups_at(call: Call, node: int, states: list[str], paging: Paging) -
     return answer
 
 
-async def get_group(call: Call, request: pb.GetGroupRequest) -> pb.GetGroupResponse:
+async def get_group(call: GrpcCall, request: pb.GetGroupRequest) -> pb.GetGroupResponse:
     asked = DescribeGroupsRequest(groups=[required(request.group_id, "group_id")], include_generations=True)
-    response = await call.ask(asked)
+    response = await call.send(asked)
     (described,) = response.groups
     check(described.error_code, group_id=request.group_id)
     coordinator_id = proxy_of(call.node.image, call.node.router.owner(asked))
@@ -148,14 +151,14 @@ async def get_group(call: Call, request: pb.GetGroupRequest) -> pb.GetGroupRespo
     return answer
 
 
-async def delete_group(call: Call, request: pb.DeleteGroupRequest) -> pb.DeleteGroupResponse:
-    response = await call.ask(DeleteGroupsRequest(groups_names=[required(request.group_id, "group_id")]))
+async def delete_group(call: GrpcCall, request: pb.DeleteGroupRequest) -> pb.DeleteGroupResponse:
+    response = await call.send(DeleteGroupsRequest(groups_names=[required(request.group_id, "group_id")]))
     check(response.results[0].error_code, group_id=request.group_id)
     return pb.DeleteGroupResponse()
 
 
 async def remove_group_member(
-    call: Call, request: pb.RemoveGroupMemberRequest
+    call: GrpcCall, request: pb.RemoveGroupMemberRequest
 ) -> pb.RemoveGroupMemberResponse:
     group_id = required(request.group_id, "group_id")
     if not (request.member_id or request.instance_id):
@@ -165,16 +168,18 @@ async def remove_group_member(
         group_instance_id=request.instance_id or None,
         reason="removed by an administrator",
     )
-    response = await call.ask(LeaveGroupRequest(group_id=group_id, members=[member]))
+    response = await call.send(LeaveGroupRequest(group_id=group_id, members=[member]))
     check(response.error_code or response.members[0].error_code, group_id=group_id)
     return pb.RemoveGroupMemberResponse()
 
 
-async def list_group_offsets(call: Call, request: pb.ListGroupOffsetsRequest) -> pb.ListGroupOffsetsResponse:
+async def list_group_offsets(
+    call: GrpcCall, request: pb.ListGroupOffsetsRequest
+) -> pb.ListGroupOffsetsResponse:
     group_id = required(request.group_id, "group_id")
     paging = Paging("group offsets", [group_id], request.page_size, request.page_token)
     everything = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=None)
-    (group,) = (await call.ask(OffsetFetchRequest(groups=[everything]))).groups
+    (group,) = (await call.send(OffsetFetchRequest(groups=[everything]))).groups
     check(group.error_code, group_id=group_id)
     page, token = await run(paging.take_partitions(group.topics))
     ends = await look_up(call, (((topic, index), LATEST) for topic, index, _ in page))
@@ -196,11 +201,11 @@ async def list_group_offsets(call: Call, request: pb.ListGroupOffsetsRequest) ->
     return answer
 
 
-async def set_group_offsets(call: Call, request: pb.SetGroupOffsetsRequest) -> pb.SetGroupOffsetsResponse:
+async def set_group_offsets(call: GrpcCall, request: pb.SetGroupOffsetsRequest) -> pb.SetGroupOffsetsResponse:
     group_id = required(request.group_id, "group_id")
-    some(request.positions, "positions")
+    non_empty(request.positions, "positions")
     await run(distinct_partitions(request.positions, "positions"))
-    (described,) = (await call.ask(DescribeGroupsRequest(groups=[group_id]))).groups
+    (described,) = (await call.send(DescribeGroupsRequest(groups=[group_id]))).groups
     if described.error_code != ErrorCode.GROUP_ID_NOT_FOUND:
         check(described.error_code, group_id=group_id)
     if described.members:
@@ -222,15 +227,15 @@ async def set_group_offsets(call: Call, request: pb.SetGroupOffsetsRequest) -> p
             yield
 
     await run(add_offsets())
-    await run(_check_partitions(group_id, asked, await call.ask(asked)))
+    await run(_check_partitions(group_id, asked, await call.send(asked)))
     return answer
 
 
 async def delete_group_offsets(
-    call: Call, request: pb.DeleteGroupOffsetsRequest
+    call: GrpcCall, request: pb.DeleteGroupOffsetsRequest
 ) -> pb.DeleteGroupOffsetsResponse:
     group_id = required(request.group_id, "group_id")
-    some(request.partitions, "partitions")
+    non_empty(request.partitions, "partitions")
     asked = OffsetDeleteRequest(group_id=group_id)
 
     def add_partitions() -> Steps[None]:
@@ -240,7 +245,7 @@ async def delete_group_offsets(
             yield
 
     await run(add_partitions())
-    response = await call.ask(asked)
+    response = await call.send(asked)
     check(response.error_code, group_id=group_id)
     await run(_check_partitions(group_id, asked, response))
     return pb.DeleteGroupOffsetsResponse()
@@ -255,3 +260,81 @@ def _check_partitions(
             error = ErrorCode.NON_EMPTY_GROUP if one.error_code in _BY_MEMBERS else one.error_code
             check(error, group_id=group_id, topic=topic.name, partition=str(one.partition_index))
             yield
+
+
+# -- offsets of timestamps and edges
+
+LOOK_UP_TIMEOUT_S: Final = 2.0
+RETRY_S: Final = 0.1
+
+
+async def look_up(
+    call: GrpcCall, timestamps: Iterable[tuple[tuple[str, int], int]]
+) -> dict[tuple[str, int], ListedOffset]:
+    """The result for each topic and partition. Its offset is -1 if it has an error."""
+
+    def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
+        # Half of the time at most, so that the call can go on without this leader.
+        deadline_s = min(call.now_s() + min(LOOK_UP_TIMEOUT_S, call.timeout_ms() / 2000), call.give_up_s)
+        return call.node.router.attempt(call.context, request, deadline_s, to=leader)
+
+    return await list_offsets(ask, call.node.image, timestamps)
+
+
+async def offsets_of(call: GrpcCall, positions: Sequence[pb.GroupPosition]) -> list[ListedOffset]:
+    """The offset and leader epoch of each position, in order. Waits for leaders that move. Raises RefusalError."""
+    offsets = []
+    for first in range(0, len(positions), PARTITIONS_MAX):
+        offsets += await _offsets_of_few(call, positions[first : first + PARTITIONS_MAX])
+    return offsets
+
+
+async def _offsets_of_few(call: GrpcCall, positions: Sequence[pb.GroupPosition]) -> list[ListedOffset]:
+    wanted = dict(
+        await run(collect(((one.topic, one.partition), _timestamp(call, one)) for one in positions))
+    )
+    ends: dict[tuple[str, int], ListedOffset] = {}
+    hits: dict[tuple[str, int], ListedOffset] = {}
+    missing = list(wanted)
+    while True:
+        # Two requests, because ListOffsets names a partition only once. The end is read first: it stands for a time
+        # that no record has reached, and must not skip a record that arrives between the two.
+        found = await look_up(call, ((key, LATEST) for key in missing))
+        ends |= found
+        hits |= found | await look_up(
+            call, [(key, wanted[key]) for key in missing if not ends[key].error_code]
+        )
+        missing = [key for key in missing if is_retriable(ErrorCode(hits[key].error_code))]
+        if not missing or call.now_s() + RETRY_S >= call.give_up_s:
+            pairs = zip(positions, wanted, strict=True)
+            return await run(collect(_offset(one, hits[key], ends[key]) for one, key in pairs))
+        await asyncio.sleep(RETRY_S)
+
+
+def _timestamp(call: GrpcCall, one: pb.GroupPosition) -> int:
+    """What to look up besides the end. An offset is compared with both ends."""
+    require(call, "SetGroupOffsets", Operation.READ, one.topic)
+    kind = one.position.WhichOneof("kind")
+    if kind is None:
+        raise invalid(
+            f"the position of partition {one.partition} of topic '{one.topic}' is missing:"
+            " allowed are an offset, a timestamp_ms and an edge"
+        )
+    return EARLIEST if kind == "offset" else timestamp_of(one.position)
+
+
+def _offset(one: pb.GroupPosition, hit: ListedOffset, end: ListedOffset) -> ListedOffset:
+    details = {"topic": one.topic, "partition": str(one.partition)}
+    name = f"partition {one.partition} of topic '{one.topic}'"
+    sentences: dict[int, str] = {
+        ErrorCode.UNKNOWN_TOPIC_OR_PARTITION: f"there is no {name}",
+        ErrorCode.NETWORK_EXCEPTION: f"the leader of {name} did not answer",
+    }
+    check(hit.error_code, sentences.get(hit.error_code), **details)
+    if one.position.WhichOneof("kind") != "offset":
+        return hit if hit.offset >= 0 else end
+    offset = one.position.offset
+    if not hit.offset <= offset <= end.offset:
+        message = f"{name} holds the offsets {hit.offset} to {end.offset}, not {offset}"
+        raise refused(ErrorCode.OFFSET_OUT_OF_RANGE, message, **details)
+    return ListedOffset(offset=offset, leader_epoch=-1)

@@ -8,11 +8,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, later, release, run
-from odradek.node.api.grpc.arguments import chosen, short_id, some
+from odradek.node.api.grpc.arguments import non_empty, one_of, short_id
 from odradek.node.api.grpc.log_messages import ProduceBatches, encode_fetched
-from odradek.node.api.grpc.methods import RESPONSE_COPIES, Call
+from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall
 from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
-from odradek.node.gateway.own_requests import PARTITIONS_MAX, drained, fetch_within_limit, work_on
+from odradek.node.gateway.consume.subscription import EARLIEST, LATEST
+from odradek.node.gateway.partition_requests import PARTITIONS_MAX, drained, fetch_within_limit, work_on
 from odradek.node.gateway.publish import INTERNAL_TOPIC
 from odradek.node.metadata.topic_names import name_error
 from odradek.proto.kafka.errors import ErrorCode
@@ -24,8 +25,6 @@ from odradek.proto.kafka.messages.transactions import InitProducerIdRequest
 from odradek.v1 import log_service_pb2 as pb
 from odradek.v1 import record_pb2
 
-LATEST: Final = -1
-EARLIEST: Final = -2
 FETCH_BYTES_MAX: Final = 3 * 1024 * 1024
 RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
 """Of records, whatever `max_bytes` allows: gRPC copies a whole message in one turn."""
@@ -50,7 +49,7 @@ def acks_of(acks: int) -> int:
 
 
 def isolation_of(level: int) -> int:
-    chosen(level, dict(record_pb2.IsolationLevel.items()), "isolation_level")
+    one_of(level, dict(record_pb2.IsolationLevel.items()), "isolation_level")
     return 1 if level == record_pb2.ISOLATION_LEVEL_READ_COMMITTED else 0
 
 
@@ -62,13 +61,13 @@ def timestamp_of(position: record_pb2.Position) -> int:
             raise invalid(f"timestamp_ms {position.timestamp_ms}: must not be negative")
         return int(position.timestamp_ms)
     if kind == "edge":
-        chosen(position.edge, dict(record_pb2.Edge.items()), "edge")
+        one_of(position.edge, dict(record_pb2.Edge.items()), "edge")
         return LATEST if position.edge == record_pb2.EDGE_LATEST else EARLIEST
     raise invalid("position: give a timestamp_ms or an edge")
 
 
-async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
-    some(request.partitions, "partitions")
+async def produce(call: GrpcCall, request: ProduceBatches) -> pb.ProduceResponse:
+    non_empty(request.partitions, "partitions")
     count = len(request.partitions)
     asked = ProduceRequest(acks=acks_of(request.acks), timeout_ms=call.timeout_ms())
     asked.transactional_id = (
@@ -83,7 +82,7 @@ async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
 
     await work_on(count, add_batches())
     answer = pb.ProduceResponse()
-    response = await call.ask_here(asked)
+    response = await call.handle_locally(asked)
 
     def add_results() -> Steps[None]:
         yield from release(asked.topic_data)
@@ -104,7 +103,7 @@ async def produce(call: Call, request: ProduceBatches) -> pb.ProduceResponse:
     return answer
 
 
-async def fetch(call: Call, request: pb.FetchRequest) -> bytes:
+async def fetch(call: GrpcCall, request: pb.FetchRequest) -> bytes:
     """An encoded FetchResponse."""
     if request.max_wait_ms < 0 or request.min_bytes < 0 or request.max_bytes < 0:
         raise invalid("max_wait_ms, min_bytes and max_bytes must not be negative")
@@ -120,7 +119,7 @@ async def fetch(call: Call, request: pb.FetchRequest) -> bytes:
     if asked.max_bytes > bytes_max:
         # Half, because whole batches rarely fill a response.
         asked.min_bytes, asked.max_bytes = min(asked.min_bytes, bytes_max // 2), bytes_max
-    response = await fetch_within_limit(call.ask_here, asked, call.claim, RESPONSE_COPIES)
+    response = await fetch_within_limit(call.handle_locally, asked, call.claim, RESPONSE_COPIES)
     check(response.error_code)
     partitions = (
         (_fetched(call, topic.topic, one), one.records or b"")
@@ -145,7 +144,7 @@ def _to_fetch(one: pb.FetchPartition) -> FetchRequest.FetchTopic:
     return FetchRequest.FetchTopic(topic=one.topic, partitions=[partition])
 
 
-def _fetched(call: Call, topic: str, one: FetchResponse.PartitionData) -> pb.FetchedPartition:
+def _fetched(call: GrpcCall, topic: str, one: FetchResponse.PartitionData) -> pb.FetchedPartition:
     answer = pb.FetchedPartition(
         topic=topic,
         partition=one.partition_index,
@@ -165,23 +164,27 @@ def _fetched(call: Call, topic: str, one: FetchResponse.PartitionData) -> pb.Fet
     return answer
 
 
-def _leader(call: Call, topic: str, index: int, error: int) -> pb.Leader | None:
+def _leader(call: GrpcCall, topic: str, index: int, error: int) -> pb.Leader | None:
     """The leader to ask instead, if the error calls for one."""
-    place = call.node.image.partition(topic, index) if error in _LED_ELSEWHERE else None
-    return None if place is None else pb.Leader(node_id=place.leader, leader_epoch=place.leader_epoch)
+    partition_image = call.node.image.partition(topic, index) if error in _LED_ELSEWHERE else None
+    return (
+        None
+        if partition_image is None
+        else pb.Leader(node_id=partition_image.leader, leader_epoch=partition_image.leader_epoch)
+    )
 
 
-async def metadata(call: Call, request: pb.MetadataRequest) -> pb.MetadataResponse:
+async def metadata(call: GrpcCall, request: pb.MetadataRequest) -> pb.MetadataResponse:
     names = await run(collect(MetadataRequest.MetadataRequestTopic(name=name) for name in request.topics))
     asked = MetadataRequest(topics=names or None, allow_auto_topic_creation=request.create_topics)
-    response = await call.ask_here(asked)
+    response = await call.handle_locally(asked)
     if not names:  # the gRPC API has no internal topics
         internal = call.node.internal_topics.names()
         response.topics = [topic for topic in response.topics if topic.name not in internal]
     return await run(_described(call, response))
 
 
-def _described(call: Call, response: Any) -> Steps[pb.MetadataResponse]:
+def _described(call: GrpcCall, response: Any) -> Steps[pb.MetadataResponse]:
     answer = pb.MetadataResponse(cluster_id=response.cluster_id, controller_id=response.controller_id)
     for broker in response.brokers:
         answer.nodes.add(node_id=broker.node_id, host=broker.host, port=broker.port, rack=broker.rack)
@@ -201,20 +204,20 @@ def _described(call: Call, response: Any) -> Steps[pb.MetadataResponse]:
         wrong = name_error(one.name) if one.error_code and one.name else None
         topic = answer.topics.add(name=one.name, topic_id=one.topic_id, error=error_of(error, wrong))
         # From the image: Kafka's response would count a node without a gRPC listener as offline.
-        for index, place in enumerate(known.partitions if known else ()):
+        for index, partition_image in enumerate(known.partitions if known else ()):
             topic.partitions.add(
                 partition=index,
-                leader_id=place.leader,
-                leader_epoch=place.leader_epoch,
-                replicas=place.replicas,
-                in_sync_replicas=place.isr,
-                offline_replicas=[node for node in place.replicas if node not in alive],
+                leader_id=partition_image.leader,
+                leader_epoch=partition_image.leader_epoch,
+                replicas=partition_image.replicas,
+                in_sync_replicas=partition_image.isr,
+                offline_replicas=[node for node in partition_image.replicas if node not in alive],
             )
             yield
     return answer
 
 
-async def list_offsets(call: Call, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
+async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.ListOffsetsResponse:
     answer = pb.ListOffsetsResponse()
 
     def add_results(response: Any) -> Steps[None]:
@@ -232,7 +235,7 @@ async def list_offsets(call: Call, request: pb.ListOffsetsRequest) -> pb.ListOff
 
     requests = await run(_to_list(request))
     for asked in drained(requests):
-        adding = add_results(await call.ask_here(asked))
+        adding = add_results(await call.handle_locally(asked))
         await (later(adding) if requests else run(adding))  # many short requests would never pause
     return answer
 
@@ -259,7 +262,7 @@ def _to_list(request: pb.ListOffsetsRequest) -> Steps[list[ListOffsetsRequest]]:
     return requests
 
 
-async def init_producer_id(call: Call, request: pb.InitProducerIdRequest) -> pb.InitProducerIdResponse:
-    fresh = await call.ask_here(InitProducerIdRequest(transactional_id=None))
+async def init_producer_id(call: GrpcCall, request: pb.InitProducerIdRequest) -> pb.InitProducerIdResponse:
+    fresh = await call.handle_locally(InitProducerIdRequest(transactional_id=None))
     check(fresh.error_code)
     return pb.InitProducerIdResponse(producer_id=fresh.producer_id, producer_epoch=fresh.producer_epoch)

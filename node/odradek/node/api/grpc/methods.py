@@ -1,7 +1,7 @@
 """A gRPC method of this node, and what it is given.
 
 A method is a function `(call, request)` that returns a response or raises `RefusalError`. A method with streams takes
-a `Stream` instead of the request. It does its work by sending Kafka's requests through its `Call`.
+a `Stream` instead of the request. It does its work by sending Kafka's requests through its `GrpcCall`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ RESPONSE_COPIES: Final = 2
 """Until a response is sent, gRPC keeps its bytes and a copy of them."""
 
 
-class Call:
+class GrpcCall:
     """One call of a client. Times are in seconds of the event loop's clock.
 
     `deadline_s` is the client's, if it has one. The node stops waiting for others earlier, at `give_up_s`.
@@ -74,15 +74,15 @@ class Call:
             return default_ms
         return min(max(1, int((self.deadline_s - self.now_s()) * 1000)), 2**31 - 1)
 
-    async def ask(self, request: Message) -> Any:
+    async def send(self, request: Message) -> Any:
         """The response of the request's owner: the active controller or a coordinator."""
         return await self.node.router.send(self.context, request, self.give_up_s)
 
-    async def ask_here(self, request: Message) -> Any:
+    async def handle_locally(self, request: Message) -> Any:
         """The response of this node."""
         return await settled(self.node.router.handle_locally(self.context, request))
 
-    async def ask_node(self, node_id: int, request: Message, timeout_s: float = NODE_TIMEOUT_S) -> Any:
+    async def send_to(self, node_id: int, request: Message, timeout_s: float = NODE_TIMEOUT_S) -> Any:
         """The response of a given node, in one attempt. The request must be safe to repeat.
 
         Raises RefusalError: UNAVAILABLE if the node does not answer, DEADLINE_EXCEEDED if the call's time ends first.
@@ -118,7 +118,7 @@ class Stream(Protocol):
         """Returns when the transport wants more: a client that does not read holds this up."""
 
 
-class Shape(Enum):
+class MethodType(Enum):
     """Whether the client streams, and whether the node does."""
 
     UNARY = (False, False)
@@ -126,13 +126,13 @@ class Shape(Enum):
     BIDIRECTIONAL = (True, True)
 
 
-class Method(NamedTuple):
+class GrpcMethod(NamedTuple):
     """`bytes_max` limits a request, where that is less than the node's limit; a larger one is never parsed.
     `parse` returns the request, or is a generator of steps that does."""
 
     name: str
-    call: Callable[[Call, Any], Awaitable[Any]]
-    shape: Shape
+    call: Callable[[GrpcCall, Any], Awaitable[Any]]
+    type: MethodType
     parse: Callable[[bytes], Any]
     bytes_max: int | None = None
 
@@ -141,4 +141,4 @@ class Servicer(NamedTuple):
     """`service` is the full name, such as "odradek.v1.LogService"."""
 
     service: str
-    methods: list[Method]
+    methods: list[GrpcMethod]

@@ -11,7 +11,7 @@ from odradek.common.slices import Steps, in_order, run
 from odradek.node.api.grpc import consume_stream
 from odradek.node.api.grpc.arguments import RECORDS_MAX, put_transaction, records_of, transaction_of
 from odradek.node.api.grpc.log_service import acks_of
-from odradek.node.api.grpc.methods import Call, Stream
+from odradek.node.api.grpc.methods import GrpcCall, Stream
 from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
 from odradek.node.gateway.named_producers import NUMBER_MAX
 from odradek.node.gateway.publish import PublishCommand, PublishError
@@ -25,7 +25,7 @@ MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 """Of a request, because gRPC copies it in one turn."""
 
 
-async def publish(call: Call, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
+async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
     deadline = after(call.timeout_ms(PUBLISH_TIMEOUT_MS) / 1000)
     try:
         async with call.node.publish.in_order(request.topic, request.producer_name):
@@ -39,7 +39,7 @@ async def publish(call: Call, request: pb.PublishRequest | pb.PublishStreamReque
     return answer
 
 
-async def publish_stream(call: Call, stream: Stream) -> pb.PublishStreamResponse:
+async def publish_stream(call: GrpcCall, stream: Stream) -> pb.PublishStreamResponse:
     """One request after another, in their order: what was read ahead stays with the transport."""
     first: pb.PublishStreamRequest | None = None
     done = 0

@@ -93,7 +93,7 @@ _STATUS: Final[Mapping[ErrorCode, StatusCode]] = {
     _E.UNKNOWN_SERVER_ERROR: StatusCode.INTERNAL,
 }
 
-_SENTENCES: Final[Mapping[ErrorCode, str]] = {
+_MESSAGES: Final[Mapping[ErrorCode, str]] = {
     _E.UNKNOWN_TOPIC_OR_PARTITION: "the topic or partition does not exist",
     _E.INVALID_TOPIC_EXCEPTION: 'a topic name has 1 to 249 of a-z, A-Z, 0-9, ".", "_" and "-"',
     _E.NOT_LEADER_OR_FOLLOWER: "this node does not lead the partition",
@@ -168,7 +168,7 @@ def refused(error: ErrorCode, message: str | None = None, **metadata: str) -> Re
     return RefusalError(
         status_of(error),
         error.name,
-        message or sentence(error),
+        message or default_message(error),
         retry_delay_ms=RETRY_DELAY_MS if is_retriable(error) else 0,
         metadata=metadata,
     )
@@ -198,15 +198,15 @@ def is_retriable(error: ErrorCode) -> bool:
     return error.retriable and not never
 
 
-def sentence(error: ErrorCode) -> str:
-    return _SENTENCES.get(error) or error.name.lower().replace("_", " ")
+def default_message(error: ErrorCode) -> str:
+    return _MESSAGES.get(error) or error.name.lower().replace("_", " ")
 
 
 def error_message(error: ErrorCode, message: str | None = None) -> Error:
     """The outcome of one thing among many."""
     return Error(
         reason=error.name,
-        message=message or sentence(error),
+        message=message or default_message(error),
         retriable=is_retriable(error),
         code=int(error),
     )

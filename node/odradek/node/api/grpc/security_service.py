@@ -10,8 +10,8 @@ import os
 from typing import Any, Final
 
 from odradek.common.slices import run
-from odradek.node.api.grpc.arguments import chosen, required, short_id, some
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.arguments import non_empty, one_of, required, short_id
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.security.authentication.scram import ITERATIONS_MIN, MECHANISMS
@@ -33,9 +33,9 @@ _RESOURCE_TYPES: Final = {name: number for name, number in pb.AclResourceType.it
 _OPERATIONS: Final = {name: number for name, number in pb.AclOperation.items() if number}
 
 
-async def list_users(call: Call, request: pb.ListUsersRequest) -> pb.ListUsersResponse:
+async def list_users(call: GrpcCall, request: pb.ListUsersRequest) -> pb.ListUsersResponse:
     paging = Paging("users", [], request.page_size, request.page_token)
-    response = await call.ask_here(DescribeUserScramCredentialsRequest(users=None))
+    response = await call.handle_locally(DescribeUserScramCredentialsRequest(users=None))
     check(response.error_code, response.error_message)
     page, token = await run(paging.take(response.results, lambda one: (one.user,)))
     names = {mechanism.number: name for name, mechanism in MECHANISMS.items()}
@@ -46,7 +46,7 @@ async def list_users(call: Call, request: pb.ListUsersRequest) -> pb.ListUsersRe
     return pb.ListUsersResponse(users=users, next_page_token=token)
 
 
-async def set_user(call: Call, request: pb.SetUserRequest) -> pb.SetUserResponse:
+async def set_user(call: GrpcCall, request: pb.SetUserRequest) -> pb.SetUserResponse:
     name = short_id(required(request.name, "name"), "name")
     if not request.password:
         raise invalid("password is empty")
@@ -61,17 +61,17 @@ async def set_user(call: Call, request: pb.SetUserRequest) -> pb.SetUserResponse
                 mechanism.stretch, request.password, salt, ITERATIONS_MIN
             ),
         )
-        (result,) = (await call.ask(AlterUserScramCredentialsRequest(upsertions=[upsertion]))).results
+        (result,) = (await call.send(AlterUserScramCredentialsRequest(upsertions=[upsertion]))).results
         check(result.error_code, result.error_message, name=name)
     return pb.SetUserResponse()
 
 
-async def delete_user(call: Call, request: pb.DeleteUserRequest) -> pb.DeleteUserResponse:
+async def delete_user(call: GrpcCall, request: pb.DeleteUserRequest) -> pb.DeleteUserResponse:
     name, has_existed = short_id(required(request.name, "name"), "name"), False
     for mechanism in MECHANISMS.values():
         asked = AlterUserScramCredentialsRequest()
         asked.deletions = [asked.ScramCredentialDeletion(name=name, mechanism=mechanism.number)]
-        (result,) = (await call.ask(asked)).results
+        (result,) = (await call.send(asked)).results
         if result.error_code != ErrorCode.RESOURCE_NOT_FOUND:
             check(result.error_code, result.error_message, name=name)
             has_existed = True
@@ -80,7 +80,7 @@ async def delete_user(call: Call, request: pb.DeleteUserRequest) -> pb.DeleteUse
     return pb.DeleteUserResponse()
 
 
-async def list_acls(call: Call, request: pb.ListAclsRequest) -> pb.ListAclsResponse:
+async def list_acls(call: GrpcCall, request: pb.ListAclsRequest) -> pb.ListAclsResponse:
     paging = Paging("acls", [request.principal], request.page_size, request.page_token)
     asked = DescribeAclsRequest(
         resource_type_filter=_ANY,
@@ -91,15 +91,15 @@ async def list_acls(call: Call, request: pb.ListAclsRequest) -> pb.ListAclsRespo
         operation=_ANY,
         permission_type=_ANY,
     )
-    response = await call.ask_here(asked)
+    response = await call.handle_locally(asked)
     check(response.error_code, response.error_message)
     acls = (_acl(resource, entry) for resource in response.resources for entry in resource.acls)
     page, token = await run(paging.take(acls, _key))
     return pb.ListAclsResponse(acls=page, next_page_token=token)
 
 
-async def create_acls(call: Call, request: pb.CreateAclsRequest) -> pb.CreateAclsResponse:
-    some(request.acls, "acls")
+async def create_acls(call: GrpcCall, request: pb.CreateAclsRequest) -> pb.CreateAclsResponse:
+    non_empty(request.acls, "acls")
     creations = [
         CreateAclsRequest.AclCreation(
             resource_type=acl.resource_type,
@@ -112,13 +112,13 @@ async def create_acls(call: Call, request: pb.CreateAclsRequest) -> pb.CreateAcl
         )
         for acl in map(_checked, request.acls)
     ]
-    for result in (await call.ask(CreateAclsRequest(creations=creations))).results:
+    for result in (await call.send(CreateAclsRequest(creations=creations))).results:
         check(result.error_code, result.error_message)
     return pb.CreateAclsResponse()
 
 
-async def delete_acls(call: Call, request: pb.DeleteAclsRequest) -> pb.DeleteAclsResponse:
-    some(request.acls, "acls")
+async def delete_acls(call: GrpcCall, request: pb.DeleteAclsRequest) -> pb.DeleteAclsResponse:
+    non_empty(request.acls, "acls")
     filters = [
         DeleteAclsRequest.DeleteAclsFilter(
             resource_type_filter=acl.resource_type,
@@ -132,15 +132,15 @@ async def delete_acls(call: Call, request: pb.DeleteAclsRequest) -> pb.DeleteAcl
         for acl in map(_checked, request.acls)
     ]
     answer = pb.DeleteAclsResponse()
-    for result in (await call.ask(DeleteAclsRequest(filters=filters))).filter_results:
+    for result in (await call.send(DeleteAclsRequest(filters=filters))).filter_results:
         check(result.error_code, result.error_message)
         answer.deleted.extend(_acl(one, one) for one in result.matching_acls)
     return answer
 
 
 def _checked(acl: pb.Acl) -> pb.Acl:
-    chosen(acl.resource_type, _RESOURCE_TYPES, "resource_type")
-    chosen(acl.operation, _OPERATIONS, "operation")
+    one_of(acl.resource_type, _RESOURCE_TYPES, "resource_type")
+    one_of(acl.operation, _OPERATIONS, "operation")
     for field in "principal", "resource_name":
         short_id(required(getattr(acl, field), field), field)
     short_id(acl.host, "host")
@@ -171,9 +171,9 @@ def _key(acl: pb.Acl) -> tuple[str | int, ...]:
     )
 
 
-async def list_quotas(call: Call, request: pb.ListQuotasRequest) -> pb.ListQuotasResponse:
+async def list_quotas(call: GrpcCall, request: pb.ListQuotasRequest) -> pb.ListQuotasResponse:
     paging = Paging("quotas", [], request.page_size, request.page_token)
-    response = await call.ask_here(DescribeClientQuotasRequest())
+    response = await call.handle_locally(DescribeClientQuotasRequest())
     check(response.error_code, response.error_message)
     page, token = await run(paging.take(response.entries, lambda one: (str(sorted(_names(one).items())),)))
     quotas = [
@@ -189,7 +189,7 @@ def _names(entry: Any) -> dict[str, str]:
     return {part.entity_type.replace("-", "_"): part.entity_name or "" for part in entry.entity}
 
 
-async def update_quotas(call: Call, request: pb.UpdateQuotasRequest) -> pb.UpdateQuotasResponse:
+async def update_quotas(call: GrpcCall, request: pb.UpdateQuotasRequest) -> pb.UpdateQuotasResponse:
     asked = AlterClientQuotasRequest()
     entity = [
         asked.EntityData(
@@ -201,9 +201,9 @@ async def update_quotas(call: Call, request: pb.UpdateQuotasRequest) -> pb.Updat
         asked.OpData(key=short_id(key, "values"), value=value) for key, value in request.values.items()
     ]
     changes += [asked.OpData(key=short_id(key, "delete_names"), remove=True) for key in request.delete_names]
-    some(entity, "entity")
-    some(changes, "values")
+    non_empty(entity, "entity")
+    non_empty(changes, "values")
     asked.entries = [asked.EntryData(entity=entity, ops=changes)]
-    (result,) = (await call.ask(asked)).entries
+    (result,) = (await call.send(asked)).entries
     check(result.error_code, result.error_message)
     return pb.UpdateQuotasResponse()

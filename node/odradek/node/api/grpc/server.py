@@ -19,12 +19,12 @@ from grpc_health.v1 import health, health_pb2
 
 from odradek.common.slices import run
 from odradek.node.api.grpc.large_messages import encode, long_lists
-from odradek.node.api.grpc.methods import Call, Method, Servicer, Shape
+from odradek.node.api.grpc.message_memory import MessageMemory
+from odradek.node.api.grpc.methods import GrpcCall, GrpcMethod, MethodType, Servicer
 from odradek.node.api.grpc.refusal import DETAILS_KEY, RefusalError, details, invalid, refused
 from odradek.node.api.grpc.security import GrpcSecurity
 from odradek.node.api.grpc.standard_services import standard_servicers
-from odradek.node.api.grpc.throttle import Throttle
-from odradek.node.api.grpc.transfers import Transfers
+from odradek.node.api.grpc.throttle import CallThrottle
 from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.config.listeners import format_address
 from odradek.node.node import Node
@@ -100,7 +100,7 @@ class GrpcServer:
         if bound == 0:
             raise OSError("the address is in use, or is not one of this machine")
         self._server, self.host, self.port = server, host, bound
-        self._transfers = Transfers(self._node.memory, bound)
+        self._memory = MessageMemory(self._node.memory, bound)
 
     async def start(self) -> None:
         assert self._server is not None, "bind comes first"
@@ -130,10 +130,10 @@ class GrpcServer:
 
     # -- calls
 
-    def _handler(self, service: str, method: Method) -> Any:
+    def _handler(self, service: str, method: GrpcMethod) -> Any:
         """gRPC reads the request of a unary handler before it calls it. As a stream, the request stays with the
         client until the login and the quotas allow it."""
-        is_stream = method.shape is Shape.BIDIRECTIONAL
+        is_stream = method.type is MethodType.BIDIRECTIONAL
         make = grpc.stream_stream_rpc_method_handler if is_stream else grpc.stream_unary_rpc_method_handler
         return make(partial(self._serve, service, method))
 
@@ -144,7 +144,7 @@ class GrpcServer:
         request = grpc.aio.EOF if is_guarded else await context.read()
         return await self._health.Check(request or health_pb2.HealthCheckRequest(), context)
 
-    async def _serve(self, service: str, method: Method, _requests: Any, context: Any) -> Any:
+    async def _serve(self, service: str, method: GrpcMethod, _requests: Any, context: Any) -> Any:
         """The boundary of a call: its response, or a status."""
         task = asyncio.current_task()
         assert task is not None
@@ -152,7 +152,7 @@ class GrpcServer:
         call = None
         try:
             call = await self._call(context)
-            return await _Stream(self._transfers, self._security, method, call, context).serve()
+            return await _Stream(self._memory, self._security, method, call, context).serve()
         except RefusalError as refusal:
             await _abort(task, context, refusal)
         except asyncio.CancelledError:
@@ -171,7 +171,7 @@ class GrpcServer:
             elif call is not None:
                 call.claim.release()
 
-    async def _call(self, context: Any) -> Call:
+    async def _call(self, context: Any) -> GrpcCall:
         metadata = dict(context.invocation_metadata() or ())
         peer = self._security.peer(context)
         client_host = _host_of(peer)
@@ -189,7 +189,7 @@ class GrpcServer:
         )
         remaining_s = context.time_remaining()
         deadline_s = None if remaining_s is None else asyncio.get_running_loop().time() + remaining_s
-        return Call(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata)
+        return GrpcCall(self._node, client, deadline_s, is_forwarded=FORWARDED_KEY in metadata)
 
     def _options(self) -> list[tuple[str, Any]]:
         return [
@@ -210,25 +210,25 @@ class _Stream:
     """`Stream` over a gRPC context. It ends with its login."""
 
     def __init__(
-        self, transfers: Transfers, security: GrpcSecurity, method: Method, call: Call, context: Any
+        self, memory: MessageMemory, security: GrpcSecurity, method: GrpcMethod, call: GrpcCall, context: Any
     ) -> None:
-        self._transfers = transfers
+        self._memory = memory
         self._security = security
         self._method = method
         self._call = call
         self._context = context
-        self._throttle = Throttle(call, method.name)
+        self._throttle = CallThrottle(call, method.name)
         self._began_s = call.now_s()
         self._refusal: RefusalError | None = None
         self._interruptible: asyncio.Timeout | None = None
 
     async def serve(self) -> bytes | None:
         """The response. None if the method has written its responses."""
-        if self._method.shape is Shape.UNARY or not self._security.needs_login:
+        if self._method.type is MethodType.UNARY or not self._security.needs_login:
             return await self._serve()
         watching = asyncio.get_running_loop().create_task(self._watch_login())
         try:
-            if self._method.shape is Shape.BIDIRECTIONAL:
+            if self._method.type is MethodType.BIDIRECTIONAL:
                 return await self._unless_refused(self._serve)
             return await self._serve()
         finally:
@@ -270,20 +270,20 @@ class _Stream:
         return request
 
     async def _respond(self) -> bytes | None:
-        given = await self._sole_request() if self._method.shape is Shape.UNARY else self
+        given = await self._sole_request() if self._method.type is MethodType.UNARY else self
         response = await self._method.call(self._call, given)
         if response is None:
             return None
         if type(response) is not bytes:
             response = await run(encode(response)) if long_lists(response) else response.SerializeToString()
         data: bytes = response
-        self._transfers.hold(self._call, data, self._call.claim)
+        self._memory.hold(self._call, data, self._call.claim)
         self._throttle.on_response(len(data))
         return data
 
     async def read(self) -> Any | None:
         # PublishStream is refused between two requests, so that it can say how many records it has written.
-        is_between = self._method.shape is Shape.CLIENT_STREAM
+        is_between = self._method.type is MethodType.CLIENT_STREAM
         return await (self._unless_refused(self._read) if is_between else self._read())
 
     async def _read(self) -> Any | None:
@@ -292,7 +292,7 @@ class _Stream:
         data = await self._context.read()
         if data is grpc.aio.EOF:
             return None
-        request = await self._transfers.receive(self._method, data, self._call.claim)
+        request = await self._memory.receive(self._method, data, self._call.claim)
         await self._throttle.on_request(request, len(data))
         return request
 
@@ -300,7 +300,7 @@ class _Stream:
         claim = Claim(self._call.node.memory)
         try:
             response = response.SerializeToString()  # which frees the message
-            self._transfers.hold(self._call, response, claim)
+            self._memory.hold(self._call, response, claim)
             self._throttle.on_response(len(response))
             await self._context.write(response)
         finally:

@@ -18,7 +18,7 @@ from odradek.node.api.grpc import (
     transaction_service,
 )
 from odradek.node.api.grpc.log_messages import decode_produce
-from odradek.node.api.grpc.methods import Method, Servicer, Shape
+from odradek.node.api.grpc.methods import GrpcMethod, MethodType, Servicer
 
 
 def servicers() -> list[Servicer]:
@@ -39,6 +39,6 @@ def _servicer(module: ModuleType, bytes_max: int | None = None) -> Servicer:
         function = getattr(module, re.sub(r"\B(?=[A-Z])", "_", rpc.name).lower())
         request = getattr(module.pb, rpc.input_type.name)
         parse = decode_produce if function is log_service.produce else partial(large_messages.parse, request)
-        shape = Shape((rpc.client_streaming, rpc.server_streaming))
-        methods.append(Method(rpc.name, function, shape, parse, bytes_max))
+        method_type = MethodType((rpc.client_streaming, rpc.server_streaming))
+        methods.append(GrpcMethod(rpc.name, function, method_type, parse, bytes_max))
     return Servicer(service.full_name, methods)

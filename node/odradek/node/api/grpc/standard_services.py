@@ -8,7 +8,7 @@ from typing import Any, Final
 from grpc_health.v1 import health, health_pb2
 from grpc_reflection.v1alpha import reflection, reflection_pb2
 
-from odradek.node.api.grpc.methods import Call, Method, Servicer, Shape, Stream
+from odradek.node.api.grpc.methods import GrpcCall, GrpcMethod, MethodType, Servicer, Stream
 
 REQUEST_BYTES_MAX: Final = 64 * 1024
 
@@ -17,15 +17,17 @@ def standard_servicers(statuses: Any, services: Sequence[str]) -> list[Servicer]
     """`statuses` is gRPC's health servicer. `services` are the names of the node's own."""
     mirror = reflection.aio.ReflectionServicer([*services, health.SERVICE_NAME, reflection.SERVICE_NAME])
 
-    async def watch(call: Call, stream: Stream) -> None:
+    async def watch(call: GrpcCall, stream: Stream) -> None:
         await statuses.Watch(await stream.read() or health_pb2.HealthCheckRequest(), stream)
 
-    async def reflect(call: Call, stream: Stream) -> None:
+    async def reflect(call: GrpcCall, stream: Stream) -> None:
         async for response in mirror.ServerReflectionInfo(_requests(stream), None):
             await stream.write(response)
 
     return [
-        Servicer(service, [Method(name, call, Shape.BIDIRECTIONAL, request.FromString, REQUEST_BYTES_MAX)])
+        Servicer(
+            service, [GrpcMethod(name, call, MethodType.BIDIRECTIONAL, request.FromString, REQUEST_BYTES_MAX)]
+        )
         for service, name, call, request in (
             (health.SERVICE_NAME, "Watch", watch, health_pb2.HealthCheckRequest),
             (

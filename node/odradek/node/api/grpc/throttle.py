@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 
 from grpc import StatusCode
 
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.node.quotas.buckets import QuotaType
 from odradek.proto.kafka.errors import ErrorCode
@@ -34,10 +34,10 @@ _PAUSE_S_MAX: Final = 1.0
 T = TypeVar("T")
 
 
-class Throttle:
+class CallThrottle:
     """Of one call. The methods that wait raise RefusalError if the wait would outlast the client's deadline."""
 
-    def __init__(self, call: Call, method: str) -> None:
+    def __init__(self, call: GrpcCall, method: str) -> None:
         self._call = call
         self._quotas = call.node.quotas
         self._client = call.context

@@ -9,11 +9,11 @@ import asyncio
 from typing import Final
 
 from odradek.common.slices import Steps, collect, in_order, release, run
-from odradek.node.api.grpc.arguments import distinct_partitions, pattern_of, required, some
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.arguments import distinct_partitions, non_empty, pattern_of, required
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
-from odradek.node.gateway.own_requests import drained
+from odradek.node.gateway.partition_requests import drained
 from odradek.node.metadata.image import NO_LEADER, PartitionImage, ResourceType, TopicImage
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
@@ -29,27 +29,29 @@ from odradek.v1.record_pb2 import TopicPartitionOffset
 REPLICATION_FACTOR_MAX: Final = 2**15 - 1
 
 
-async def list_topics(call: Call, request: pb.ListTopicsRequest) -> pb.ListTopicsResponse:
+async def list_topics(call: GrpcCall, request: pb.ListTopicsRequest) -> pb.ListTopicsResponse:
     pattern = pattern_of(request.name_pattern, "name_pattern")
     paging = Paging("topics", [request.name_pattern], request.page_size, request.page_token)
     by_name = call.node.image.topics_by_name
 
     def is_wanted(name: str) -> bool:
-        return (pattern is None or bool(pattern.fullmatch(name))) and may(call, Operation.DESCRIBE, name)
+        return (pattern is None or bool(pattern.fullmatch(name))) and is_allowed(
+            call, Operation.DESCRIBE, name
+        )
 
     page, token = await run(paging.take(by_name, lambda name: (name,), is_wanted))
     topics = await run(collect(_topic(by_name[name]) for name in page))
     return pb.ListTopicsResponse(topics=topics, next_page_token=token)
 
 
-async def get_topic(call: Call, request: pb.GetTopicRequest) -> pb.GetTopicResponse:
+async def get_topic(call: GrpcCall, request: pb.GetTopicRequest) -> pb.GetTopicResponse:
     topic = _topic(_existing(call, "GetTopic", required(request.name, "name")))
-    if may(call, Operation.DESCRIBE_CONFIGS, request.name):
+    if is_allowed(call, Operation.DESCRIBE_CONFIGS, request.name):
         topic.configs.update(call.node.image.config(ResourceType.TOPIC, request.name))
     return pb.GetTopicResponse(topic=topic)
 
 
-async def list_partitions(call: Call, request: pb.ListPartitionsRequest) -> pb.ListPartitionsResponse:
+async def list_partitions(call: GrpcCall, request: pb.ListPartitionsRequest) -> pb.ListPartitionsResponse:
     filters: list[str | int] = [request.topic, request.only_unhealthy]
     paging = Paging("partitions", filters, request.page_size, request.page_token)
     image = call.node.image
@@ -58,18 +60,18 @@ async def list_partitions(call: Call, request: pb.ListPartitionsRequest) -> pb.L
     answer = pb.ListPartitionsResponse(next_page_token=token)
 
     def describe() -> Steps[None]:
-        for name, index, place in page:
+        for name, index, partition_image in page:
             answer.partitions.add(
                 topic=name,
                 partition=index,
-                leader_id=place.leader,
-                leader_epoch=place.leader_epoch,
-                replicas=place.replicas,
-                in_sync_replicas=place.isr,
-                offline_replicas=[node for node in place.replicas if node not in alive],
-                eligible_leader_replicas=place.eligible_leader_replicas,
-                adding_replicas=place.adding_replicas,
-                removing_replicas=place.removing_replicas,
+                leader_id=partition_image.leader,
+                leader_epoch=partition_image.leader_epoch,
+                replicas=partition_image.replicas,
+                in_sync_replicas=partition_image.isr,
+                offline_replicas=[node for node in partition_image.replicas if node not in alive],
+                eligible_leader_replicas=partition_image.eligible_leader_replicas,
+                adding_replicas=partition_image.adding_replicas,
+                removing_replicas=partition_image.removing_replicas,
             )
             yield
 
@@ -78,7 +80,7 @@ async def list_partitions(call: Call, request: pb.ListPartitionsRequest) -> pb.L
 
 
 def _page_of_partitions(
-    call: Call, request: pb.ListPartitionsRequest, paging: Paging
+    call: GrpcCall, request: pb.ListPartitionsRequest, paging: Paging
 ) -> Steps[tuple[list[tuple[str, int, PartitionImage]], str]]:
     topics = (
         {request.topic: _existing(call, "ListPartitions", request.topic)}
@@ -88,28 +90,28 @@ def _page_of_partitions(
     last_name, last_index = paging.after or ("", -1)
     page: list[tuple[str, int, PartitionImage]] = []
     for name in (yield from in_order(name for name in topics if name >= str(last_name))):
-        places = topics[name].partitions if may(call, Operation.DESCRIBE, name) else ()
+        images = topics[name].partitions if is_allowed(call, Operation.DESCRIBE, name) else ()
         yield
-        for index in range(int(last_index) + 1 if name == last_name else 0, len(places)):
-            place = places[index]
+        for index in range(int(last_index) + 1 if name == last_name else 0, len(images)):
+            partition_image = images[index]
             if (
                 not request.only_unhealthy
-                or len(place.isr) < len(place.replicas)
-                or place.leader == NO_LEADER
+                or len(partition_image.isr) < len(partition_image.replicas)
+                or partition_image.leader == NO_LEADER
             ):
                 if len(page) == paging.size:
                     return page, paging.token(page[-1][:2])
-                page.append((name, index, place))
+                page.append((name, index, partition_image))
             yield
     return page, ""
 
 
-async def create_topic(call: Call, request: pb.CreateTopicRequest) -> pb.CreateTopicResponse:
+async def create_topic(call: GrpcCall, request: pb.CreateTopicRequest) -> pb.CreateTopicResponse:
     if request.replication_factor > REPLICATION_FACTOR_MAX:
         message = f"replication_factor {request.replication_factor}: must be at most the number of nodes"
         raise refused(ErrorCode.INVALID_REPLICATION_FACTOR, message, topic=request.name)
     asked = CreateTopicsRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
-    places = (
+    assignments = (
         asked.CreatableReplicaAssignment(partition_index=index, broker_ids=list(one.node_ids))
         for index, one in enumerate(request.assignments)
     )
@@ -117,11 +119,11 @@ async def create_topic(call: Call, request: pb.CreateTopicRequest) -> pb.CreateT
         name=request.name,
         num_partitions=_count(request, "partition_count", ErrorCode.INVALID_PARTITIONS),
         replication_factor=_count(request, "replication_factor", ErrorCode.INVALID_REPLICATION_FACTOR),
-        assignments=await run(collect(places)),
+        assignments=await run(collect(assignments)),
         configs=[asked.CreatableTopicConfig(name=key, value=value) for key, value in request.configs.items()],
     )
     asked.topics = [new]
-    (created,) = (await call.ask(asked)).topics
+    (created,) = (await call.send(asked)).topics
     check(created.error_code, created.error_message, topic=request.name)
     topic = pb.Topic(
         name=request.name,
@@ -133,32 +135,36 @@ async def create_topic(call: Call, request: pb.CreateTopicRequest) -> pb.CreateT
     return pb.CreateTopicResponse(topic=topic)
 
 
-async def delete_topic(call: Call, request: pb.DeleteTopicRequest) -> pb.DeleteTopicResponse:
+async def delete_topic(call: GrpcCall, request: pb.DeleteTopicRequest) -> pb.DeleteTopicResponse:
     topic = DeleteTopicsRequest.DeleteTopicState(name=required(request.name, "name"))
-    (deleted,) = (await call.ask(DeleteTopicsRequest(topics=[topic], timeout_ms=call.timeout_ms()))).responses
+    (deleted,) = (
+        await call.send(DeleteTopicsRequest(topics=[topic], timeout_ms=call.timeout_ms()))
+    ).responses
     check(deleted.error_code, deleted.error_message, topic=request.name)
     return pb.DeleteTopicResponse()
 
 
-async def create_partitions(call: Call, request: pb.CreatePartitionsRequest) -> pb.CreatePartitionsResponse:
+async def create_partitions(
+    call: GrpcCall, request: pb.CreatePartitionsRequest
+) -> pb.CreatePartitionsResponse:
     name = required(request.topic, "topic")
     asked = CreatePartitionsRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
-    places = await run(
+    assignments = await run(
         collect(
             asked.CreatePartitionsAssignment(broker_ids=list(one.node_ids)) for one in request.assignments
         )
     )
     asked.topics = [
-        asked.CreatePartitionsTopic(name=name, count=request.partition_count, assignments=places or None)
+        asked.CreatePartitionsTopic(name=name, count=request.partition_count, assignments=assignments or None)
     ]
-    (grown,) = (await call.ask(asked)).results
+    (grown,) = (await call.send(asked)).results
     check(grown.error_code, grown.error_message, topic=name)
     return pb.CreatePartitionsResponse()
 
 
-async def delete_records(call: Call, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
+async def delete_records(call: GrpcCall, request: pb.DeleteRecordsRequest) -> pb.DeleteRecordsResponse:
     """All leaders work at the same time. The client gets the first refusal when all of them are done."""
-    some(request.before, "before")
+    non_empty(request.before, "before")
     await run(distinct_partitions(request.before, "before"))
     answer = pb.DeleteRecordsResponse()
     by_leader: dict[int, list[TopicPartitionOffset]] = {}
@@ -181,8 +187,8 @@ async def delete_records(call: Call, request: pb.DeleteRecordsRequest) -> pb.Del
     return answer
 
 
-async def _delete_at(call: Call, leader: int, part: list[TopicPartitionOffset]) -> None:
-    """Replaces each offset of `part` by the new log start offset."""
+async def _delete_at(call: GrpcCall, leader: int, part: list[TopicPartitionOffset]) -> None:
+    """Reimages each offset of `part` by the new log start offset."""
     # The leader gives up before this node does, so that the client learns that it waited for replicas.
     asked = DeleteRecordsRequest(timeout_ms=call.timeout_ms() * 3 // 4)
 
@@ -193,16 +199,16 @@ async def _delete_at(call: Call, leader: int, part: list[TopicPartitionOffset]) 
             yield
 
     await run(add_partitions())
-    response = await call.ask_node(leader, asked, call.timeout_ms() / 1000)
+    response = await call.send_to(leader, asked, call.timeout_ms() / 1000)
     await run(release(asked.topics))
     results = (at for topic in drained(response.topics) for at in topic.partitions)
 
     def take_results() -> Steps[None]:
         for one, result in zip(drained(part), results, strict=True):
-            place = f"partition {one.partition} of topic '{one.topic}'"
+            name = f"partition {one.partition} of topic '{one.topic}'"
             sentences = {
-                ErrorCode.OFFSET_OUT_OF_RANGE: f"offset {one.offset} is not in {place}",
-                ErrorCode.POLICY_VIOLATION: f"{place} is compacted: its cleanup.policy does not include 'delete'",
+                ErrorCode.OFFSET_OUT_OF_RANGE: f"offset {one.offset} is not in {name}",
+                ErrorCode.POLICY_VIOLATION: f"{name} is compacted: its cleanup.policy does not include 'delete'",
                 ErrorCode.REQUEST_TIMED_OUT: "not all replicas deleted the records in time",
             }
             error = result.error_code
@@ -213,29 +219,29 @@ async def _delete_at(call: Call, leader: int, part: list[TopicPartitionOffset]) 
     await run(take_results())
 
 
-def _leader(call: Call, topic: str, index: int) -> int:
+def _leader(call: GrpcCall, topic: str, index: int) -> int:
     require(call, "DeleteRecords", Operation.DELETE, topic)
-    place = call.node.image.partition(topic, index)
-    if place is None:
+    partition_image = call.node.image.partition(topic, index)
+    if partition_image is None:
         message = f"topic '{topic}' has no partition {index}"
         raise refused(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, message, topic=topic, partition=str(index))
-    if place.leader == NO_LEADER:
+    if partition_image.leader == NO_LEADER:
         message = f"partition {index} of topic '{topic}' has no leader at the moment"
         raise refused(ErrorCode.LEADER_NOT_AVAILABLE, message, topic=topic, partition=str(index))
-    return place.leader
+    return partition_image.leader
 
 
-def may(call: Call, operation: Operation, topic: str) -> bool:
+def is_allowed(call: GrpcCall, operation: Operation, topic: str) -> bool:
     return call.node.access.allows(call.context, operation, Resource.TOPIC, topic)
 
 
-def require(call: Call, method: str, operation: Operation, topic: str) -> None:
+def require(call: GrpcCall, method: str, operation: Operation, topic: str) -> None:
     """Before a method looks a topic up in the image, so that no error tells whether it exists."""
     if refusal := call.node.access.refusal(call.context, method, operation, Resource.TOPIC, topic):
         raise refused(*refusal, topic=topic)
 
 
-def _existing(call: Call, method: str, name: str) -> TopicImage:
+def _existing(call: GrpcCall, method: str, name: str) -> TopicImage:
     require(call, method, Operation.DESCRIBE, name)
     topic = call.node.image.topic(name)
     if topic is None:

@@ -11,13 +11,20 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 from odradek.common.slices import Steps, run
-from odradek.node.api.grpc.arguments import chosen, put_transaction, required, short_id, some, transaction_of
+from odradek.node.api.grpc.arguments import (
+    non_empty,
+    one_of,
+    put_transaction,
+    required,
+    short_id,
+    transaction_of,
+)
 from odradek.node.api.grpc.group_service import LIST_TIMEOUT_S
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import RefusalError, check, error_message, invalid, refused
-from odradek.node.gateway.own_requests import drained
-from odradek.node.gateway.transactions import Member, TransactionError, TransactionRequests
+from odradek.node.gateway.partition_requests import drained
+from odradek.node.gateway.transactions import GroupMetadata, TransactionError, TransactionRequests
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.transactions.states import TxnState
@@ -30,7 +37,7 @@ _STATES: Final = {state.title: getattr(pb, f"TRANSACTION_STATE_{state.name}") fo
 
 
 @contextmanager
-def _router(call: Call) -> Iterator[TransactionRequests]:
+def _router(call: GrpcCall) -> Iterator[TransactionRequests]:
     try:
         yield TransactionRequests(call.node.router, call.context, call.give_up_s)
     except TransactionError as failure:
@@ -41,7 +48,9 @@ def _id_of(request: Any) -> str:
     return short_id(required(request.transactional_id, "transactional_id"), "transactional_id")
 
 
-async def init_transactions(call: Call, request: pb.InitTransactionsRequest) -> pb.InitTransactionsResponse:
+async def init_transactions(
+    call: GrpcCall, request: pb.InitTransactionsRequest
+) -> pb.InitTransactionsResponse:
     timeout_ms = request.timeout_ms or min(TIMEOUT_MS, call.node.config.transaction_max_timeout_ms)
     answer = pb.InitTransactionsResponse()
     with _router(call) as router:
@@ -49,10 +58,10 @@ async def init_transactions(call: Call, request: pb.InitTransactionsRequest) -> 
     return answer
 
 
-async def send_offsets(call: Call, request: pb.SendOffsetsRequest) -> pb.SendOffsetsResponse:
+async def send_offsets(call: GrpcCall, request: pb.SendOffsetsRequest) -> pb.SendOffsetsResponse:
     transaction = await run(transaction_of(request.transaction))
-    some(request.offsets, "offsets")
-    member = Member(short_id(required(request.group_id, "group_id"), "group_id"))
+    non_empty(request.offsets, "offsets")
+    member = GroupMetadata(short_id(required(request.group_id, "group_id"), "group_id"))
     if request.member_id or request.generation > 0:
         if not request.member_id or request.generation < 1:
             raise invalid("give both member_id and generation of the last Assigned, or neither")
@@ -64,25 +73,27 @@ async def send_offsets(call: Call, request: pb.SendOffsetsRequest) -> pb.SendOff
     return pb.SendOffsetsResponse()
 
 
-async def commit_transaction(call: Call, request: pb.CommitTransactionRequest) -> Any:
+async def commit_transaction(call: GrpcCall, request: pb.CommitTransactionRequest) -> Any:
     return await _end(call, request, pb.CommitTransactionResponse(), commits=True)
 
 
-async def abort_transaction(call: Call, request: pb.AbortTransactionRequest) -> Any:
+async def abort_transaction(call: GrpcCall, request: pb.AbortTransactionRequest) -> Any:
     return await _end(call, request, pb.AbortTransactionResponse(), commits=False)
 
 
-async def _end(call: Call, request: Any, answer: Any, *, commits: bool) -> Any:
+async def _end(call: GrpcCall, request: Any, answer: Any, *, commits: bool) -> Any:
     with _router(call) as router:
         following = await router.end(await run(transaction_of(request.transaction)), commits=commits)
     await run(put_transaction(answer.transaction, following))
     return answer
 
 
-async def list_transactions(call: Call, request: pb.ListTransactionsRequest) -> pb.ListTransactionsResponse:
+async def list_transactions(
+    call: GrpcCall, request: pb.ListTransactionsRequest
+) -> pb.ListTransactionsResponse:
     """The first page of the merged first pages of all nodes. It is complete if every shard has answered somewhere."""
     for state in request.states:
-        chosen(state, {name: number for name, number in pb.TransactionState.items() if number}, "states")
+        one_of(state, {name: number for name, number in pb.TransactionState.items() if number}, "states")
     paging = Paging("transactions", sorted(set(request.states)), request.page_size, request.page_token)
     states = [name for name, number in _STATES.items() if number in request.states]
     found: dict[str, pb.TransactionDescription] = {}
@@ -93,10 +104,10 @@ async def list_transactions(call: Call, request: pb.ListTransactionsRequest) -> 
         """Whether the node has more than a page."""
         try:
             asked = ListTransactionsRequest(state_filters=states, include_shards=True)
-            listed = await call.ask_node(node, asked, LIST_TIMEOUT_S)
+            listed = await call.send_to(node, asked, LIST_TIMEOUT_S)
             names = (one.transactional_id for one in drained(listed.transaction_states))
             page, token = await run(paging.take(names, lambda name: (name,)))
-            details = await call.ask_node(
+            details = await call.send_to(
                 node, DescribeTransactionsRequest(transactional_ids=page), LIST_TIMEOUT_S
             )
             for one in details.transaction_states:
@@ -120,7 +131,7 @@ async def list_transactions(call: Call, request: pb.ListTransactionsRequest) -> 
     return answer
 
 
-async def get_transaction(call: Call, request: pb.GetTransactionRequest) -> pb.GetTransactionResponse:
+async def get_transaction(call: GrpcCall, request: pb.GetTransactionRequest) -> pb.GetTransactionResponse:
     described, coordinator_id = await _describe(call, _id_of(request))
     answer = pb.GetTransactionResponse(transaction=_description(described, coordinator_id))
 
@@ -135,7 +146,7 @@ async def get_transaction(call: Call, request: pb.GetTransactionRequest) -> pb.G
 
 
 async def terminate_transaction(
-    call: Call, request: pb.TerminateTransactionRequest
+    call: GrpcCall, request: pb.TerminateTransactionRequest
 ) -> pb.TerminateTransactionResponse:
     """As a new instance of the producer. That alone would also create an id, or fence a producer that is idle."""
     name = _id_of(request)
@@ -150,9 +161,9 @@ async def terminate_transaction(
     return pb.TerminateTransactionResponse()
 
 
-async def _describe(call: Call, name: str) -> tuple[Any, int | None]:
+async def _describe(call: GrpcCall, name: str) -> tuple[Any, int | None]:
     asked = DescribeTransactionsRequest(transactional_ids=[name])
-    (described,) = (await call.ask(asked)).transaction_states
+    (described,) = (await call.send(asked)).transaction_states
     check(described.error_code, transactional_id=name)
     return described, proxy_of(call.node.image, call.node.router.owner(asked))
 

@@ -12,13 +12,17 @@ def add_leader_hint(
     node: Node, context: RequestContext, response: Any, answer: Any, topic: str, index: int
 ) -> None:
     """`answer` is a partition of `response`. Both APIs have classes of the same names and fields for this."""
-    place = node.image.partition(topic, index)
-    if place is None:
+    partition_image = node.image.partition(topic, index)
+    if partition_image is None:
         return
-    answer.current_leader = response.LeaderIdAndEpoch(leader_id=place.leader, leader_epoch=place.leader_epoch)
-    address = node.cluster.broker(context, place.leader) if place.leader >= 0 else None
-    if address is not None and all(known.node_id != place.leader for known in response.node_endpoints):
+    answer.current_leader = response.LeaderIdAndEpoch(
+        leader_id=partition_image.leader, leader_epoch=partition_image.leader_epoch
+    )
+    address = node.cluster.broker(context, partition_image.leader) if partition_image.leader >= 0 else None
+    if address is not None and all(
+        known.node_id != partition_image.leader for known in response.node_endpoints
+    ):
         endpoint = response.NodeEndpoint(
-            node_id=place.leader, host=address.host, port=address.port, rack=address.rack
+            node_id=partition_image.leader, host=address.host, port=address.port, rack=address.rack
         )
         response.node_endpoints = [*response.node_endpoints, endpoint]

@@ -64,7 +64,7 @@ class _DeferredReply(Reply):
         self.deferred.abandon()
 
 
-class Session:
+class KafkaSession:
     """`FrameHandler` of a connection on a Kafka listener."""
 
     def __init__(
@@ -108,7 +108,7 @@ class Session:
             if route is None:
                 return True
         if self._quotas is not None and self._quotas.is_used:
-            return self._serve_metered(self._quotas, route, frame, correlation_id, started_ns)
+            return self._serve_with_quotas(self._quotas, route, frame, correlation_id, started_ns)
         self._serve(route, frame, correlation_id, started_ns)
         return True
 
@@ -153,7 +153,7 @@ class Session:
         if reply.buffers is not None:
             self._complete(reply)
 
-    def _serve_metered(
+    def _serve_with_quotas(
         self, quotas: Quotas, route: SessionRoute, frame: memoryview, correlation_id: int, started_ns: int
     ) -> bool:
         buckets = quotas.buckets_of(route.context)

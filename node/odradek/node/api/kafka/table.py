@@ -31,7 +31,6 @@ from odradek.node.api.kafka.handlers import (
     voters,
 )
 from odradek.node.api.kafka.handlers.certificates import check_stores
-from odradek.node.api.kafka.handlers.heartbeat_fast_path import heartbeat_fast_path
 from odradek.node.requests import owner_keys as by
 from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.api import Operation as Op
@@ -70,7 +69,8 @@ TABLE: Final = (
     Api(Key.FIND_COORDINATOR, 0, 6, groups.find_coordinator, ANY, NAMED, Op.DESCRIBE),
     Api(Key.JOIN_GROUP, 0, 9, groups.join_group, COORDINATOR, GROUP, Op.READ, by.group_id),
     Api(Key.SYNC_GROUP, 0, 5, groups.sync_group, COORDINATOR, GROUP, Op.READ, by.group_id),
-    Api(Key.HEARTBEAT, 0, 4, groups.heartbeat, COORDINATOR, GROUP, Op.READ, by.group_id, fast_path=heartbeat_fast_path),
+    Api(Key.HEARTBEAT, 0, 4, groups.heartbeat, COORDINATOR, GROUP, Op.READ, by.group_id,
+        fast_path=groups.heartbeat_fast_path),
     Api(Key.LEAVE_GROUP, 0, 5, groups.leave_group, COORDINATOR, GROUP, Op.READ, by.group_id, once=True),
     Api(Key.DESCRIBE_GROUPS, 0, 6, groups.describe_groups, COORDINATOR, GROUP, Op.DESCRIBE, by.described_group),
     Api(Key.LIST_GROUPS, 0, 5, groups.list_groups, BROKER, GROUP, Op.DESCRIBE),
@@ -108,8 +108,8 @@ TABLE: Final = (
     Api(Key.REMOVE_RAFT_VOTER, 0, 0, voters.remove_raft_voter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.UNREGISTER_CONTROLLER, 0, 0, voters.unregister_controller, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     # Logins
-    Api(Key.SASL_HANDSHAKE, 0, 1, users.no_login, ANY),
-    Api(Key.SASL_AUTHENTICATE, 0, 2, users.no_login, ANY),
+    Api(Key.SASL_HANDSHAKE, 0, 1, users.reject_sasl, ANY),
+    Api(Key.SASL_AUTHENTICATE, 0, 2, users.reject_sasl, ANY),
     Api(Key.DESCRIBE_USER_SCRAM_CREDENTIALS, 0, 0, users.describe, ANY, CLUSTER, Op.DESCRIBE),
     Api(Key.ALTER_USER_SCRAM_CREDENTIALS, 0, 0, users.alter, CONTROLLER, CLUSTER, Op.ALTER, once=True),
     Api(Key.CREATE_DELEGATION_TOKEN, 1, 3, tokens.create, CONTROLLER, USER, Op.CREATE_TOKENS, once=True),

@@ -10,15 +10,15 @@ from typing import Final
 
 from odradek.common.slices import Steps, run
 from odradek.node.controller.controller import Controller
-from odradek.node.gateway.consume.membership import Membership
-from odradek.node.gateway.consume.progress import PartitionProgress, Progress, tick
+from odradek.node.gateway.consume.membership import GroupMembership
+from odradek.node.gateway.consume.progress import ConsumeProgress, Progress, tick
 from odradek.node.gateway.consume.subscription import (
     REQUEST_TIMEOUT_S,
     RETRY_PAUSE_S,
     Subscription,
     partition_count,
 )
-from odradek.node.gateway.own_requests import drained
+from odradek.node.gateway.partition_requests import drained
 from odradek.node.net.liveness import Presence
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
@@ -31,18 +31,18 @@ _BEFORE_END_S: Final = 1.0
 _FINAL: Final = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION))
 _Offset = tuple[str, int, int, str]
 """Topic, partition, offset and metadata."""
-_Held = tuple[PartitionProgress | None, int]
+_Held = tuple[ConsumeProgress | None, int]
 """A partition and the offset that is committed for it."""
 
 
-class Commits:
+class Committer:
     def __init__(
         self,
         router: Router,
         controller: Controller,
         context: RequestContext,
         subscription: Subscription,
-        membership: Membership | None,
+        membership: GroupMembership | None,
         progress: Progress,
     ) -> None:
         self._router = router
@@ -123,20 +123,20 @@ class Commits:
         if self._membership is not None:
             self._generation = self._membership.generation
 
-    def acknowledge(self, progress: PartitionProgress, offset: int) -> None:
+    def acknowledge(self, progress: ConsumeProgress, offset: int) -> None:
         """The reader is done with all before `offset`."""
         if (offset := progress.past_gap(offset)) > progress.acknowledged:
             progress.acknowledged = offset
             self._commit_later()
 
-    async def commit_while_reader_waits(self) -> None:
-        """Commits before the node ends the stream. After `on_reader_gone`, other commits would have precedence."""
+    async def commit_before_error(self) -> None:
+        """Commits before the node ends the stream. After `on_client_gone`, other commits would have precedence."""
         if self._membership is None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_BEFORE_END_S):
                     await self.commit_all()
 
-    def on_reader_gone(self) -> None:
+    def on_client_gone(self) -> None:
         """Keeps the remaining commits from undoing those of the reader's next stream. A member has its generation."""
         if self._membership is None:
             self._presence.end()

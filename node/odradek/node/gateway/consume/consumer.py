@@ -21,22 +21,22 @@ from typing import Any, TypeVar
 
 from odradek.common.slices import Steps, in_order, run
 from odradek.node.controller.controller import Controller
-from odradek.node.gateway.consume.commits import Commits
+from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.delivery import Delivery
-from odradek.node.gateway.consume.exactly_once import Transact, TransactionalCommits
+from odradek.node.gateway.consume.exactly_once import Transact, TransactionalCommitter
 from odradek.node.gateway.consume.fetcher import Fetcher
-from odradek.node.gateway.consume.membership import Membership
-from odradek.node.gateway.consume.positions import Positions
-from odradek.node.gateway.consume.progress import PartitionProgress, Progress
+from odradek.node.gateway.consume.membership import GroupMembership
+from odradek.node.gateway.consume.positions import PositionFinder
+from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
 from odradek.node.gateway.consume.subscription import (
     UNKNOWN_POSITION,
     ConsumeError,
-    Position,
+    SeekPosition,
     Subscription,
     TopicPartition,
     partition_count,
 )
-from odradek.node.gateway.own_requests import work_on
+from odradek.node.gateway.partition_requests import work_on
 from odradek.node.gateway.publish import PublishService
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -49,7 +49,7 @@ from odradek.v1 import record_service_pb2 as pb
 T = TypeVar("T")
 
 
-class Consumer:
+class StreamConsumer:
     """`write` returns when the client can take more. `counts_bytes`: credit in bytes is needed too.
 
     `publish` is given for a stream with `exactly_once`.
@@ -78,7 +78,7 @@ class Consumer:
         """Without a group: how many partitions of each topic it reads, or needs for those that are assigned."""
         self._is_released = False
         self._outbox: deque[pb.ConsumeResponse] = deque()
-        self._seeks: deque[tuple[TopicPartition, Position, int]] = deque()
+        self._seeks: deque[tuple[TopicPartition, SeekPosition, int]] = deque()
         self._awake = asyncio.Event()
         self.wake = self._awake.set
         """There is something that `run` should look at."""
@@ -88,20 +88,20 @@ class Consumer:
         self._retry: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self._fetcher = Fetcher(router, controller, memory, context, subscription.isolation_level, self.wake)
-        self.membership: Membership | None = None
+        self.membership: GroupMembership | None = None
         if subscription.group_id and not subscription.assigned:
-            self.membership = Membership(router, controller, context, subscription, self.wake)
+            self.membership = GroupMembership(router, controller, context, subscription, self.wake)
         self.is_exactly_once = publish is not None
         shared = router, controller, context, subscription, self.membership, self._progress
-        self._commits = Commits(*shared) if publish is None else TransactionalCommits(publish, *shared)
-        self._positions = Positions(router, controller, context, subscription, self._commits)
+        self._commits = Committer(*shared) if publish is None else TransactionalCommitter(publish, *shared)
+        self._positions = PositionFinder(router, controller, context, subscription, self._commits)
         self._delivery = Delivery(
             memory, self._fetcher, self._positions, self._progress, self._commits, write, counts_bytes
         )
         self._write = self._delivery.write
 
     @property
-    def may_come_back(self) -> bool:
+    def is_static_member(self) -> bool:
         """It has a name of its own in its group, under which it may open another stream."""
         return self.subscription.instance_id is not None
 
@@ -140,11 +140,11 @@ class Consumer:
 
     async def transact(self, request: Transact) -> None:
         """Returns when the transaction has ended, which a broken stream does not interrupt. Raises ConsumeError."""
-        assert isinstance(self._commits, TransactionalCommits)
+        assert isinstance(self._commits, TransactionalCommitter)
         await asyncio.wait([self._answer_later(self._commits.transact(request))])
         self._raise_failure()
 
-    def seek(self, topic: str, partition: int, position: Position, request_id: int) -> None:
+    def seek(self, topic: str, partition: int, position: SeekPosition, request_id: int) -> None:
         self._seeks.append(((topic, partition), position, request_id))
         self.wake()
 
@@ -196,7 +196,7 @@ class Consumer:
     # -- the work
 
     async def run(self, waking: asyncio.Semaphore) -> None:
-        """Until `end`. Raises ConsumeError. May be cancelled: the reader is gone; `farewell` comes next.
+        """Until `end`. Raises ConsumeError. May be cancelled: the reader is gone; `close` comes next.
 
         All consumers share `waking`. Each holds it for the turn in which it wakes.
         """
@@ -213,7 +213,7 @@ class Consumer:
             elif self.membership is not None and self.membership.must_rejoin:
                 await self._rebalance(self.membership)
             elif self._is_stale:
-                await self._assign(await run(self._alone()), keeps=True)
+                await self._assign(await run(self._all_partitions()), keeps=True)
             elif self._seeks:
                 await self._seek(*self._seeks.popleft())
             elif not await self._delivery.deliver():
@@ -229,13 +229,13 @@ class Consumer:
         while self._outbox:
             await self._write(self._outbox.popleft())
 
-    async def commit_while_reader_waits(self) -> None:
-        await self._commits.commit_while_reader_waits()
+    async def commit_before_error(self) -> None:
+        await self._commits.commit_before_error()
 
-    def on_reader_gone(self) -> None:
-        self._commits.on_reader_gone()
+    def on_client_gone(self) -> None:
+        self._commits.on_client_gone()
 
-    async def farewell(self, reason: str, *, leaves: bool) -> bool:
+    async def close(self, reason: str, *, leaves: bool) -> bool:
         """After `run`, however it ended: commit what is acknowledged, and give up the place in the group. Whether
         all of it is committed."""
         self._delivery.drop()
@@ -249,8 +249,8 @@ class Consumer:
                 self.membership.stop()
         return is_committed
 
-    def forget(self) -> Steps[None]:
-        """After the last `farewell`. To free 50,000 partitions at once would be a long turn."""
+    def clear(self) -> Steps[None]:
+        """After the last `close`. To free 50,000 partitions at once would be a long turn."""
         for partitions in (self._progress, self.subscription.assigned):
             while partitions:
                 partitions.popitem()
@@ -284,7 +284,7 @@ class Consumer:
                 yield
         else:
             current = yield from self.subscription.existing(image)
-            if current != counts and counts is self._counts:  # else `_alone` has run meanwhile
+            if current != counts and counts is self._counts:  # else `_all_partitions` has run meanwhile
                 self._is_stale = True
                 self.wake()
 
@@ -298,7 +298,7 @@ class Consumer:
         self._counts = counts
         yield from self._check_topics()
 
-    def _alone(self) -> Steps[Iterable[TopicPartition]]:
+    def _all_partitions(self) -> Steps[Iterable[TopicPartition]]:
         """All partitions of what is subscribed to."""
         image = self._controller.image
         counts = self._counts = yield from self.subscription.existing(image)
@@ -308,10 +308,10 @@ class Consumer:
         topics = yield from in_order(counts)
         return ((topic, index) for topic in topics for index in range(counts[topic]))
 
-    async def _rebalance(self, membership: Membership) -> None:
+    async def _rebalance(self, membership: GroupMembership) -> None:
         self._delivery.drop()
         self._is_released = False
-        is_busy = await run(self._is_reader_busy()) and not membership.was_lost
+        is_busy = await run(self._is_client_busy()) and not membership.was_lost
         if is_busy and (self.is_exactly_once or not await membership.is_alone()):
             await self._let_finish()
         if self._tasks:  # commits of the reader, which the next generation would reject
@@ -337,7 +337,7 @@ class Consumer:
             task.cancel()
             del task  # the traceback of its error refers to this frame
 
-    def _is_reader_busy(self) -> Steps[bool]:
+    def _is_client_busy(self) -> Steps[bool]:
         if self._is_released or not self._progress:
             return False
         for one in self._progress.values():
@@ -353,7 +353,7 @@ class Consumer:
         timer = self._loop.create_task(asyncio.sleep(wait_ms / 1000))
         timer.add_done_callback(lambda _: self.wake())
         try:
-            while await run(self._is_reader_busy()) and not self._is_ending and not timer.done():
+            while await run(self._is_client_busy()) and not self._is_ending and not timer.done():
                 self._raise_failure()
                 if self._seeks and not self._outbox:  # the reader may wait for the answer before it finishes
                     await self._seek(*self._seeks.popleft())
@@ -371,13 +371,11 @@ class Consumer:
         await self._unless_ending(self._positions.find(fresh))
         await self._write(await run(self._assigned()))
 
-    def _replace(
-        self, partitions: Iterable[TopicPartition], kept: Progress
-    ) -> Steps[list[PartitionProgress]]:
+    def _replace(self, partitions: Iterable[TopicPartition], kept: Progress) -> Steps[list[ConsumeProgress]]:
         """Returns the partitions that are new."""
         progress, fresh = {}, []
         for key in partitions:
-            progress[key] = kept.get(key) or PartitionProgress(*key)
+            progress[key] = kept.get(key) or ConsumeProgress(*key)
             if key not in kept:
                 fresh.append(progress[key])
             yield
@@ -396,7 +394,7 @@ class Consumer:
             yield
         return message
 
-    async def _seek(self, key: TopicPartition, position: Position, request_id: int) -> None:
+    async def _seek(self, key: TopicPartition, position: SeekPosition, request_id: int) -> None:
         progress = self._progress.get(key)
         offset = UNKNOWN_POSITION
         if progress is not None:
@@ -415,7 +413,7 @@ class Consumer:
         if not self._delivery.has_credit:
             return
         retry_at_s = await work_on(
-            len(self._progress), self._fetcher.follow(self._progress, self._loop.time())
+            len(self._progress), self._fetcher.send_fetches(self._progress, self._loop.time())
         )
         if retry_at_s:
             if self._retry is not None:

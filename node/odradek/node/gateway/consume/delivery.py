@@ -13,13 +13,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, run
-from odradek.node.gateway.consume.commits import Commits
+from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.fetcher import Fetcher
-from odradek.node.gateway.consume.positions import Positions
-from odradek.node.gateway.consume.progress import PartitionProgress, Progress
-from odradek.node.gateway.consume.reading import Reader, add_consumed, fitting, size_of
+from odradek.node.gateway.consume.positions import PositionFinder
+from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
+from odradek.node.gateway.consume.reading import RecordReader, add_consumed, fitting, size_of
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeError, TopicPartition
-from odradek.node.gateway.own_requests import drained, work_on
+from odradek.node.gateway.partition_requests import drained, work_on
 from odradek.node.runtime.memory_limit import Claim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
@@ -43,9 +43,9 @@ class Delivery:
         self,
         memory: MemoryLimit,
         fetcher: Fetcher,
-        positions: Positions,
+        positions: PositionFinder,
         progress: Progress,
-        commits: Commits,
+        commits: Committer,
         write: Callable[[pb.ConsumeResponse], Awaitable[None]],
         counts_bytes: bool,
     ) -> None:
@@ -58,9 +58,9 @@ class Delivery:
         self._loop = asyncio.get_running_loop()
         self._credit = 0
         self._credit_bytes = 0 if counts_bytes else math.inf
-        self._fetched: deque[tuple[PartitionProgress, FetchResponse.PartitionData]] = deque()
+        self._fetched: deque[tuple[ConsumeProgress, FetchResponse.PartitionData]] = deque()
         self._claim = Claim(memory)
-        self._reader = Reader()
+        self._reader = RecordReader()
         self._dropping: asyncio.TimerHandle | None = None
         self._message_bytes = 0
         self.is_throttled = False
@@ -162,7 +162,7 @@ class Delivery:
             yield
 
     def _add(
-        self, message: pb.ConsumeResponse, progress: PartitionProgress, fetched: FetchResponse.PartitionData
+        self, message: pb.ConsumeResponse, progress: ConsumeProgress, fetched: FetchResponse.PartitionData
     ) -> Steps[bool]:
         """True if all records are added. Credit in bytes may be overdrawn by the records of one message."""
         key, limit, partition = progress.key, MESSAGE_BYTES_MAX // self._divisor, None
@@ -204,7 +204,7 @@ class Delivery:
             self._commits.acknowledge(progress, progress.acknowledged)
         return True
 
-    def _on_error(self, progress: PartitionProgress, error: ErrorCode) -> None:
+    def _on_error(self, progress: ConsumeProgress, error: ErrorCode) -> None:
         name = f"partition {progress.index} of topic {progress.topic}"
         if error is ErrorCode.OFFSET_OUT_OF_RANGE:
             self._positions.reset(progress, f"{name} has no offset {progress.position}")
@@ -216,7 +216,7 @@ class Delivery:
             raise ConsumeError(error, f"{name}: {error.name}")
 
 
-def _damaged(progress: PartitionProgress, what: str) -> ConsumeError:
+def _damaged(progress: ConsumeProgress, what: str) -> ConsumeError:
     """As Kafka's consumers, which end here too: the reader decides whether to seek behind the damage."""
     message = f"partition {progress.index} of topic {progress.topic} is damaged: {what}"
     log.error("%s", message)

@@ -14,14 +14,14 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps, collect, run
-from odradek.node.gateway.consume.commits import Commits
+from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.progress import tick
 from odradek.node.gateway.consume.subscription import REQUEST_TIMEOUT_S, ConsumeError
 from odradek.node.gateway.publish import PublishCommand, PublishError, PublishService
 from odradek.node.gateway.transactions import (
     FENCED,
-    Member,
-    Transaction,
+    GroupMetadata,
+    ProducerTransaction,
     TransactionError,
     TransactionRequests,
 )
@@ -40,12 +40,12 @@ class Transact(NamedTuple):
     outputs: Sequence[PublishCommand]
 
 
-class TransactionalCommits(Commits):
+class TransactionalCommitter(Committer):
     def __init__(self, publish: PublishService, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._publish = publish
-        self._member = Member(self._subscription.group_id, instance_id=self._subscription.instance_id)
-        self._next: Transaction | None = None
+        self._member = GroupMetadata(self._subscription.group_id, instance_id=self._subscription.instance_id)
+        self._next: ProducerTransaction | None = None
         """None before the first transaction, and after a failure."""
 
     def on_assigned(self) -> None:
@@ -103,7 +103,7 @@ class TransactionalCommits(Commits):
 
     async def _commit(
         self,
-        member: Member,
+        member: GroupMetadata,
         offsets: list[tuple[str, int, int]],
         outputs: Sequence[PublishCommand],
         asked_at: int,
@@ -151,7 +151,7 @@ class TransactionalCommits(Commits):
     def _requests_for(self, timeout_s: float) -> TransactionRequests:
         return TransactionRequests(self._router, self._context, after(timeout_s))
 
-    async def _init(self, requests: TransactionRequests) -> Transaction:
+    async def _init(self, requests: TransactionRequests) -> ProducerTransaction:
         name = f"{self._member.group_id}/{self._member.instance_id or self._member.member_id}"
         return await requests.init(name, self._subscription.transaction_timeout_ms)
 

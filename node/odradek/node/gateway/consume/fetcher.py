@@ -14,7 +14,7 @@ from odradek.node.controller.controller import Controller
 from odradek.node.dataplane.fetch_session import SESSIONLESS_EPOCH
 from odradek.node.gateway.consume.progress import Progress
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, TopicPartition
-from odradek.node.gateway.own_requests import fetch_within_limit
+from odradek.node.gateway.partition_requests import fetch_within_limit
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
@@ -30,7 +30,7 @@ WAIT_MS: Final = 30_000
 TIMEOUT_S: Final = WAIT_MS / 1000 + 2
 
 
-class Fetch(NamedTuple):
+class InFlightFetch(NamedTuple):
     offsets: dict[TopicPartition, int]
     response: asyncio.Task[FetchResponse]
     claim: Claim
@@ -56,16 +56,16 @@ class Fetcher:
         self._context = context
         self.isolation_level = isolation_level
         self._wake = wake
-        self._fetches: dict[int, Fetch] = {}
+        self._fetches: dict[int, InFlightFetch] = {}
 
-    def take_answered(self) -> Fetch | None:
+    def take_answered(self) -> InFlightFetch | None:
         """The oldest that has its response. The caller releases its claim."""
         for node_id, fetch in self._fetches.items():
             if fetch.response.done():
                 return self._fetches.pop(node_id)
         return None
 
-    def follow(self, progress: Progress, now_s: float) -> Steps[float]:
+    def send_fetches(self, progress: Progress, now_s: float) -> Steps[float]:
         """Fetch each readable partition from its position. Returns when to retry the others, or 0."""
         image = self._controller.image
         readable: dict[int, dict[TopicPartition, int]] = {}
@@ -76,20 +76,23 @@ class Fetcher:
             if one.is_paused:
                 continue
             if one.position >= 0 and one.retry_at_s <= now_s:
-                place = image.partition(*key)
-                if place is None or place.leader < 0:
+                partition_image = image.partition(*key)
+                if partition_image is None or partition_image.leader < 0:
                     one.retry_at_s = now_s + RETRY_PAUSE_S
                 else:
-                    readable.setdefault(place.leader, {})[key] = one.position
-                    if place.leader not in self._fetches or key not in self._fetches[place.leader].offsets:
-                        lacking.add(place.leader)
+                    readable.setdefault(partition_image.leader, {})[key] = one.position
+                    if (
+                        partition_image.leader not in self._fetches
+                        or key not in self._fetches[partition_image.leader].offsets
+                    ):
+                        lacking.add(partition_image.leader)
             if one.retry_at_s > now_s:
                 retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
         for leader in sorted(lacking):
             request, claim = (yield from self._request(image, readable[leader])), Claim(self._memory)
             if leader in self._fetches:
                 self._fetches[leader].cancel()  # it lacks a partition, and may stay parked for long
-            self._fetches[leader] = Fetch(
+            self._fetches[leader] = InFlightFetch(
                 readable[leader], asyncio.create_task(self._fetch(leader, request, claim)), claim
             )
         return retry_at_s

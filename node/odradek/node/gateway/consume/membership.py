@@ -57,7 +57,7 @@ _REJECTED: Final = (ErrorCode.FENCED_INSTANCE_ID, ErrorCode.GROUP_AUTHORIZATION_
 _LOST: Final = frozenset((ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.ILLEGAL_GENERATION))
 
 
-class Membership:
+class GroupMembership:
     """`wake`: something happened that the consumer should look at (`must_rejoin`, `failure`)."""
 
     def __init__(
@@ -83,7 +83,7 @@ class Membership:
         self.counted: dict[str, int] = {}  # partitions of the group's topics, if this member leads
         self._joined_alone = False
         self._is_outdated = False  # the assignment was made for other partitions than `counted`
-        self._beating: asyncio.Task[None] | None = None
+        self._heartbeats: asyncio.Task[None] | None = None
         self._joining: asyncio.Task[tuple[ErrorCode, Any]] | None = None
         self._held_generation = -1  # the last one in which this member had partitions
 
@@ -115,7 +115,7 @@ class Membership:
                     self._held_generation = self.generation
                     self.must_rejoin = False
                     self.stop()  # the answer to a heartbeat in flight is about the previous generation
-                    self._beating = asyncio.create_task(self._send_heartbeats())
+                    self._heartbeats = asyncio.create_task(self._send_heartbeats())
                     await run(self.check_topics())  # which may have changed meanwhile
                     return found
                 error = found
@@ -160,7 +160,7 @@ class Membership:
         self.counted = {}
         self._joined_alone = len(joined.members) == 1
         if joined.leader == joined.member_id:
-            assignments = await run(self._divide(joined))
+            assignments = await run(self._assign(joined))
         request = SyncGroupRequest(
             group_id=self._subscription.group_id,
             generation_id=joined.generation_id,
@@ -188,7 +188,7 @@ class Membership:
             ) from None
         return ((topic, partition) for topic, indexes in assignment.items() for partition in indexes)
 
-    def _divide(self, joined: JoinGroupResponse) -> Steps[dict[str, bytes]]:
+    def _assign(self, joined: JoinGroupResponse) -> Steps[dict[str, bytes]]:
         """The assignment of each member. That of the leader ends with the checksum of `counted`.
 
         A static leader that comes back gets only its own old assignment. The checksum tells it whether topics have
@@ -257,12 +257,12 @@ class Membership:
     async def _send_heartbeats(self) -> None:
         missed = 0
         while True:
-            await asyncio.sleep(beat_pause_s(self._subscription.session_timeout_ms, missed))
+            await asyncio.sleep(heartbeat_delay_s(self._subscription.session_timeout_ms, missed))
             answer = await self._heartbeat()
             missed = missed + 1 if answer.retriable else 0  # no coordinator has counted it
-            self._on_beat(answer)
+            self._on_heartbeat(answer)
 
-    def _on_beat(self, answer: ErrorCode) -> None:
+    def _on_heartbeat(self, answer: ErrorCode) -> None:
         if self.must_rejoin:
             return
         if answer is ErrorCode.REBALANCE_IN_PROGRESS:
@@ -280,9 +280,9 @@ class Membership:
 
     def stop(self) -> None:
         """No more heartbeats. The place is kept until the session times out."""
-        if self._beating is not None:
-            self._beating.cancel()
-            self._beating = None  # its traceback will refer to this member
+        if self._heartbeats is not None:
+            self._heartbeats.cancel()
+            self._heartbeats = None  # its traceback will refer to this member
 
     async def leave(self, reason: str) -> None:
         """Leave the group, if the coordinator can be reached."""
@@ -312,7 +312,7 @@ def _checksum(counted: Mapping[str, int]) -> Steps[bytes]:
     return zlib.crc32(" ".join(parts).encode()).to_bytes(4)
 
 
-def beat_pause_s(session_timeout_ms: int, missed: int) -> float:
+def heartbeat_delay_s(session_timeout_ms: int, missed: int) -> float:
     """Until the next heartbeat: a third of the session, and less after heartbeats without an answer.
 
     The session may be nearly over by then, or over: then others read these partitions, and this member would go on.

@@ -11,19 +11,19 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.controller.controller import Controller
-from odradek.node.gateway.consume.commits import Commits
-from odradek.node.gateway.consume.progress import PartitionProgress
+from odradek.node.gateway.consume.commits import Committer
+from odradek.node.gateway.consume.progress import ConsumeProgress
 from odradek.node.gateway.consume.subscription import (
     LATEST,
     REQUEST_TIMEOUT_S,
     RETRY_PAUSE_S,
     UNKNOWN_POSITION,
     ConsumeError,
-    Position,
+    SeekPosition,
     Subscription,
     TopicPartition,
 )
-from odradek.node.gateway.own_requests import PARTITIONS_MAX, Listed, list_offsets
+from odradek.node.gateway.partition_requests import PARTITIONS_MAX, ListedOffset, list_offsets
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -34,14 +34,14 @@ ELECTION_WAIT_S: Final = 15.0
 """For a leader or a coordinator that is being elected; then the stream ends, and its reader asks another node."""
 
 
-class Positions:
+class PositionFinder:
     def __init__(
         self,
         router: Router,
         controller: Controller,
         context: RequestContext,
         subscription: Subscription,
-        commits: Commits,
+        commits: Committer,
     ) -> None:
         self._commits = commits
         self._router = router
@@ -50,19 +50,19 @@ class Positions:
         self._subscription = subscription
         self._is_any_missing = False
 
-    async def find(self, fresh: Sequence[PartitionProgress]) -> None:
+    async def find(self, fresh: Sequence[ConsumeProgress]) -> None:
         """Give newly assigned partitions their positions; some may be left for `find_missing`."""
         for first in range(0, len(fresh), PARTITIONS_MAX):
             await self._find_few(fresh[first : first + PARTITIONS_MAX])
         await self.find_missing(fresh)
         self._is_any_missing = True  # perhaps among the partitions that are not new
 
-    async def _find_few(self, fresh: Sequence[PartitionProgress]) -> None:
+    async def _find_few(self, fresh: Sequence[ConsumeProgress]) -> None:
         given = self._subscription.assigned
         committed = await self._committed([one for one in fresh if given.get(one.key) is None])
         offsets = await self.look_up({one.key: at for one in fresh if (at := given.get(one.key)) is not None})
 
-        def place() -> Steps[None]:
+        def apply() -> Steps[None]:
             for one in fresh:
                 if one.key in offsets:
                     one.position = one.start = offsets[one.key]
@@ -72,9 +72,9 @@ class Positions:
                     self.reset(one, f"partition {one.index} of topic {one.topic} has no committed offset")
                 yield
 
-        await run(place())
+        await run(apply())
 
-    async def find_missing(self, partitions: Iterable[PartitionProgress]) -> list[PartitionProgress]:
+    async def find_missing(self, partitions: Iterable[ConsumeProgress]) -> list[ConsumeProgress]:
         """Apply `offset_reset` to those without a position, and return those that got one.
 
         Each leader is asked once, so that a partition without a leader does not hold up the others.
@@ -87,30 +87,30 @@ class Positions:
             one for one in await run(collect(one if one.position < 0 else None for one in partitions)) if one
         ]
         found = await self._list_offsets((one.key, timestamp) for one in missing if one.retry_at_s <= now_s)
-        placed: list[PartitionProgress] = []
+        positioned: list[ConsumeProgress] = []
 
-        def place() -> Steps[None]:
+        def apply() -> Steps[None]:
             for one in missing:
                 if (listed := found.pop(one.key, None)) is not None:
                     if _must_retry(listed):
                         one.retry_at_s = after(RETRY_PAUSE_S)
                     else:
                         one.position = one.start = listed.offset
-                        placed.append(one)
+                        positioned.append(one)
                 yield
 
-        await run(place())
-        self._is_any_missing = len(placed) < len(missing)
-        return placed
+        await run(apply())
+        self._is_any_missing = len(positioned) < len(missing)
+        return positioned
 
-    def reset(self, one: PartitionProgress, message: str) -> None:
+    def reset(self, one: ConsumeProgress, message: str) -> None:
         """Nothing says where to read: `find_missing` looks for the end that `offset_reset` names."""
         if self._subscription.offset_reset is None:
             raise ConsumeError(ErrorCode.OFFSET_OUT_OF_RANGE, f"{message}, and the offset reset is NONE")
         one.seek(UNKNOWN_POSITION)
         self._is_any_missing = True
 
-    async def look_up(self, positions: Mapping[TopicPartition, Position]) -> dict[TopicPartition, int]:
+    async def look_up(self, positions: Mapping[TopicPartition, SeekPosition]) -> dict[TopicPartition, int]:
         """The offsets of up to PARTITIONS_MAX positions. Raises ConsumeError."""
         offsets = {key: at.offset for key, at in positions.items()}
         wanted = {key: at.timestamp for key, at in positions.items() if at.offset < 0}
@@ -133,14 +133,14 @@ class Positions:
 
     async def _list_offsets(
         self, timestamps: Iterable[tuple[TopicPartition, int]]
-    ) -> dict[TopicPartition, Listed]:
+    ) -> dict[TopicPartition, ListedOffset]:
         def ask(_leader: int, request: ListOffsetsRequest) -> Awaitable[Any]:
-            # Without the leader's id, so that the attempt ends when a frozen leader is replaced.
+            # Without the leader's id, so that the attempt ends when a frozen leader is repositioned.
             return self._router.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
 
         return await list_offsets(ask, self._controller.image, timestamps, self._subscription.isolation_level)
 
-    async def _committed(self, asked: Iterable[PartitionProgress]) -> dict[TopicPartition, int]:
+    async def _committed(self, asked: Iterable[ConsumeProgress]) -> dict[TopicPartition, int]:
         group_id = self._subscription.group_id
         indexes: dict[str, list[int]] = {}
         for one in asked:
@@ -176,7 +176,7 @@ class Positions:
         }
 
 
-def _must_retry(listed: Listed) -> bool:
+def _must_retry(listed: ListedOffset) -> bool:
     """Raises ConsumeError for an error that is not retriable."""
     if listed.error_code and not ErrorCode(listed.error_code).retriable:
         raise ConsumeError(ErrorCode(listed.error_code))

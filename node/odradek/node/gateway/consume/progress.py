@@ -19,7 +19,7 @@ tick: Final = count(1).__next__
 
 
 @dataclass(slots=True)
-class PartitionProgress:
+class ConsumeProgress:
     topic: str
     index: int
     position: int = UNKNOWN_POSITION
@@ -56,5 +56,5 @@ class PartitionProgress:
         self.moved_at = tick()
 
 
-Progress = dict[TopicPartition, PartitionProgress]
+Progress = dict[TopicPartition, ConsumeProgress]
 """All partitions of one consumer, those that were served longest ago first."""

@@ -19,18 +19,18 @@ from odradek.proto.kafka.record_batch import (
     iter_records,
     record_runs,
 )
+from odradek.proto.kafka.schema import Buffer
 
 if TYPE_CHECKING:
     from odradek.v1.record_service_pb2 import PartitionRecords
 
-Buffer = bytes | bytearray | memoryview
 SMALL_BATCH_BYTES: Final = 2048
 GATHERED_MAX: Final = 64
 """Small batches share a run until it has so many records. A run for each would double their cost."""
 _offset = attrgetter("offset")
 
 
-class Reader:
+class RecordReader:
     """Keeps the batch in which its caller has stopped. The next grant of credit nearly always goes on there, and to
     decode the batch again for each would cost more than everything else. The owner calls `drop` before long."""
 

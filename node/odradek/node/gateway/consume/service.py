@@ -17,7 +17,7 @@ from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 
 if TYPE_CHECKING:  # it imports protobuf, which a node without a gRPC listener does not load
-    from odradek.node.gateway.consume.consumer import Consumer
+    from odradek.node.gateway.consume.consumer import StreamConsumer
 
 RECONNECT_GRACE_S: Final = 2.0
 STOP_TIMEOUT_S: Final = 2.0
@@ -29,68 +29,68 @@ log = logging.getLogger(__name__)
 
 class ConsumeService:
     def __init__(self) -> None:
-        self._consumers: set[Consumer] = set()
-        self._farewells: set[asyncio.Task[None]] = set()
-        self._awaited: set[asyncio.Task[Any]] = set()
-        """Those of `_farewells` that wait for a member to come back."""
+        self._consumers: set[StreamConsumer] = set()
+        self._closing: set[asyncio.Task[None]] = set()
+        self._in_grace: set[asyncio.Task[Any]] = set()
+        """Those of `_closing` that wait for a member to come back."""
         self._is_stopping = False
         self._waking = asyncio.Semaphore(WOKEN_PER_TURN)
         self._changed: set[str] = set()
         self._acls: object = None
         self._have_acls_changed = False
-        self._telling: asyncio.Future[None] | None = None
+        self._notifying: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
         """Readers now."""
         return len(self._consumers)
 
-    async def serve(self, consumer: Consumer) -> None:
+    async def serve(self, consumer: StreamConsumer) -> None:
         """Until the reader ends it. Raises ConsumeError; may be cancelled when the reader is gone."""
         if self._is_stopping:
             raise ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down")
         self._consumers.add(consumer)
         try:
             await consumer.run(self._waking)
-            if not await consumer.farewell("the consumer closed its stream", leaves=True):
+            if not await consumer.close("the consumer closed its stream", leaves=True):
                 raise ConsumeError(
                     ErrorCode.COORDINATOR_NOT_AVAILABLE,
                     "the last acknowledged offsets could not be committed",
                 )
         except ConsumeError as error:
             if error.error is ErrorCode.NETWORK_EXCEPTION:
-                self._part(consumer, self._on_broken(consumer))
+                self._close_later(consumer, self._on_broken(consumer))
                 raise
             # A fenced member has lost its place to another one, which must keep it.
             is_own = error.error is not ErrorCode.FENCED_INSTANCE_ID
             try:
-                await consumer.commit_while_reader_waits()
+                await consumer.commit_before_error()
             finally:
                 leaves = is_own and not self._is_stopping
-                self._part(consumer, consumer.farewell("the stream failed", leaves=leaves))
+                self._close_later(consumer, consumer.close("the stream failed", leaves=leaves))
             raise
         except BaseException:
-            self._part(consumer, self._on_broken(consumer))
+            self._close_later(consumer, self._on_broken(consumer))
             raise
         finally:
             self._consumers.discard(consumer)
-        await run(consumer.forget())
+        await run(consumer.clear())
 
     def on_image(self, changed: Set[str]) -> None:
         """Topics of these names came, went or changed."""
         self._changed |= changed
-        self._begin_to_tell()
+        self._start_notifying()
 
     def on_acls(self, acls: object) -> None:
         """The ACLs of each new image."""
         if acls is not self._acls:
             self._acls, self._have_acls_changed = acls, True
-            self._begin_to_tell()
+            self._start_notifying()
 
-    def _begin_to_tell(self) -> None:
-        if not self._is_stopping and (self._telling is None or self._telling.done()):
-            self._telling = spawn(self._tell())
+    def _start_notifying(self) -> None:
+        if not self._is_stopping and (self._notifying is None or self._notifying.done()):
+            self._notifying = spawn(self._notify())
 
-    def _tell(self) -> Steps[None]:
+    def _notify(self) -> Steps[None]:
         while self._changed or self._have_acls_changed:
             changed, self._changed = self._changed, set()
             have_acls_changed, self._have_acls_changed = self._have_acls_changed, False
@@ -103,39 +103,39 @@ class ConsumeService:
     async def stop(self) -> None:
         """End all streams with an error, after which their clients connect to other nodes."""
         self._is_stopping = True
-        if self._telling is not None:
-            self._telling.cancel()
+        if self._notifying is not None:
+            self._notifying.cancel()
         for consumer in list(self._consumers):
             consumer.fail(ConsumeError(ErrorCode.BROKER_NOT_AVAILABLE, "this node is shutting down"))
-        for task in self._awaited:
+        for task in self._in_grace:
             task.cancel()  # the member keeps its place, and may come back at another node
         deadline = after(STOP_TIMEOUT_S)
-        while (self._consumers or self._farewells) and (left_s := deadline - after(0)) > 0:
-            await (asyncio.wait(self._farewells, timeout=left_s) if self._farewells else asyncio.sleep(0.01))
-        for task in self._farewells:
+        while (self._consumers or self._closing) and (left_s := deadline - after(0)) > 0:
+            await (asyncio.wait(self._closing, timeout=left_s) if self._closing else asyncio.sleep(0.01))
+        for task in self._closing:
             task.cancel()
 
-    async def _on_broken(self, consumer: Consumer) -> None:
-        if consumer.may_come_back and not self._is_stopping:
-            await consumer.farewell("", leaves=False)
+    async def _on_broken(self, consumer: StreamConsumer) -> None:
+        if consumer.is_static_member and not self._is_stopping:
+            await consumer.close("", leaves=False)
             task = asyncio.current_task()
             assert task is not None
-            self._awaited.add(task)
+            self._in_grace.add(task)
             try:
                 await asyncio.sleep(RECONNECT_GRACE_S)
             finally:
-                self._awaited.discard(task)
-        await consumer.farewell("the stream broke", leaves=True)
+                self._in_grace.discard(task)
+        await consumer.close("the stream broke", leaves=True)
 
-    def _part(self, consumer: Consumer, work: Coroutine[Any, Any, object]) -> None:
+    def _close_later(self, consumer: StreamConsumer, work: Coroutine[Any, Any, object]) -> None:
         async def part() -> None:
             try:
                 await work
-                await run(consumer.forget())
+                await run(consumer.clear())
             except Exception:  # the boundary of this task: the group does without
                 log.exception("a consumer could not leave its group")
 
-        consumer.on_reader_gone()
+        consumer.on_client_gone()
         task = asyncio.get_running_loop().create_task(part())
-        self._farewells.add(task)
-        task.add_done_callback(self._farewells.discard)
+        self._closing.add(task)
+        task.add_done_callback(self._closing.discard)

@@ -19,7 +19,7 @@ REQUEST_TIMEOUT_S: Final = 7.0
 """For a request that a leader or a coordinator does not park."""
 
 
-class Position(NamedTuple):
+class SeekPosition(NamedTuple):
     """An offset, or where `offset` is -1 a timestamp in ms (or EARLIEST or LATEST)."""
 
     offset: int = UNKNOWN_POSITION
@@ -36,7 +36,7 @@ class Subscription(NamedTuple):
     isolation_level: int
     topics: frozenset[str] = frozenset()
     pattern: Pattern[str] | None = None
-    assigned: dict[TopicPartition, Position | None] = {}
+    assigned: dict[TopicPartition, SeekPosition | None] = {}
     """A partition without a position starts at the committed offset."""
     instance_id: str | None = None
     session_timeout_ms: int = 0

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.node.api.grpc.cluster import at, fields, giving_up_early
 
 from odradek.common.slices import finish
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.groups.classic.consumer_protocol import encode_assignment
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError
@@ -28,15 +28,15 @@ LATEST = {"edge": "EDGE_LATEST"}
 async def join(client, group, assignment=b"", protocol_type="consumer"):
     """The member id of the one member of a new, stable group. It subscribes to the topic of the group's name."""
     context = RequestContext("reader", "User:ANONYMOUS", "PLAINTEXT", "", 0, "test", "127.0.0.1")
-    call = Call(client.node, context)
+    call = GrpcCall(client.node, context)
     subscription = b"\0\0\0\0\0\1" + len(group).to_bytes(2) + group.encode() + b"\xff" * 4
     member = {"group_id": group, "group_instance_id": "static", "protocol_type": protocol_type}
     asked = JoinGroupRequest(**member, session_timeout_ms=60_000, rebalance_timeout_ms=60_000)
     asked.protocols = [asked.JoinGroupRequestProtocol(name="range", metadata=subscription)]
-    member_id = (await call.ask(asked)).member_id
+    member_id = (await call.send(asked)).member_id
     asked = SyncGroupRequest(**member, member_id=member_id, generation_id=1, protocol_name="range")
     asked.assignments = [asked.SyncGroupRequestAssignment(member_id=member_id, assignment=assignment)]
-    assert not (await call.ask(asked)).error_code
+    assert not (await call.send(asked)).error_code
     return member_id
 
 

@@ -3,7 +3,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
-from odradek.node.api.grpc.refusal import RefusalError, details, refused, sentence, status_of
+from odradek.node.api.grpc.refusal import RefusalError, default_message, details, refused, status_of
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -38,7 +38,7 @@ def test_every_error_has_a_status_and_a_sentence():
     for error in ErrorCode:
         status = status_of(error)
         assert status is not StatusCode.OK, error
-        assert sentence(error).strip(), error
+        assert default_message(error).strip(), error
         if status is StatusCode.INTERNAL:
             assert not error.retriable, f"{error}: INTERNAL is not tried again"
 

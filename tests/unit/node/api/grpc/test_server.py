@@ -12,7 +12,7 @@ from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from tests.support.clients.grpc_carrier import Refused
 from tests.support.waiting import until
 
-from odradek.node.api.grpc.methods import Method, Servicer, Shape
+from odradek.node.api.grpc.methods import GrpcMethod, MethodType, Servicer
 from odradek.node.api.grpc.refusal import refused
 from odradek.node.api.grpc.server import GrpcServer
 from odradek.node.config import load_config
@@ -27,9 +27,9 @@ class Served:
     def __init__(self):
         self.calls, self.release, self.ended = asyncio.Queue(), asyncio.Event(), asyncio.Event()
         methods = [
-            Method("Unary", self.unary, Shape.UNARY, bytes, 10),
-            Method("Stream", self.stream, Shape.CLIENT_STREAM, bytes, 10),
-            Method("Large", self.large, Shape.UNARY, bytes),
+            GrpcMethod("Unary", self.unary, MethodType.UNARY, bytes, 10),
+            GrpcMethod("Stream", self.stream, MethodType.CLIENT_STREAM, bytes, 10),
+            GrpcMethod("Large", self.large, MethodType.UNARY, bytes),
         ]
         self.memory = MemoryLimit(1_000_000)
         config = load_config(data="unused", assignments=["socket.request.max.bytes=300000"]).config

@@ -8,7 +8,7 @@ from tests.support.in_process.image_world import ImageWorld
 from tests.support.waiting import until
 from tests.unit.node.api.grpc.cluster import at, batch, fields, giving_up_early
 
-from odradek.node.api.grpc.methods import Call
+from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import RefusalError
 from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
@@ -119,11 +119,11 @@ async def test_why_a_node_gave_no_answer(error, silent_s, client_s, told):
         raise NoAnswerError(ErrorCode[error], "reset")
 
     now_s = asyncio.get_running_loop().time
-    call = Call(
+    call = GrpcCall(
         SimpleNamespace(router=SimpleNamespace(attempt=attempt), memory=None), None, now_s() + client_s
     )
     with pytest.raises(RefusalError, match=told):
-        await call.ask_node(2, DescribeLogDirsRequest())
+        await call.send_to(2, DescribeLogDirsRequest())
 
 
 # -- topics
@@ -185,14 +185,14 @@ async def test_each_leader_deletes_its_records_even_if_another_refuses(cluster, 
 async def test_a_client_learns_that_replicas_did_not_delete_in_time(cluster, monkeypatch):
     before, leader = [at(await cluster.topic([1], records=2), offset=1)], cluster.clients[1]
     monkeypatch.setattr(leader.node.replicas, "low_watermark", lambda *_: 0)
-    ask_node = Call.ask_node
+    send_to = GrpcCall.send_to
 
     def ask_with_short_timeout(call, node_id, request, timeout_s):
         assert request.timeout_ms / 1000 < call.give_up_s - call.now_s(), "the leader must give up first"
         request.timeout_ms = 10
-        return ask_node(call, node_id, request, timeout_s)
+        return send_to(call, node_id, request, timeout_s)
 
-    monkeypatch.setattr(Call, "ask_node", ask_with_short_timeout)
+    monkeypatch.setattr(GrpcCall, "send_to", ask_with_short_timeout)
     await leader.refusal("DeleteRecords", "REQUEST_TIMED_OUT: not all replicas", before=before)
 
 

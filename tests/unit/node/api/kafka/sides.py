@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from tests.support.in_process.data_path import CONTEXT, Place, Topic, World
 
 from odradek.common.durations import new_durations
-from odradek.node.api.kafka.session import Session
+from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.net.listener import PeerError
 from odradek.node.requests.api import Route
@@ -43,7 +43,7 @@ class Side(World):
         self.session = self.connect()
 
     def connect(self):
-        return Session(self, self.routes, lambda *_: CONTEXT)
+        return KafkaSession(self, self.routes, lambda *_: CONTEXT)
 
     def handle(self, handler, context, request, version):
         self.handled[request.INFO.key] += 1

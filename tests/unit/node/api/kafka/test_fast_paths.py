@@ -1,4 +1,4 @@
-"""Two nodes get the same seeded frames, whole and damaged. One has the lanes. Both must write the same bytes."""
+"""Two nodes get the same seeded frames, whole and damaged. One has the fast paths. Both must write the same bytes."""
 
 import asyncio
 from collections import Counter
@@ -69,7 +69,7 @@ def draw_frame(random, world):
         )
     ),
 )
-async def test_lanes_and_handlers_give_the_same_bytes(seed, config):
+async def test_fast_paths_and_handlers_give_the_same_bytes(seed, config):
     asyncio.get_running_loop().slice_clock = int  # long work never pauses
     random = Random(seed)
     sides = direct, general = Side(config, has_fast_paths=True), Side(config, has_fast_paths=False)
@@ -85,7 +85,7 @@ async def test_lanes_and_handlers_give_the_same_bytes(seed, config):
                 side.pass_time(300)
         assert direct.written == general.written, frame
     assert direct.handled[0] < 0.85 * general.handled[0] and list(direct.handled) == [0], (
-        "the lanes were not used"
+        "the fast paths were not used"
     )
     assert direct.fetch(at(0), at(0, 1)).response == general.fetch(at(0), at(0, 1)).response
 
@@ -110,7 +110,7 @@ def test_a_lease_that_ends_after_the_append_changes_no_answer(has_fast_paths, ac
     frame = b"".join(encode_request_frame(RequestHeader(0, 9, 1, "a"), request))[4:]
     sides = steady, lapsed = [Side(LogConfig(), has_fast_paths=has_fast_paths) for _ in range(2)]
     for side in sides:
-        for is_held in (True, side is steady):  # the first request opens the partition for the lane
+        for is_held in (True, side is steady):  # the first request opens the partition for the fast path
             side.send(frame)
             side.lease.held = is_held
             side.flush()

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from odradek.common.durations import SUM, new_durations
-from odradek.node.api.kafka.session import Session
+from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.net.limits import ConnectionLimits
 from odradek.node.net.listener import Listener
@@ -71,7 +71,7 @@ async def peer():
 
     def open_session(connection):
         quotas = SimpleNamespace(is_used=False, is_node=lambda context: peer.may_be_node)
-        return Session(connection, peer.routes, lambda _, name: SimpleNamespace(client_id=name), quotas)
+        return KafkaSession(connection, peer.routes, lambda _, name: SimpleNamespace(client_id=name), quotas)
 
     listener = Listener("PLAINTEXT", limits, open_session, MemoryLimit(1 << 30))
     peer.memory = listener.memory

@@ -5,7 +5,7 @@ from asyncio import sleep, wait_for
 import pytest
 from tests.support.in_process.stream_node import on_node, settle
 
-from odradek.node.gateway.consume.membership import beat_pause_s
+from odradek.node.gateway.consume.membership import heartbeat_delay_s
 from odradek.node.gateway.consume.service import RECONNECT_GRACE_S
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -92,8 +92,8 @@ async def test_an_unanswered_heartbeat_is_repeated_soon(node, unheard):
 
 
 def test_the_pause_between_heartbeats_grows_up_to_a_third_of_the_session():
-    assert [beat_pause_s(9_000, missed) for missed in (0, 1, 2, 5, 6, 10**6)] == [3, 0.1, 0.2, 1.6, 3, 3]
-    assert beat_pause_s(150, 1) == 0.05
+    assert [heartbeat_delay_s(9_000, missed) for missed in (0, 1, 2, 5, 6, 10**6)] == [3, 0.1, 0.2, 1.6, 3, 3]
+    assert heartbeat_delay_s(150, 1) == 0.05
 
 
 @on_node

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from odradek.node.gateway.consume.reading import Reader, printable
+from odradek.node.gateway.consume.reading import RecordReader, printable
 from odradek.proto.kafka.record_batch import (
     CONTROL,
     InvalidBatchError,
@@ -40,7 +40,7 @@ def log(*batches):
 
 def take(batches, position, credit, reader=None, partition=None):
     found, behind = [], position
-    for run, behind in (reader or Reader()).read(partition, batches, position, credit):  # noqa: B007
+    for run, behind in (reader or RecordReader()).read(partition, batches, position, credit):  # noqa: B007
         found += run
         if len(found) > credit:
             return found[:credit], found[credit - 1].offset + 1
@@ -79,7 +79,7 @@ def test_any_credits_bring_every_record_once(sizes, credits, keeps):
     data = log(*batches)
     got = []
     position, turn = 0, 0
-    remainder = Reader() if keeps else None
+    remainder = RecordReader() if keeps else None
     while position < end:
         credit = credits[turn % len(credits)]
         found, position = take(data, position, credit, remainder, ("t", 0))
@@ -90,7 +90,7 @@ def test_any_credits_bring_every_record_once(sizes, credits, keeps):
 
 
 def test_a_remainder_is_of_one_batch_of_one_partition():
-    remainder = Reader()
+    remainder = RecordReader()
     one, other = log([0, 1, 2]), bytes(build_batch(records(0, 1, 2, size=2)))
     assert offsets(take(one, 0, 1, remainder, ("t", 0))) == ([0], 1)
     assert remainder.kept_bytes
@@ -103,7 +103,7 @@ def test_a_remainder_is_of_one_batch_of_one_partition():
 
 
 def test_a_remainder_does_not_hide_what_lies_before_it():
-    remainder, batch = Reader(), log(list(range(1000)))
+    remainder, batch = RecordReader(), log(list(range(1000)))
     assert offsets(take(batch, 0, 10, remainder)) == (list(range(10)), 10)
     assert offsets(take(batch, 0, 5, remainder)) == (list(range(5)), 5), "the reader has gone back"
     assert offsets(take(batch, 5, 3, remainder)) == ([5, 6, 7], 8)

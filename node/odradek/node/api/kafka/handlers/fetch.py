@@ -47,7 +47,10 @@ def fetch(
 
 
 class _PendingFetch(Fetch):
-    """For callers in this process. They get bytes, but a gRPC call reads its regions: see `gateway/own_requests`."""
+    """A Fetch request that the handler serves, until it has its response.
+
+    The response has the records as bytes. Only a local gRPC call gets file regions (`gateway/partition_requests`).
+    """
 
     copied_bytes_max = 64 * 1024
 

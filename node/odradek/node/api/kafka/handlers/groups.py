@@ -7,9 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import partial
+from struct import Struct
 from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, release
+from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.groups import commands
 from odradek.node.groups.commands import GroupDescription, JoinResult, LeaveResult, SyncResult
 from odradek.node.groups.shard import GroupShard
@@ -20,6 +22,7 @@ from odradek.node.requests.context import RequestContext
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.api import ApiKey
+from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.error_responses import error_response
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.classic_group import (
@@ -115,17 +118,17 @@ def _all(answers: Iterable[Deferred[Any]]) -> Steps[Deferred[list[Any]]]:
     whole: Deferred[list[Any]] = Deferred()
     waiting, is_asking = 0, True
 
-    def on_answer(place: int, value: object) -> None:
+    def on_answer(index: int, value: object) -> None:
         nonlocal waiting
-        values[place] = value
+        values[index] = value
         waiting -= 1
         if not waiting and not is_asking:
             whole.resolve(values)
 
-    for place, answer in enumerate(answers):
+    for index, answer in enumerate(answers):
         values.append(None)
         waiting += 1
-        answer.then(partial(on_answer, place))
+        answer.then(partial(on_answer, index))
         yield
     is_asking = False
     return whole if waiting else Deferred.resolved(values)
@@ -205,13 +208,16 @@ def _synced(result: SyncResult | ErrorCode) -> SyncGroupResponse:
 def heartbeat(
     node: Node, context: RequestContext, request: HeartbeatRequest, version: int
 ) -> HeartbeatResponse:
-    command = commands.MemberHeartbeat(
-        request.group_id, request.generation_id, request.member_id, request.group_instance_id
+    return HeartbeatResponse(error_code=_heartbeat_error(node, _heartbeat_of(request)))
+
+
+def _heartbeat_of(asked: HeartbeatRequest) -> commands.MemberHeartbeat:
+    return commands.MemberHeartbeat(
+        asked.group_id, asked.generation_id, asked.member_id, asked.group_instance_id
     )
-    return HeartbeatResponse(error_code=heartbeat_error(node, command))
 
 
-def heartbeat_error(node: Node, command: commands.MemberHeartbeat) -> ErrorCode:
+def _heartbeat_error(node: Node, command: commands.MemberHeartbeat) -> ErrorCode:
     if not command.group_id:
         return ErrorCode.INVALID_GROUP_ID
     shard = node.coordinators.read(GroupShard, command.group_id)
@@ -343,3 +349,34 @@ def delete_groups(
         )
 
     return (yield from _all(map(delete, names))).map(lambda results: DeleteGroupsResponse(results=results))
+
+
+# -- the fast path of Heartbeat
+
+_KEPT_BYTES_MAX = 1024
+# By version: size, correlation id and error. The zeros are the throttle time and counts of tagged fields.
+_ANSWERS = [Struct(layout) for layout in (">iih", ">ii4xh", ">ii4xh", ">ii4xh", ">ii5xhx")]
+
+
+def heartbeat_fast_path(node: Node, route: SessionRoute) -> FastPath:
+    answer, access = _ANSWERS[route.version], node.access
+    last: tuple[bytes, commands.MemberHeartbeat] | None = None
+
+    def take(frame: memoryview, correlation_id: int) -> Reply | None:
+        nonlocal last
+        if len(frame) > _KEPT_BYTES_MAX:
+            return None
+        body = frame[route.body_at :].tobytes()
+        if last is None or body != last[0]:
+            asked = decode(HeartbeatRequest, route.version, body)
+            last = body, _heartbeat_of(asked)
+        if access.is_enabled and not access.fast_path_allows(route.api, route.context, last[1].group_id):
+            return None
+        error = _heartbeat_error(node, last[1])
+        if error is ErrorCode.NOT_COORDINATOR:
+            return None  # a broker may pass it on to a coordinator that is only a controller
+        reply = Reply(route, correlation_id)
+        reply.buffers = (answer.pack(answer.size - 4, correlation_id, error),)
+        return reply
+
+    return take

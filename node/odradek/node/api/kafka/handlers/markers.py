@@ -66,7 +66,7 @@ def _write_all(
                     write = Deferred.resolved(ErrorCode.INVALID_REQUEST)
                 else:
                     found = yield from node.produce.find(topic.name, result.partition_index)
-                    write = _Write(node, marker, found, is_numbered=request.are_numbered)
+                    write = _MarkerWrite(node, marker, found, is_numbered=request.are_numbered)
                 writes.append((result, write))
                 if len(writes) % _MARKERS_PER_STEP == 0:
                     yield
@@ -84,7 +84,7 @@ def _to_groups(node: Node, marker: _Marker, index: int) -> Deferred[ErrorCode]:
     return shards[index].write(GroupShard, GroupShard.end_transaction, record)
 
 
-class _Write(Deferred[ErrorCode]):
+class _MarkerWrite(Deferred[ErrorCode]):
     """The marker of one partition."""
 
     def __init__(

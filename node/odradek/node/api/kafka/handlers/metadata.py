@@ -35,7 +35,7 @@ def metadata(
     node: Node, context: RequestContext, request: MetadataRequest, version: int
 ) -> Steps[MetadataResponse]:
     """The whole response is of the image at the request's arrival."""
-    image, view = node.image, _View(node.image.brokers, context.listener)
+    image, view = node.image, _ListenerView(node.image.brokers, context.listener)
     internal = node.internal_topics
     brokers, controller_id = node.cluster.brokers(context), node.cluster.controller_id
     operations = Resource.TOPIC.authorized_operations(request.include_topic_authorized_operations)
@@ -102,7 +102,7 @@ def describe_topic_partitions(
     cursor = request.cursor or request.Cursor()
     if cursor.partition_index < 0:
         return (yield from error_response_steps(request, ErrorCode.INVALID_REQUEST))
-    image, view = node.image, _View(node.image.brokers, context.listener)
+    image, view = node.image, _ListenerView(node.image.brokers, context.listener)
     budget = max(min(request.response_partition_limit, node.config.max_request_partition_size_limit), 1)
     response = DescribeTopicPartitionsResponse()
     names = {topic.name for topic in request.topics} or chain(
@@ -138,7 +138,7 @@ def _missing(name: str) -> ErrorCode:
     return ErrorCode.INVALID_TOPIC_EXCEPTION if name_error(name) else ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
-class _View:
+class _ListenerView:
     """The brokers as a client of one listener sees them."""
 
     def __init__(self, brokers: Mapping[int, BrokerImage], listener: str) -> None:
@@ -156,9 +156,9 @@ class _View:
     def offline(self, image: PartitionImage) -> list[int]:
         """The replicas whose broker is not alive here, or has lost their log directory."""
         offline = []
-        for place, broker_id in enumerate(image.replicas):
+        for index, broker_id in enumerate(image.replicas):
             broker = self._brokers.get(broker_id)
-            directory = image.directories[place] if image.directories else ZERO_UUID
+            directory = image.directories[index] if image.directories else ZERO_UUID
             if not self._is_alive(broker_id) or (
                 broker is not None
                 and broker.directories
@@ -190,7 +190,7 @@ class _View:
         return broker is not None and not broker.fenced and self._listener in broker.endpoints
 
 
-def _partitions(topic: TopicImage, view: _View) -> Iterator[_Partition]:
+def _partitions(topic: TopicImage, view: _ListenerView) -> Iterator[_Partition]:
     """Equal neighbours, which are one object in the image, share their lists of brokers."""
     previous: PartitionImage | None = None
     for index, image in enumerate(topic.partitions):
@@ -211,7 +211,7 @@ def _partitions(topic: TopicImage, view: _View) -> Iterator[_Partition]:
 
 
 def _with_elr(
-    index: int, image: PartitionImage, view: _View
+    index: int, image: PartitionImage, view: _ListenerView
 ) -> DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponsePartition:
     return DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponsePartition(
         partition_index=index,

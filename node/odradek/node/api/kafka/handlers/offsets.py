@@ -76,15 +76,12 @@ async def txn_offset_commit(
     await run(commit.resolve(by_id=version >= _FIRST_TXN_WITH_TOPIC_IDS))
     error = shard.error if request.group_id else ErrorCode.INVALID_GROUP_ID
     if commit.offsets and not error:
-        producer, place = (
-            ProducerIdAndEpoch(request.producer_id, request.producer_epoch),
-            frozenset((shard.index,)),
-        )
+        producer = ProducerIdAndEpoch(request.producer_id, request.producer_epoch)
         verified = await verify(
             node.router,
             request.transactional_id,
             producer,
-            {CONSUMER_OFFSETS: place},
+            {CONSUMER_OFFSETS: frozenset((shard.index,))},
             adds=version >= _FIRST_OF_V2,
         )
         error, commit.transaction = verified.error, (request.producer_id, verified.number)

@@ -78,7 +78,7 @@ class _PendingProduce(Deferred[Outcome]):
         self._is_appended = False
         self._topics: list[_Topic] = []
         self._results: list[AppendResult] = []
-        self._waiting: dict[Partition, int] = {}  # -> its place among the results
+        self._waiting: dict[Partition, int] = {}  # -> its index in `_results`
         self._timed_out: list[int] = []
         self._verified: Verified | None = None
 
@@ -107,12 +107,11 @@ class _PendingProduce(Deferred[Outcome]):
             for asked in () if name == CONSUMER_OFFSETS else topic.partition_data:
                 records = asked.records or b""
                 if len(records) >= HEADER_SIZE and (header := parse_header(records)).is_transactional:
-                    place, partition = (
-                        node.image.partition(name, asked.index),
-                        node.replicas.get(name, asked.index),
-                    )
+                    partition_image = node.image.partition(name, asked.index)
+                    partition = node.replicas.get(name, asked.index)
                     entry = None if partition is None else partition.log.producer(header.producer_id)
-                    if place is not None and place.leader == node.node_id and not is_open(entry, header):
+                    is_led = partition_image is not None and partition_image.leader == node.node_id
+                    if is_led and not is_open(entry, header):
                         producer = producer or ProducerIdAndEpoch(header.producer_id, header.producer_epoch)
                         found.setdefault(name, set()).add(asked.index)
                 if not self._is_small:
@@ -155,9 +154,9 @@ class _PendingProduce(Deferred[Outcome]):
                 else:
                     seen.add(partition)
                     if records and produces.takes_long(partition, records):
-                        append, place = partial(self._append, partition, records), len(self._results)
+                        append, at = partial(self._append, partition, records), len(self._results)
                         yield from produces.append_long(partition, records, self._version, append)
-                        assert len(self._results) > place, f"{partition}: failed in another request's step"
+                        assert len(self._results) > at, f"{partition}: failed in another request's step"
                     else:
                         self._append(partition, records, None)
                 if not self._is_small or len(records or ()) > 8 * SMALL_BYTES:
@@ -194,9 +193,9 @@ class _PendingProduce(Deferred[Outcome]):
             self._end()
 
     def on_failed(self, partition: Partition, error: ErrorCode) -> None:
-        place = self._waiting.get(partition)
-        if place is not None:
-            self._results[place] = replace(self._results[place], error=error)
+        at = self._waiting.get(partition)
+        if at is not None:
+            self._results[at] = replace(self._results[at], error=error)
             self.on_passed(partition)
 
     def expire(self) -> None:
@@ -211,8 +210,8 @@ class _PendingProduce(Deferred[Outcome]):
 
     def _respond(self) -> Steps[None]:
         results = self._results
-        for place in self._timed_out:
-            results[place] = replace(results[place], error=ErrorCode.REQUEST_TIMED_OUT)
+        for at in self._timed_out:
+            results[at] = replace(results[at], error=ErrorCode.REQUEST_TIMED_OUT)
             yield
         self.resolve(
             (yield from _outcome(self._node, self.context, self._version, self._acks, self._topics, results))

@@ -33,7 +33,7 @@ from odradek.proto.kafka.messages.topics import (
 from odradek.proto.kafka.schema import ZERO_UUID
 
 
-class _Mutations:
+class _MutationQuota:
     """What the quota of a client allows of one request."""
 
     def __init__(self, node: Node, context: RequestContext, is_strict: bool) -> None:
@@ -96,7 +96,7 @@ async def create_topics(
             for topic in request.topics
         )
     )
-    mutations = _Mutations(node, context, is_strict=version >= 6)
+    mutations = _MutationQuota(node, context, is_strict=version >= 6)
     if not request.validate_only and (
         left_out := await mutations.charge(
             lambda: node.controller.create_topics(topics, validate_only=True), lambda one: one.num_partitions
@@ -154,7 +154,7 @@ async def delete_topics(
     async def trial() -> list[TopicOutcome]:
         return (await slices.run(rules.delete_topics(node.image, names, topic_ids))).response
 
-    mutations = _Mutations(node, context, is_strict=version >= 5)
+    mutations = _MutationQuota(node, context, is_strict=version >= 5)
     if left_out := await mutations.charge(trial, lambda one: _partitions(node, one.name)):
         names = [name for name in names if name not in left_out]
         topic_ids = [topic_id for topic_id in topic_ids if topic_id not in left_out]
@@ -189,7 +189,7 @@ async def create_partitions(
     node: Node, context: RequestContext, request: CreatePartitionsRequest, version: int
 ) -> CreatePartitionsResponse:
     topics = await slices.run(collect(map(_more_partitions, request.topics)))
-    mutations = _Mutations(node, context, is_strict=version >= 3)
+    mutations = _MutationQuota(node, context, is_strict=version >= 3)
     if not request.validate_only and (
         left_out := await mutations.charge(
             lambda: node.controller.create_partitions(topics, validate_only=True),

@@ -33,7 +33,7 @@ _Upsertion = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
 _BY_NUMBER: Final = {mechanism.number: mechanism for mechanism in scram.MECHANISMS.values()}
 
 
-def no_login(node: Node, context: RequestContext, request: Message, version: int) -> Any:
+def reject_sasl(node: Node, context: RequestContext, request: Message, version: int) -> Any:
     reason = "the connection has logged in already, or its listener does not use SASL"
     return error_response(request, ErrorCode.ILLEGAL_SASL_STATE, reason)
 

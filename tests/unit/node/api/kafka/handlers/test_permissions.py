@@ -329,8 +329,8 @@ async def test_one_denied_topic_keeps_all_out_of_a_transaction(kafka):
     [next(row for row in ROWS if row.api == api.key.name) for api in TABLE if api.fast_path],
     ids=lambda row: row.api,
 )
-async def test_a_lane_follows_the_acls(start, row, monkeypatch):
-    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)  # it drops the lanes
+async def test_a_fast_path_follows_the_acls(start, row, monkeypatch):
+    monkeypatch.setattr(KafkaFaults, "route", lambda _, route: route)  # it drops the fast paths
     kafka = await start(AUTHORIZER | {"super.users": ""})
     key, version = ApiKey[row.api], APIS[row.api].max_version
     request = in_version(request_class(key), row.fields, version, await kafka.create("t"))

@@ -180,7 +180,7 @@ async def test_pipelined_requests_keep_their_order_across_pauses(kafka):
     ]
 
 
-async def test_the_lane_does_not_overtake_a_request_that_has_paused():
+async def test_the_fast_path_does_not_overtake_a_request_that_has_paused():
     vars(asyncio.get_running_loop())["slice_clock"] = itertools.count().__next__
     side, shared = Side(LogConfig(flush_messages=99), has_fast_paths=True), memoryview(bytearray(4096))
     log = side.partition("u").log

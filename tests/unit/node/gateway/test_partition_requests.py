@@ -29,7 +29,7 @@ async def test_a_partition_has_all_of_its_records_or_none(node, monkeypatch, fau
         return b""
 
     monkeypatch.setattr(Region, "take", faulty)
-    monkeypatch.setattr("odradek.node.gateway.own_requests.READ_BYTES_MAX", 40_000)
+    monkeypatch.setattr("odradek.node.gateway.partition_requests.READ_BYTES_MAX", 40_000)
     await node.write(0, value)
     await node.write(1, value)
     call.context = replace(call.context, listener=GRPC_LISTENER)

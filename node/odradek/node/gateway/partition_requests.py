@@ -24,7 +24,7 @@ FEW: Final = 8
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """In one step. A response of the usual size needs one read, and no second copy."""
 
-Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
+ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
 T = TypeVar("T")
 
 
@@ -45,25 +45,25 @@ async def list_offsets(
     image: MetadataImage,
     timestamps: Iterable[tuple[tuple[str, int], int]],
     isolation_level: int = 0,
-) -> dict[tuple[str, int], Listed]:
+) -> dict[tuple[str, int], ListedOffset]:
     """The result of one attempt for each partition. Its offset is -1 if it has an error.
 
     `ask(leader, request)` may raise NoAnswerError, which affects only the partitions of that leader.
     """
-    found: dict[tuple[str, int], Listed] = {}
+    found: dict[tuple[str, int], ListedOffset] = {}
     requests: dict[int, list[ListOffsetsRequest]] = {}
 
     def divide() -> Steps[None]:
         for key, timestamp in timestamps:
-            place = image.partition(*key)
-            if place is None:
+            partition_image = image.partition(*key)
+            if partition_image is None:
                 error = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-            elif place.leader == NO_LEADER:
+            elif partition_image.leader == NO_LEADER:
                 error = ErrorCode.LEADER_NOT_AVAILABLE
             else:
                 # Until the leader answers. Not REQUEST_TIMED_OUT, which a client takes for its own deadline.
                 error = ErrorCode.NETWORK_EXCEPTION
-                asked = requests.setdefault(place.leader, [])
+                asked = requests.setdefault(partition_image.leader, [])
                 if not asked or len(asked[-1].topics) == PARTITIONS_MAX:
                     asked.append(ListOffsetsRequest(replica_id=-1, isolation_level=isolation_level))
                 partition = ListOffsetsRequest.ListOffsetsPartition(
@@ -72,7 +72,7 @@ async def list_offsets(
                 asked[-1].topics.append(
                     ListOffsetsRequest.ListOffsetsTopic(name=key[0], partitions=[partition])
                 )
-            found[key] = Listed(error_code=error, offset=-1)
+            found[key] = ListedOffset(error_code=error, offset=-1)
             yield
 
     async def ask_leader(leader: int) -> None:
