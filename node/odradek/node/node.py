@@ -59,7 +59,7 @@ from odradek.node.security.dialer import Dialer
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.telemetry import ClientMetrics
 from odradek.node.transactions.markers import MarkerSender
-from odradek.node.transactions.producer_id_manager import ProducerIdManager
+from odradek.node.transactions.producer_id_allocator import ProducerIdAllocator
 from odradek.node.transactions.shard import TransactionShard
 from odradek.node.transactions.states import TxnMetadata
 from odradek.proto.kafka.messages.controller import AlterPartitionRequest
@@ -112,7 +112,7 @@ class Node:
         self._make_request_path(config, ports, new_timer, table)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.router)
         self.auto_topics = AutoTopicCreation(self.router, lambda: self.node_config)
-        self.producer_id_manager = ProducerIdManager(
+        self.producer_id_allocator = ProducerIdAllocator(
             self.router, self.node_id if config.is_broker else -1, self.broker_epoch
         )
         self.internal_topics = InternalTopics(self.coordinators, lambda: self.image)

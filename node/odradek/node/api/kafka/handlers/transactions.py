@@ -65,7 +65,7 @@ async def _ask(node: Node, request: TxnRequest) -> tuple[ErrorCode, TxnResponse]
         if isinstance(answer, ErrorCode):
             return answer, TxnResponse(answer)
         if isinstance(answer.outcome, Delay):
-            if (spare := await node.producer_id_manager.take()) is None:
+            if (spare := await node.producer_id_allocator.take()) is None:
                 return _NOT_YET, answer
             request = request._replace(spare_producer_id=spare)
         elif is_confirmed or not _needs_confirmation(request, answer):
@@ -105,7 +105,7 @@ async def init_producer_id(
         refusal = ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED
         return error_response(request, refusal if request.enable2_pc else ErrorCode.UNSUPPORTED_VERSION)
     if request.transactional_id is None:
-        if (producer_id := await node.producer_id_manager.take()) is None:
+        if (producer_id := await node.producer_id_allocator.take()) is None:
             return error_response(request, _NOT_YET)
         return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
     if not 0 < request.transaction_timeout_ms <= node.group_config.transaction_max_timeout_ms:

@@ -130,7 +130,7 @@ async def test_producers_are_described(kafka):
 
 
 async def test_no_producer_id_is_given_twice(kafka):
-    leaving, *staying = [asyncio.create_task(kafka.node.producer_id_manager.take()) for _ in range(1501)]
+    leaving, *staying = [asyncio.create_task(kafka.node.producer_id_allocator.take()) for _ in range(1501)]
     await asyncio.sleep(0)
     leaving.cancel()
     assert sorted(await asyncio.gather(*staying)) == list(range(1500))

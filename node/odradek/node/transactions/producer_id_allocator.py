@@ -10,7 +10,7 @@ from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.messages.controller import AllocateProducerIdsRequest
 
 
-class ProducerIdManager:
+class ProducerIdAllocator:
     """Hands out the ids of one block from memory. A restart loses the rest, so no id is ever given out twice."""
 
     def __init__(self, router: Router, broker_id: int, broker_epoch: Callable[[], int]) -> None:
