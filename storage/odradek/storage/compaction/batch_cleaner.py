@@ -31,9 +31,9 @@ from odradek.proto.kafka.record_batch import (
     assemble_steps,
 )
 from odradek.proto.kafka.records import RecordError
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.compaction.loop import DROP, TOMBSTONE, VALUE, KeyMap, copy_records, read_keys
 from odradek.storage.disk.maintenance_steps import BlockingJob, MaintenanceSteps, in_worker
-from odradek.storage.disk.port import Buffer
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.retention import NEVER
 from odradek.storage.segment.gaps import emptied

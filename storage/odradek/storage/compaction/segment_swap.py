@@ -16,9 +16,10 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import BatchHeader, parse_header
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.maintenance_steps import MaintenanceSteps, in_worker
-from odradek.storage.disk.port import Buffer, DiskError
+from odradek.storage.disk.port import DiskError
 from odradek.storage.log.cleaner_checkpoint import CLEANER_CHECKPOINT, CleanerCheckpoint
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.partition_log import PartitionLog

@@ -21,8 +21,8 @@ from functools import partial
 from random import Random
 from typing import Final
 
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import (
-    Buffer,
     DiskError,
     DiskFullError,
     DiskLockedError,

@@ -21,11 +21,11 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk import page_cache
 from odradek.storage.disk.descriptors import OUT_OF_DESCRIPTORS, limit, open_file, open_to_sync
 from odradek.storage.disk.lost_cache import boot_of_system
 from odradek.storage.disk.port import (
-    Buffer,
     DiskError,
     DiskFullError,
     DiskLockedError,

@@ -19,13 +19,12 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from odradek.common.slices import Steps
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.worker import Post, Worker
 
 logger = logging.getLogger(__name__)
 
 _WARM_STEP_BYTES: Final = 1 << 20
-
-Buffer = bytes | bytearray | memoryview
 
 
 class DiskError(Exception):

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.storage.disk.port import Buffer, DiskError
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.disk.port import DiskError
 from odradek.storage.log.partition_log import PartitionLog
 from odradek.storage.log.region import Region
 

@@ -11,7 +11,8 @@ from typing import TypeVar
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.record_batch import crc_steps, parse_header
-from odradek.storage.disk.port import Buffer, DiskError
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.disk.port import DiskError
 from odradek.storage.log.partition_log import AppendResult, PartitionLog
 from odradek.storage.validation.batch_validator import LARGE_BYTES
 

@@ -18,8 +18,9 @@ from odradek.common.slices import Steps
 from odradek.proto.kafka.compression import pieces
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import HEADER_SIZE, BatchHeader
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.flusher import PathSync
-from odradek.storage.disk.port import Buffer, DiskError, NotCachedError, Syncable, replace_file, write_file
+from odradek.storage.disk.port import DiskError, NotCachedError, Syncable, replace_file, write_file
 from odradek.storage.log.checkpoints import PARTITION_METADATA, encode_partition_metadata
 from odradek.storage.log.cleaner_checkpoint import after_cut
 from odradek.storage.log.damage import examine

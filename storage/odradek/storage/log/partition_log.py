@@ -20,8 +20,9 @@ from typing import Final
 from odradek.common.slices import Steps, collect, finish
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import TRANSACTIONAL, EndTxnMarker, build_end_txn_marker, parse_header
+from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.maintenance_steps import do_now
-from odradek.storage.disk.port import Buffer, DiskError
+from odradek.storage.disk.port import DiskError
 from odradek.storage.log.epoch_checkpoint import StoredEpochs
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.local_log import LocalLog

@@ -13,7 +13,8 @@ from odradek.proto.kafka.record_batch import (
     compute_crc,
     parse_end_txn_marker,
 )
-from odradek.storage.disk.port import Buffer, MissingFileError
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.disk.port import MissingFileError
 from odradek.storage.limits import StorageLimits
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.producers.producer_entry import NO_COORDINATOR_EPOCH, decode_trailer

@@ -14,7 +14,8 @@ from typing import Final
 
 from odradek.common.slices import Steps, finish
 from odradek.proto.kafka.record_batch import BatchHeader
-from odradek.storage.disk.port import Buffer, DiskError, DiskFullError
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.disk.port import DiskError, DiskFullError
 from odradek.storage.log.damage import end_of_whole_batches
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.producer_replay import load_producers, parse_marker

@@ -13,7 +13,8 @@ from collections.abc import Callable
 from contextlib import closing, nullcontext
 from typing import Final
 
-from odradek.storage.disk.port import Buffer, DiskError, MissingFileError, NotCachedError
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.disk.port import DiskError, MissingFileError, NotCachedError
 from odradek.storage.log.log_dir import LogDirectory
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure

@@ -11,7 +11,7 @@ import struct
 from typing import Final
 
 from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENGTH
-from odradek.storage.disk.port import Buffer
+from odradek.proto.kafka.schema import Buffer
 
 _FIELDS: Final = struct.Struct(">qiiB6xi")
 """The header fields that are checked: base offset, batch length, leader epoch, magic and last offset delta."""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENGTH
-from odradek.storage.disk.port import Buffer
+from odradek.proto.kafka.schema import Buffer
 
 _PREFIX: Final = struct.Struct(">qi4xB6xi")
 """The header fields that locate a batch: base offset, batch length, magic and last offset delta."""

@@ -18,7 +18,7 @@ from odradek.proto.kafka.record_batch import (
     assemble,
     parse_header,
 )
-from odradek.storage.disk.port import Buffer
+from odradek.proto.kafka.schema import Buffer
 
 
 def gap_batch(start: int, end: int, leader_epoch: int) -> bytearray:

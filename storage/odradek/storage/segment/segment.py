@@ -16,15 +16,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from odradek.proto.kafka.record_batch import HEADER_SIZE, MIN_BATCH_LENGTH, BatchHeader, parse_header
-from odradek.storage.disk.port import (
-    Buffer,
-    Disk,
-    DiskError,
-    File,
-    MissingFileError,
-    NotCachedError,
-    write_from,
-)
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.disk.port import Disk, DiskError, File, MissingFileError, NotCachedError, write_from
 from odradek.storage.segment import batch_positions
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, Read, measure

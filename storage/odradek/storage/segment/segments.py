@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from operator import attrgetter
 from typing import Final
 
-from odradek.storage.disk.port import Buffer, Disk
+from odradek.proto.kafka.schema import Buffer
+from odradek.storage.disk.port import Disk
 from odradek.storage.log_config import LogConfig
 from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.segment.segment import MAX_RELATIVE_OFFSET, Segment
