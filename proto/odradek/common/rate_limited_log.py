@@ -36,7 +36,7 @@ class RateLimitedLog:
         if now_s - last_s < INTERVAL_S:
             self._kinds[kind] = (last_s, count + 1)
             return
-        if len(self._kinds) >= KINDS_MAX:  # clients may choose the words of some kinds
+        if len(self._kinds) >= KINDS_MAX:  # clients can cause any number of kinds
             self._kinds.clear()
         self._kinds[kind] = (now_s, 0)
         if count:

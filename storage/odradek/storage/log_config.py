@@ -188,11 +188,6 @@ def topic_definitions() -> Mapping[str, ConfigDefinition]:
     }
 
 
-def validate_topic_configs(overrides: Mapping[str, str], defaults: LogConfig = DEFAULT_LOG_CONFIG) -> None:
-    """Raises `ConfigError` with a sentence if the overrides of a topic cannot be used."""
-    parse_topic_configs(overrides, defaults)
-
-
 def parse_topic_configs(overrides: Mapping[str, str], defaults: LogConfig = DEFAULT_LOG_CONFIG) -> LogConfig:
     """The configuration of a topic: `overrides` (text by name) over `defaults`. Raises `ConfigError`."""
     if not overrides:

@@ -13,7 +13,6 @@ from odradek.storage.log_config import (
     parse_topic_configs,
     topic_definitions,
     topic_value_from_broker,
-    validate_topic_configs,
 )
 
 INT64_MAX = 2**63 - 1
@@ -84,7 +83,7 @@ def test_no_overrides_are_the_defaults_themselves():
 )
 def test_a_refusal_says_name_and_allowed(name, text, part):
     with pytest.raises(ConfigError) as refused:
-        validate_topic_configs({name: text})
+        parse_topic_configs({name: text})
     assert name in str(refused.value)
     assert part in str(refused.value)
 

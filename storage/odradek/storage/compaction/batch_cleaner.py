@@ -144,7 +144,7 @@ class BatchCleaner:
             self._window, self._aborts = range(offset, offset + _ABORTS_WINDOW), {}
             while (aborted := self._log.producers.aborted(offset, self._window.stop)) is None:
                 yield from self._log.producers.rebuild_index()
-                yield None  # on a failed disk it does nothing, and the compaction has to end
+                yield None  # on a failed disk the rebuild does nothing, so let the caller end the compaction
             for producer_id, first, marker in aborted:
                 self._aborts.setdefault(producer_id, []).append(range(first, marker))
         return any(offset in txn for txn in self._aborts.get(header.producer_id, ()))
@@ -190,7 +190,7 @@ class BatchCleaner:
             for at in range(0, len(marks), STEP_RECORDS):
                 pos = copy_records(data, pos, marks[at : at + STEP_RECORDS], shift_ms, area, deltas)
                 yield None
-        except RecordError:  # a timestamp that is no number
+        except RecordError:  # a record's timestamp is no valid varint
             return batch
         newest_ms = max(NO_TIMESTAMP, min(header.base_timestamp + max(deltas), header.max_timestamp))
         header = header._replace(

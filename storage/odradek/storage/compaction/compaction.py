@@ -161,7 +161,7 @@ class Compaction:
 
     def _may_merge(self, output: Segment, segment: Segment) -> bool:
         """Whether `segment` may join the output. A small output takes one more even beyond `segment.bytes`."""
-        # Without that exception, the segments of a log that shrinks would never merge.
+        # If small outputs kept the limit too, the segments of a log that shrinks would never merge.
         config, size = self._log.config, output.size + segment.size
         if size > config.segment_bytes and output.size > config.segment_bytes // 8:
             return False

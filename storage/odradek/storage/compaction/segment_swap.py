@@ -52,7 +52,7 @@ class CleanedSegment:
 
     def create(self) -> MaintenanceSteps:
         self._local.drop_swap_mark()
-        yield from self._sync(names=True)  # an earlier mark must not come back beside an incomplete file
+        yield from self._sync(names=True)  # an old swap mark must not survive beside an incomplete file
         self.segment.create_files()
 
     def keep(self, batch: Buffer, header: BatchHeader) -> None:
@@ -112,7 +112,7 @@ class CleanedSegment:
         try:
             self._replace_files(now_ms + self._log.config.file_delete_delay_ms)
         except DiskError as error:
-            local.log_dir.fail(error)  # only a load can complete it
+            local.log_dir.fail(error)  # only recovery can complete a half-done swap
             raise
         local.cleaned, local.purge_point = cleaned, purge_point or local.purge_point
         # Without the checkpoint, a load would take the removed transaction indexes for lost.
@@ -130,7 +130,7 @@ class CleanedSegment:
             local.log_dir.remove_later(remove_ms, old.log_path)
             for suffix in SEGMENT_FILES[1:]:
                 disk.remove(f"{old.path}{suffix}")
-        # A replay from one of these would miss the markers that are gone.
+        # A replay from the old segments' producer snapshots would miss the markers that were removed.
         for offset in self._log.producers.on_removed(new.base_offset, new.next_offset):
             disk.remove(f"{local.path}/{segment_name(offset)}.snapshot")
         for path in (new.log_path, *new.index_paths):

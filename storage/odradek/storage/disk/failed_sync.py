@@ -24,7 +24,7 @@ def mark_failed_sync(disk: Disk, directory: str) -> None:
     try:
         disk.open(f"{directory}/{FAILED_SYNC}", create=True).close()
     except DiskError:
-        # Then the disk takes nothing at all, and a start on it will not get far either.
+        # A disk that cannot create an empty file will fail the next start too.
         logger.warning("%s: the failed sync could not be recorded for the next start", directory)
 
 

@@ -226,7 +226,7 @@ class ThreadFlusher(Flusher):
                     stopping = True
                 else:
                     round_.add(entry)
-                if not queue.qsize():  # only this thread takes out
+                if not queue.qsize():  # only this thread takes from the queue, so `get` will not block
                     break
                 entry = queue.get()
             if self.failed or not round_.targets:

@@ -119,7 +119,7 @@ class SyncRing:
             words[self._sq_array + place] = place
         words[self._sq_tail] = (tail + len(descriptors)) & 0xFFFFFFFF
         submitted = self._enter(len(descriptors))
-        words[self._sq_tail] = (tail + submitted) & 0xFFFFFFFF  # the kernel looks at it in the call alone
+        words[self._sq_tail] = (tail + submitted) & 0xFFFFFFFF  # take back what the kernel did not accept
         return submitted
 
     def _enter(self, count: int) -> int:
@@ -161,7 +161,7 @@ class SyncRing:
         if self._maps:
             self._words.release()
         for mapped in self._maps:
-            mapped.close()  # it has a descriptor of its own
+            mapped.close()  # each mapping holds a descriptor of its own
         self._maps.clear()
         if self.event >= 0:
             os.close(self.event)

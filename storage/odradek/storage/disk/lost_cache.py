@@ -34,7 +34,7 @@ def note_boot(disk: Disk, directory: str) -> None:
         try:
             replace_file(disk, f"{directory}/{BOOT}", disk.boot_id().encode())
         except DiskFullError:
-            return  # the next start counts as one after a loss
+            return  # the next start will assume that the page cache was lost
 
 
 def boot_of_system() -> str:

@@ -435,8 +435,8 @@ class MemoryDisk:
         self._require_directory(path)
         wanted = {path}
         if path in self._moved:
-            # Directories are known by their names here. Where the one that had the name before is still to leave it,
-            # it has to leave first, or it would get what is made durable now.
+            # Directories are identified by path. If an earlier directory of this name has not durably moved away yet,
+            # that must happen first, or it would get the entries that are made durable now.
             wanted.add(path.rpartition("/")[0])
         self._moved = {moved for moved in self._moved if moved.rpartition("/")[0] not in wanted}
         left: list[tuple[frozenset[str], _Change]] = []

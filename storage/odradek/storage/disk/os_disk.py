@@ -285,7 +285,7 @@ class OsDisk:
     """The `port.Disk` of the operating system. `open_files` is the number of descriptors in use now."""
 
     def __init__(self, max_open_files: int = DEFAULT_MAX_OPEN_FILES) -> None:
-        self.max_open_files = min(max_open_files, limit() // 4)  # the others are for connections
+        self.max_open_files = min(max_open_files, limit() // 4)  # the rest is left for connections
         self.open_files = 0
         self.lock_descriptors = threading.Lock()
         self._order: deque[OsFile] = deque()
@@ -429,7 +429,7 @@ class OsDisk:
         """Call Linux's syncfs(2), which reports failed writebacks since 5.8. Returns False on other systems."""
         if sys.platform != "linux":
             return False
-        import ctypes  # here, because a clean start needs none of it
+        import ctypes  # imported here, because a clean start does not need it
 
         syncfs = getattr(ctypes.CDLL(None, use_errno=True), "syncfs", None)
         if syncfs is None:

@@ -198,7 +198,7 @@ def make_directory(disk: Disk, path: str) -> None:
     parent, slash, _ = path.rpartition("/")
     holder = parent or slash or "."
     if disk.exists(path):
-        # Why errors do not count: the node may lack the right to open the parent of a directory made for it.
+        # Errors are ignored: the node may lack the right to open the parent of a directory made for it.
         with contextlib.suppress(DiskError):
             if not any(disk.scandir(path)):  # a process may have ended between the two steps below
                 disk.sync_dir(holder)

@@ -44,8 +44,8 @@ class RingFlusher(Flusher):
         self._loop = loop
         self._next = SyncRound()
         self._running: SyncRound | None = None
-        self._waiting: list[OsFile] = []  # of the running round, not submitted yet
-        self._held: list[tuple[OsFile, int]] = []  # submitted, in the order of the ring's numbers
+        self._waiting: list[OsFile] = []  # files of the running round that are not in the ring yet
+        self._held: list[tuple[OsFile, int]] = []  # files in the ring, in the order of submission
         self._left = 0
         self._scheduled = False
         self._thread = ThreadFlusher(name, loop.call_soon_threadsafe, self._fail)
@@ -81,7 +81,7 @@ class RingFlusher(Flusher):
                 select.select([self._ring.event], [], [])
                 self._on_completed()
         finally:
-            self._thread.close()  # a round in it is synced when this returns
+            self._thread.close()  # waits for a round that runs in the thread
         if self._running is not None and not self._thread.failed:
             self._left = 0
             self._finish_running()
@@ -123,9 +123,9 @@ class RingFlusher(Flusher):
                     descriptor = waiting[-1].pin()
                 except DiskFullError:
                     if self._held:
-                        break  # those under way give their descriptors back
+                        break  # the syncs under way will free their descriptors
                     self._waiting = []
-                    self._begin_in_thread(running)  # which can wait for one
+                    self._begin_in_thread(running)  # a thread can wait for a descriptor
                     return
                 target = waiting.pop()
                 if descriptor >= 0:

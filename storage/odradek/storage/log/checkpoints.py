@@ -123,7 +123,7 @@ class OffsetFile(MutableMapping[str, int]):
         text = "\n".join([_VERSION, str(len(self)), *self._lines.values(), ""])
         write_file(disk, temporary, text.encode())
         yield from in_worker(self._directory, _syncing(PathSync(disk, temporary)))
-        if number != self._writes:  # the other write has taken the temporary file, and may have failed
+        if number != self._writes:  # a later write has taken the temporary file, and may have failed
             do_now(self.write())
             return
         disk.rename(temporary, self._path)

@@ -102,7 +102,7 @@ def find_bit_rot(log_dir: LogDirectory, segments: Sequence[Segment], recovery_po
             position = segment.offsets.position_before(position)
         log_dir.unchecked_bytes -= segment.size - position
         end = yield from end_of_whole_batches(segment, position)
-        # Where the index itself is wrong, no batch begins at that position, and nothing can be said.
+        # If no batch begins at an indexed position, the index may be wrong, which proves no damage.
         if end < limit and (end > segment.base_offset or not position):
             found = end
         if not is_active:
@@ -181,7 +181,7 @@ def scan_checked(
     A wrong CRC below `synced_offset` does not end the scan: in synced bytes it is bit rot, not a torn tail. A yielded
     None lets the caller pause inside a large batch.
     """
-    segment.open()  # again for each read, because readers of other segments may close it during a pause
+    segment.open()  # reopened for each read, because other readers may close the file during a pause
     size, wanted = segment.size, WALK_BYTES
     while size - position >= HEADER_SIZE:
         chunk = segment.open().pread(position, min(wanted, size - position))

@@ -47,8 +47,8 @@ def check_refused(log: PartitionLog, offset: int) -> None:
     """Check the batches from `offset` on, which a follower did not keep, and record the loss if they are damaged."""
     if (local := log.load()) is not None:
         for header in local.check(offset):
-            # At an end of a segment or an epoch, no neighbour shows a changed epoch. The follower cuts it off again
-            # and again. Later batches may have lower epochs: a cluster that lost metadata counts anew.
+            # At the end of a segment or an epoch no neighbour reveals a corrupt epoch, and the follower would truncate
+            # that batch forever. Later batches may have lower epochs: a cluster that lost metadata counts anew.
             epoch, known = header.partition_leader_epoch, log.epochs.cache.epoch_for(header.last_offset)
             is_first = log.epochs.cache.start_offset_of(known) == header.base_offset
             if known >= 0 and (epoch > known or (is_first and epoch < known)):

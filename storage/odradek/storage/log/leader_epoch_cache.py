@@ -80,11 +80,6 @@ class LeaderEpochCache:
         index = bisect_right(self._starts, offset) - 1
         return self._epochs[index] if index >= 0 else UNDEFINED_EPOCH
 
-    def previous_epoch(self, epoch: int) -> int:
-        """The largest known epoch below `epoch`, or -1."""
-        index = bisect_left(self._epochs, epoch) - 1
-        return self._epochs[index] if index >= 0 else UNDEFINED_EPOCH
-
     def start_offset_of(self, epoch: int) -> int:
         """Start offset of exactly this epoch, or -1."""
         index = bisect_left(self._epochs, epoch)

@@ -156,7 +156,7 @@ class LogDirectory:
             with suppress(DiskFullError):  # the next start looks at the files again
                 do_now(self.log_start_offsets.write())
         known = self.names.union(map(log_name_of_future, self.moved))
-        # Deleted just before the process was killed, or lost: the metadata tells.
+        # These logs were deleted just before a kill, or are lost. Only the cluster metadata can tell which.
         self.lost_names = {*self.recovery_points, *self.log_start_offsets, *self.high_watermarks} - known
         for gone in self.lost_names:
             self._forget_offsets(gone)
@@ -367,7 +367,7 @@ class LogDirectory:
         # Removals first: where the disk is full, they make the room that the checkpoints need.
         if paths := [path for due_ms, path in self.removals[:budget] if due_ms <= now_ms]:
             del self.removals[: len(paths)]
-            again_ms = now_ms + RETRY_MS  # if there is no descriptor to list a directory
+            again_ms = now_ms + RETRY_MS  # the delay if removal fails, as when no descriptor is left
             try:
                 yield from in_worker(self.path, self._removing(paths))
                 again_ms = 0

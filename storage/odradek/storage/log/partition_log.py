@@ -488,7 +488,7 @@ class PartitionLog:
             return ErrorCode.KAFKA_STORAGE_ERROR
         try:
             local.create_directory()
-            # Segments that were cut off must not return under this purge point.
+            # Make earlier truncations durable, or a crash could bring segments back under this purge point.
             self.log_dir.disk.sync_dir(local.path)
             local.write_purge_point(point, sync=True)
         except DiskError as error:
@@ -584,7 +584,7 @@ class PartitionLog:
             self.update_first_unstable()
             local.submit()
         except DiskError as error:
-            # Half a truncation is what a crash leaves as well: the next use recovers from the files, and syncs them.
+            # A crash can leave a half-done truncation too, so let the next use recover from the files, and sync them.
             self.unload()
             self.log_dir.is_synced = False
             return self.log_dir.on_error(error)

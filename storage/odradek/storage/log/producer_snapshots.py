@@ -119,7 +119,7 @@ class StoredProducers:
         log.warning("%s%s is missing or damaged, and is rebuilt from the batches", segment.path, SUFFIX)
         snapshots = self._snapshots[: bisect_right(self._snapshots, start)]
         _, rebuilt = yield from load_producers(local.log_dir, local.path, segments, snapshots, start)
-        self.aborts.replace(start, segment.next_offset, rebuilt)  # the replay has followed the appends
+        self.aborts.replace(start, segment.next_offset, rebuilt)  # the replay has included new appends
         self._write_index()
 
     def _write_index(self) -> None:

@@ -331,7 +331,7 @@ class _Loader:
             if segment is active:
                 return
             if cut or (segment.next_offset != limit and segment.next_offset not in self._gaps):
-                self._must_sync_names = True  # or the segments dropped here come back behind new records
+                self._must_sync_names = True  # or a crash could bring the dropped segments back
                 yield from self._drop_after(number)
                 return
             segment.next_offset = limit
@@ -483,7 +483,7 @@ class _Loader:
                 if self._epoch_at(max(start, first)) != epoch or self._epoch_at(stop - 1) != epoch:
                     return False
             except CorruptSegmentError as error:
-                # Batches that cannot be walked through say nothing of their epochs, and would make a worse file.
+                # Corrupt batches prove nothing about their epochs, and a rebuild from them would be worse.
                 log.warning("%s: %s", self._path, error)
             yield
         return True

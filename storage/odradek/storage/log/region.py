@@ -55,7 +55,7 @@ class Region:
         self._generation = segments.generation
         self._segment = segment = segments[segments.number_of(offset)]
         self._position, self._stop = positions.start, positions.stop
-        self._end = segment.size  # of the bytes to which `_order` applies: the segment may grow
+        self._end = segment.size  # fixed now for the order check, because the segment may grow
         self._order = BatchOrder(len(positions), segment.next_offset)
         self._skips_empty = skips_empty
         self._has_waited = False
@@ -76,7 +76,7 @@ class Region:
                 header = pread(at, min(PREFIX_SIZE, self._end - at))
                 if not order.take_header(header):
                     break
-                passed = at  # the batch before is confirmed
+                passed = at  # this header confirms the batch before it
                 if at == whole or (order.empty and self._skips_empty):
                     break
                 at += measure(header)[2]

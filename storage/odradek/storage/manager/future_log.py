@@ -61,7 +61,7 @@ class FutureLog:
         self._disk = target.disk
         self._sizes: dict[int, int] = {}  # bytes copied, by the base offset of the segment
         self._whole: set[int] = set()  # closed segments that are copied with their small files
-        self._file: File | None = None  # of the segment that is being copied
+        self._file: File | None = None  # the copy of the segment that is being copied
         self._layout = -1
         self._caught_up_at = 0  # where the log ended when the copy had all of it
         self._total = 0

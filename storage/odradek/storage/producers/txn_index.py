@@ -71,7 +71,7 @@ class TxnIndex:
         self._disk = disk
         self._directory = directory
         self.runs = [_Run(*fields) for fields in _RUN.iter_unpack(summary)]
-        self._unwritten: dict[_Run, int] = {}  # with the bytes of it that are in the file
+        self._unwritten: dict[_Run, int] = {}  # for each run, how many of its bytes are in the file
         self._cached: list[_Run] = []
 
     def summary(self) -> bytes:

@@ -209,7 +209,7 @@ class Segment:
         end = self.next_offset
         for position, header in self.scan(0):
             self.index_batch(position, header, index_interval_bytes)
-        self.next_offset = end  # also if batches at the end are damaged
+        self.next_offset = end  # kept even if the last batches are damaged
         self.finish_indexes()
         self._tail.clear()
 
@@ -365,7 +365,7 @@ class Segment:
         """Yield position and header of each batch from `position` on, up to the first incomplete or misplaced one."""
         wanted = WALK_BYTES
         lowest, highest = self.base_offset, self.base_offset + (MAX_RELATIVE_OFFSET if position else 0)
-        while (size := self.size) - position >= HEADER_SIZE:  # it may grow while the caller pauses
+        while (size := self.size) - position >= HEADER_SIZE:  # the segment may grow while the caller pauses
             chunk = self.open().pread(position, min(wanted, size - position))
             at = 0
             while len(chunk) - at >= HEADER_SIZE:

@@ -329,7 +329,7 @@ def _check_flags(header: BatchHeader, config: LogConfig) -> Rejected | None:
     if header.is_transactional and header.producer_id < 0:
         return _invalid("A transactional batch needs a producer id")
     if header.is_log_append_time and config.message_timestamp_type == "LogAppendTime":
-        # Elsewhere Kafka clears the bit, and so does `_append`.
+        # In a CreateTime topic Kafka clears the bit instead, and so does `_append`.
         message = "Producers may not set the timestamp type LogAppendTime"
         faults = (RecordFault(i, message) for i in range(min(header.record_count, MAX_RECORD_ERRORS)))
         return Rejected(ErrorCode.INVALID_TIMESTAMP, message, tuple(faults))
@@ -519,7 +519,7 @@ def _check_scan(
         yield
     if not faults:
         return None
-    # Why the first fault: some clients show only this message, not those of single records.
+    # The message repeats the first fault, because some clients do not show the errors of single records.
     message = f"{faults[0].message} ({count} of {header.record_count} records)"
     error = ErrorCode.INVALID_TIMESTAMP if out_of_time else ErrorCode.INVALID_RECORD
     return Rejected(error, message, tuple(faults))

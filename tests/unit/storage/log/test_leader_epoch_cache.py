@@ -66,7 +66,6 @@ def test_end_offset_of_nothing():
 def test_epoch_for_an_offset_and_neighbours():
     epochs = cache((1, 5), (3, 10))
     assert [epochs.epoch_for(offset) for offset in (4, 5, 9, 10, 1000)] == [-1, 1, 1, 3, 3]
-    assert [epochs.previous_epoch(epoch) for epoch in (1, 2, 3, 9)] == [-1, 1, 1, 3]
     assert [epochs.start_offset_of(epoch) for epoch in (1, 2, 3)] == [5, -1, 10]
 
 

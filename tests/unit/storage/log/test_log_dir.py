@@ -283,3 +283,18 @@ def test_a_start_offset_that_moves_during_its_checkpoint_is_written_again(storag
     log.advance_log_start_offset(2)
     do_now(chain([sync], steps))
     assert not log.log_dir.may_drop_files(log.name) and log.log_dir.next_deadline_ms(NOW_MS) == 0
+
+
+def test_a_log_inherits_no_pending_checkpoint_from_a_deleted_log_of_its_name(storage):
+    append(storage.open(topic="other"))
+    old = storage.open()
+    append(old, 5)
+    storage.flush()
+    old.advance_log_start_offset(3)
+    steps = storage.dirs.schedule.save_recovery_points(old.log_dir)
+    next(steps)
+    storage.dirs.delete("t", 0)
+    new = storage.dirs.open("t", 0, b"n" * 16, SMALL)
+    do_now(steps)
+    assert storage.disk.read(f"data/{RECOVERY_POINTS}") == b"0\n1\nother 0 1\n"
+    assert new.log_dir.may_drop_files(new.name)

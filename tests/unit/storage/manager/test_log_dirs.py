@@ -338,7 +338,7 @@ def test_a_full_disk_delays_checkpoints_only():
     assert log.read(2, 100, 3) != ErrorCode.OFFSET_OUT_OF_RANGE
 
 
-def test_a_disk_that_hangs_is_left_alone_by_upkeep():
+def test_a_disk_that_hangs_is_left_alone_by_maintenance():
     """A checkpoint would wait for it, and with it everything that this process does."""
     storage = Storage(paths=("data", "more"))
     hanging, other = storage.dirs.dirs
@@ -353,7 +353,7 @@ def test_a_disk_that_hangs_is_left_alone_by_upkeep():
     storage.memory.log = []
     for now_ms in range(NOW_MS, NOW_MS + 10_000, 1_000):
         storage.dirs.run_maintenance(now_ms)
-        assert storage.dirs.schedule.next_deadline_ms() > now_ms, "upkeep is busy with nothing"
+        assert storage.dirs.schedule.next_deadline_ms() > now_ms, "maintenance is busy with nothing"
     assert not [line for line in storage.memory.log if " data" in line]
     hanging.flusher.is_syncing = False
     hanging.unwritable_reason(10_000)
