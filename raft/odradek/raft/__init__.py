@@ -1,2 +1,1 @@
-"""Consensus: a pure core (`core/`) and the shell that gives it a disk, a transport and a loop (`host`,
-`group`, `wal`)."""
+"""Raft consensus: a pure core (`core/`), its files (`store/`) and its network (`transport/`). Start with `host`."""

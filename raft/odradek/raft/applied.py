@@ -1,9 +1,4 @@
-"""The state machine of a group on this node, and how far it is.
-
-Committed entries and snapshots wait in a backlog, and `step` gives them to the machine in order. Invariant: `index` is
-the last entry that the machine has applied completely. Whatever the machine raises becomes an ApplyError, which ends
-the group.
-"""
+"""Applies the committed entries and snapshots of a Raft group to its state machine, in order."""
 
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -14,11 +9,15 @@ from odradek.raft.core.types import NORMAL, Entry
 from odradek.raft.ports import ApplyError, StateMachine
 
 _ENTRY_OVERHEAD_BYTES: Final = 64
-"""What an entry costs beside its data, in memory and on disk."""
+"""The size of an entry without its data, in memory and on disk."""
 
 
 class Applier:
-    """`step`, `notify_leadership` and the pieces of `snapshot` raise ApplyError."""
+    """Feeds a state machine from a backlog of entries and snapshots, one `step` at a time.
+
+    `index` is the last entry that is applied completely. An exception of the state machine becomes an ApplyError, which
+    stops the group.
+    """
 
     def __init__(self, group_id: int, machine: StateMachine) -> None:
         self._group_id = group_id
@@ -27,9 +26,9 @@ class Applier:
         self.index = 0
         self.is_within_entry = False
         self.log_bytes = 0
-        """Applied since the last snapshot began."""
+        """The bytes of log that were applied since the last snapshot began."""
         self.snapshot_bytes = 0
-        """How long the last snapshot was."""
+        """The size of the last snapshot."""
 
     def add_entries(self, first_index: int, entries: Sequence[Entry]) -> None:
         self.backlog.append(self._apply(first_index, entries))
@@ -45,14 +44,13 @@ class Applier:
             self.backlog.popleft()
 
     def notify_leadership(self, is_leader: bool, term: int) -> None:
-        """See `StateMachine.on_leadership`."""
         try:
             self._machine.on_leadership(is_leader, term)
         except Exception as error:
             raise ApplyError(self._group_id, self.index) from error
 
     def snapshot(self) -> Iterator[bytes]:
-        """The state as it is at the first step, in pieces."""
+        """Yield a snapshot of the state machine in pieces. It shows the state at the first step."""
         assert not self.is_within_entry, self.index
         index, self.log_bytes = self.index, 0
         try:

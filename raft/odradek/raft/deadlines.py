@@ -1,7 +1,4 @@
-"""One timer for the deadlines of all groups of a host.
-
-Decides when it is set: for the earliest deadline, and not at all when nothing has one.
-"""
+"""Runs the election and heartbeat deadlines of all Raft groups of a node on one timer."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -11,7 +8,7 @@ from odradek.raft.group import RaftGroup
 
 
 class GroupDeadlines:
-    """`call_later(seconds, callback)` sets a timer of the event loop."""
+    """Keeps a timer set for the earliest deadline of all Raft groups, and none while no group has a deadline."""
 
     def __init__(
         self,
@@ -27,8 +24,7 @@ class GroupDeadlines:
         self._timer_ms = 0
 
     def schedule(self, group: RaftGroup) -> None:
-        """Have the group called at its deadline. A deadline that only moved back is noticed when the old one
-        fires."""
+        """Call the group's `on_timer` at its next deadline. A postponed deadline is noticed when the old one fires."""
         deadline = group.raft.next_deadline
         if deadline is None or (group.scheduled_ms is not None and group.scheduled_ms <= deadline):
             return
@@ -37,7 +33,6 @@ class GroupDeadlines:
         self._arm()
 
     def cancel(self) -> None:
-        """Call no group any more."""
         if self._timer is not None:
             self._timer.cancel()
 
@@ -48,7 +43,7 @@ class GroupDeadlines:
                 return
             self._timer.cancel()
         self._timer_ms = deadline
-        # One more, because a clock that is rounded down would wake up just before the deadline.
+        # One more millisecond, because a clock that is rounded down would wake up just before the deadline.
         seconds = max(deadline - self._now_ms(), 0) / 1000 + 0.001
         self._timer = self._call_later(seconds, self._on_timer)
 

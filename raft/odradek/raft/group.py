@@ -1,10 +1,9 @@
-"""One consensus group on this node: carries out what the core's `Ready` asks for, and completes what users
-asked for.
+"""One Raft group on this node: does the I/O that the core's `Ready` asks for, and completes the callers' futures.
 
-Decides nothing about consensus. Order kept here: nothing marked after-durable leaves before its write and
-all earlier ones are durable; a received snapshot is stored before it is restored, and before
-anything later is written; loss of leadership is told before entries of the next leader are applied, gain
-after everything older is applied. The machine works in slices, and the group answers its peers meanwhile.
+A message that needs durability is sent only after its write and all earlier ones are synced. A received snapshot is
+stored before it is restored, and before any later write. The state machine learns of a lost leadership before entries
+of the next leader are applied, and of a gained one after all older entries. It works in slices, and the group answers
+its peers meanwhile.
 """
 
 import asyncio
@@ -41,7 +40,7 @@ logger = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class HostContext:
-    """What the host lends to its groups."""
+    """The storage, network and scheduling that all Raft groups of a `RaftHost` share."""
 
     wal: Wal
     writer: WalWriter
@@ -50,23 +49,23 @@ class HostContext:
     run: Callable[[Steps[None]], asyncio.Future[None]]
     """Run steps in slices until the host ends."""
     send: Callable[[int, int, Message], None]
-    """Have a message (to, group id, message) sent at the end of this turn."""
+    """Queues a message (to, group id, message), which is sent at the end of this turn of the event loop."""
     now_ms: Callable[[], int]
     wake: Callable[["RaftGroup"], None]
-    """Have `process` called soon, once."""
+    """Schedules one call of the group's `process`."""
     on_membership: Callable[["RaftGroup"], None]
     snapshot_log_bytes: int
     trailing_log_bytes: int
 
 
 class RaftGroup:
-    """See `RaftHost.open_group`. `damaged` groups hold what is left, but neither vote nor lead."""
+    """The interface to one Raft group: proposals, linearizable reads, membership changes and leadership transfer."""
 
     def __init__(self, group_id: int, raft: Raft, machine: StateMachine, context: HostContext) -> None:
         self.group_id = group_id
         self.raft = raft
         self.is_urgent = False
-        """Set by the user: entries are applied ahead of other long work."""
+        """If the user sets it, entries are applied ahead of other long work."""
         # Set by the host: the deadline under which the group is in its heap.
         self.scheduled_ms: int | None = None
         self._applied = Applier(group_id, machine)
@@ -81,14 +80,14 @@ class RaftGroup:
         self._snapshot_running = False
         self._snapshot_waits = False  # for the end of the entry that is being applied
         self._failure: BaseException | None = None
-        # The configuration that the host was told last.
+        # The last configuration that `on_membership` was called for.
         self._told: Configuration = raft.configuration
 
     # -- for users
 
     @property
     def is_leader(self) -> bool:
-        """This node leads, and its machine has applied everything that earlier leaders committed."""
+        """Whether this node leads, and its state machine has applied everything that earlier leaders committed."""
         return self._leading_term == self.raft.term and self.raft.role == Role.LEADER
 
     @property
@@ -102,13 +101,13 @@ class RaftGroup:
 
     @property
     def damaged(self) -> bool:
-        """Acknowledged entries are missing on this node's disk."""
+        """Whether acknowledged entries are missing on this node's disk. It then neither votes nor leads."""
         return self.raft.hard_state.damaged
 
     @property
     def is_installing(self) -> bool:
-        """A snapshot of the leader is not in the machine yet, whose state is old until then. A disk that takes nothing
-        can make that last."""
+        """Whether the state machine is stale, because a snapshot from the leader is not restored yet. With an
+        unwritable disk that can last long."""
         return self._installing or self._applied.index < self.raft.log.base_index
 
     @property
@@ -157,11 +156,10 @@ class RaftGroup:
         return None if proposals else ValueError("nothing to propose")
 
     def read_index(self, *, applied: bool = True) -> asyncio.Future[int]:
-        """Done once this node's machine shows everything that was acknowledged before this call, anywhere: whoever
-        reads it then reads linearizably. On the leader and on every other member; the result is the index.
-        Without `applied` it is done when a quorum has confirmed the leader, and the machine may be behind.
+        """Return a future that is done once the local state machine has everything acknowledged before this call.
 
-        Fails with NotLeaderError when no leader could vouch for it in time (try again), or RaftStoppedError.
+        It works on every member, and gives the index. Without `applied` it is done when a quorum has confirmed the
+        leader. It fails with NotLeaderError if no leader confirmed it in time (try again), or RaftStoppedError.
         """
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         if self._failure is not None:
@@ -192,13 +190,12 @@ class RaftGroup:
         return future
 
     def change_membership(self, voters: Iterable[int], learners: Iterable[int] = ()) -> asyncio.Future[None]:
-        """Have exactly these voters and learners from now on. Done when that is committed for good; a leader that is
-        no voter any more has handed over by then. New voters should be learners first, until `status()` shows that
-        they have caught up: a voter that is behind counts as much as one that is down.
+        """Change the members to exactly these voters and learners. The future is done when that is committed.
 
-        Fails with MembershipChangeError while another change or a transfer is under way, NotLeaderError (this node
-        does not lead, or lost the leadership meanwhile: look at `membership`), RaftStoppedError, or ValueError for
-        no voters, or a voter that is a learner too.
+        A leader that is no longer a voter has handed over by then. Add new voters as learners first, until `status()`
+        shows that they have caught up: a voter that is behind is as bad as one that is down. Fails with
+        MembershipChangeError during another change or a transfer, NotLeaderError (check `membership`: the change may
+        still happen), RaftStoppedError, or ValueError for no voters or a voter that is a learner too.
         """
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         target = Configuration(frozenset(voters), frozenset(), frozenset(learners))
@@ -221,13 +218,11 @@ class RaftGroup:
 
     @property
     def membership(self) -> Configuration:
-        """Voters (`incoming`; while a change is under way the old ones too, as `outgoing`) and learners, as the newest
-        entry in this node's log says; see `Raft.is_membership_committed`."""
+        """The voters and learners by the newest configuration in this node's log, committed or not."""
         return self.raft.configuration
 
     @property
     def is_membership_committed(self) -> bool:
-        """`membership` can not be taken back any more."""
         return self.raft.is_membership_committed
 
     def claim_leadership(self) -> None:
@@ -238,7 +233,7 @@ class RaftGroup:
             self.receive(TimeoutNow(raft.leader_id, raft.node_id, raft.term))
 
     def status(self) -> Status:
-        """Who leads and how far everyone is; the members' progress only on the leader."""
+        """Return the group's leader and indexes and, on the leader, the progress of the members."""
         return status_of(self.raft, self.applied_index, self._context.now_ms())
 
     async def wait_until_leader(self) -> None:
@@ -249,14 +244,14 @@ class RaftGroup:
             await self._requests.leadership()
 
     def take_snapshot(self) -> None:
-        """Store a snapshot of the machine soon; nothing when one is under way or nothing was applied since."""
+        """Store a snapshot soon, unless one is being written or nothing was applied since the last."""
         if not self._snapshot_running and self._has_news:
             self._snapshot_running = True
             self._context.snapshot_queue.add(self._write_snapshot)
 
     @property
     def _has_news(self) -> bool:
-        """The machine is ahead of the newest snapshot."""
+        """Whether the state machine is ahead of the newest snapshot, and a new one can be taken."""
         snapshot = self.raft.snapshot
         is_able = self._failure is None and not self._installing
         return is_able and self._applied.index > (snapshot.index if snapshot is not None else 0)
@@ -264,37 +259,35 @@ class RaftGroup:
     # -- for the host
 
     def receive(self, message: Message) -> None:
-        """A message of another node of this group."""
         if self._failure is None:
             self.raft.step(message, self._context.now_ms())
             self._context.wake(self)
 
     def on_peer_lost(self, node_id: int) -> None:
-        """See `RaftHost.on_peer_lost`."""
+        """Campaign soon if the node whose connection broke leads this group."""
         if self._failure is None and self.raft.leader_id == node_id:
             self.raft.on_leader_lost(self._context.now_ms())
             self._context.wake(self)
 
     def on_peer_found(self, node_id: int) -> None:
-        """What is sent to that node has a way now."""
+        """Campaign soon if the node that became reachable is a voter, and the group has no leader."""
         if self._failure is None and node_id in self.raft.configuration.voters:
             self.raft.on_voter_found(self._context.now_ms())
             self._context.wake(self)
 
     def on_writable(self, is_writable: bool) -> None:
-        """See `WalWriter`."""
+        """Tell the core whether the disk of the write-ahead log accepts writes."""
         if self._failure is None:
             self.raft.on_writable(is_writable, self._context.now_ms())
             self._context.wake(self)
 
     def on_timer(self) -> None:
-        """`raft.next_deadline` has come."""
         if self._failure is None:
             self.raft.on_timer(self._context.now_ms())
             self._context.wake(self)
 
     def on_durable(self, number: int) -> None:
-        """See `wal.OnDurable`."""
+        """Send the messages that waited for the writes up to `number`, which are now synced."""
         if self._failure is not None:
             return
         while self._unsynced and self._unsynced[0][0] <= number:
@@ -322,11 +315,11 @@ class RaftGroup:
                 prioritize(applying)
 
     def add_snapshot(self, index: int, data: bytes) -> None:
-        """The stored snapshot, before anything else happens."""
+        """Queue the snapshot from the disk for the state machine. This must come before any entry."""
         self._applied.add_snapshot(index, data)
 
     def load(self, *, at_once: bool = False) -> None:
-        """Begin to give the machine its snapshot and the committed entries. `at_once` raises `ApplyError.reason`."""
+        """Start to apply the snapshot and the committed entries. With `at_once` it raises `ApplyError.reason`."""
         try:
             while at_once and self._applied.backlog:
                 self._applied.step()
@@ -336,7 +329,7 @@ class RaftGroup:
         self._context.wake(self)
 
     def stop(self, failure: BaseException) -> None:
-        """End: nothing is sent, written, applied or completed any more. Idempotent."""
+        """Stop the group and fail its pending requests. Nothing is sent, written or applied afterwards. Idempotent."""
         if self._failure is not None:
             return
         self._failure = failure
@@ -486,7 +479,7 @@ class RaftGroup:
             )
         self._applied.snapshot_bytes = meta.size
         log = self.raft.log
-        # Followers that are a little behind get entries rather than the snapshot; without any there is no use.
+        # Keep a tail of the log, so that a follower that is a little behind gets entries and not the snapshot.
         has_followers = self.raft.configuration.members != {self.raft.node_id}
         trailing_bytes = self._context.trailing_log_bytes if has_followers else 0
         keep_from = log.tail_start(meta.index, trailing_bytes)

@@ -1,8 +1,7 @@
-"""All consensus groups of a node: one write-ahead log, one timer, and the way from a message to its group.
- Decides when each group gets its turn. Invariants: groups with work run once per turn of the loop, and
-everything they write in that turn is one write and one sync; the timer is set for the earliest deadline of
-all groups, and there is none when nothing has a deadline; after a failure of the disk the host is dead:
-nothing is sent, confirmed or retried.
+"""Runs all Raft groups of a node on one write-ahead log, one timer and one transport.
+
+Groups with work run once per turn of the event loop, and all that they write in that turn is one write and one sync.
+After a disk failure the host stops: nothing is sent, acknowledged or retried.
 """
 
 import asyncio
@@ -50,19 +49,17 @@ GIVEN_UP_FILE: Final = "given-up"
 
 @dataclass(frozen=True, slots=True)
 class HostSettings:
-    """Limits of a host."""
+    """The limits of a `RaftHost`: the size of its write-ahead log, and when its groups take snapshots."""
 
     raft: RaftConfig = field(default_factory=RaftConfig)
     segment_bytes: int = DEFAULT_SEGMENT_BYTES
     segments_max: int = 4
-    """Beyond this number of files, groups that hold the oldest one are made to take a snapshot. The log may always be
-    half as large as the snapshots, so that their cost for each entry does not grow with the state."""
+    """With more files than this, the groups with entries in the oldest file take a snapshot. The log may always be half
+    as large as the snapshots, so that their cost per entry does not grow with the state."""
     snapshot_log_bytes: int = 4 * MIB
-    """A snapshot is taken after this much log, or after as much as the last snapshot was long, if that is
-    more."""
+    """A group takes a snapshot after this much log, or after the size of its last snapshot if that is more."""
     trailing_log_bytes: int = 1 * MIB
-    """Entries kept in memory behind a snapshot for followers that are a little behind; not in groups of one
-    voter."""
+    """How much log before a snapshot stays in memory for slow followers. A group with one member keeps none."""
     threaded: bool = True
     """False for a disk in memory, which no other thread may use: a `SteppedFlusher` replaces the given flusher."""
 
@@ -84,11 +81,10 @@ def _files(disk: Disk, path: str, suffix: str) -> list[str]:
 
 
 class RaftHost:
-    """Use: `await start()`, `open_group(...)` for each group, `await stop()`.
+    """Hosts the Raft groups of a node. Call `start`, then `open_group` for each group, and `stop` at the end.
 
-    `on_failure` is called once with a DiskError when the host died of its disk, and with an ApplyError or a
-    LaterReleaseError for each group whose machine broke (the other groups go on). `on_membership` is called whenever
-    another configuration is in force in a group.
+    `on_failure` is called once with a DiskError if the disk fails, and with an ApplyError or a LaterReleaseError for
+    each group whose state machine failed (the others go on). `on_membership` is called when a group's members change.
     """
 
     def __init__(
@@ -111,7 +107,7 @@ class RaftHost:
         self.failure: Exception | None = None
         self._disk = disk
         self.path = path
-        """Where its files are; may be set until `start`."""
+        """The directory of the write-ahead log and the snapshots. It may be set until `start`."""
         self._transport = transport or NoTransport()
         self._random = random or random_module.Random()
         self._now_ms = now_ms
@@ -119,7 +115,7 @@ class RaftHost:
         self._groups: dict[int, RaftGroup] = {}
         self._woken: dict[int, RaftGroup] = {}
         self._turn_scheduled = False
-        # What this turn has to say, by peer.
+        # The messages to send at the end of this turn, by peer.
         self._outbox: dict[int, list[tuple[int, Message]]] = {}
         self._deadlines: GroupDeadlines | None = None
         self._context: HostContext | None = None
@@ -129,9 +125,10 @@ class RaftHost:
         self._flushers: list[Flusher] = []
         self._lock: Lock | None = None
         self.history = History()
-        """That of the log, once started."""
+        """The cluster history that the log belongs to, read by `start`."""
         self.given_up = ""
-        """Once started: why other nodes take the log for invalid, if they do. `only_here` makes it valid again."""
+        """Why the cluster continued without this log, if it did; read by `start`. `only_here` makes the log valid
+        again."""
         self._is_forced = False
 
     # -- for the node
@@ -162,7 +159,7 @@ class RaftHost:
         self._disk.sync_dir(self.path)
         if wal.corrupt_frames:
             logger.error("%s: %d entries of the write-ahead log are damaged", self.path, wal.corrupt_frames)
-        # A node that met others and never got an entry is free to join again.
+        # A node that never got an entry may join any history.
         ids = "" if wal.is_blank else self._read(HISTORY_FILE)
         self.given_up = self._read(GIVEN_UP_FILE)
         self.history = History(ids, lambda: wal.is_blank, partial(self._write, HISTORY_FILE), self._give_up)
@@ -181,7 +178,8 @@ class RaftHost:
         )
 
     def _new_flusher(self, name: str) -> Flusher:
-        """Isolated, so that a vote or a commit waits neither for a snapshot nor for partition logs."""
+        """Create an isolated flusher, so that a vote or a commit waits neither for a snapshot nor for partition
+        logs."""
         flusher = self._flusher_factory(name, self._post, self._fail, is_isolated=True)
         self.sync_durations[name] = flusher.durations
         self._flushers.append(flusher)
@@ -197,16 +195,16 @@ class RaftHost:
         only_here: bool = False,
         load: bool = True,
     ) -> RaftGroup:
-        """Bring a group back: the machine gets the last snapshot at once, and the committed entries after it
-        as soon as they are known to be committed. A group whose only voter is this node leads after one
-        write. Without `load` the group votes and replicates, but the machine gets nothing until `RaftGroup.load`.
+        """Open a Raft group from the disk, or create it. A group whose only voter is this node leads after one write.
 
-        `voters` found the group, once all of them are there; they mean nothing once the disk says who takes part. A
-        node that is not among them waits until the leader makes it a learner or a voter. Without `may_found` this node
-        only joins a group that exists. `only_here` makes this node the only member without asking the others: what
-        they alone hold is lost, and none of them may ever take part again.
+        The state machine gets the last snapshot at once, and later entries when they are known to be committed. Without
+        `load` the group votes and replicates, but the state machine gets nothing until `RaftGroup.load`.
 
-        Raises DiskError, and ApplyError or LaterReleaseError when the machine refuses its snapshot.
+        `voters` found the group once all of them are up, and are ignored if the disk has a configuration. A node that
+        is not among them waits until the leader adds it. Without `may_found` this node only joins an existing group.
+        `only_here` makes this node the only member: what only the others have is lost, and they may never rejoin.
+
+        Raises DiskError, and ApplyError or LaterReleaseError when the state machine refuses its snapshot.
         """
         context = self._context
         assert context is not None, "the host is not started"
@@ -251,7 +249,7 @@ class RaftHost:
     def _restore(
         self, context: HostContext, group_id: int, *, only_here: bool
     ) -> tuple[LogView, HardState, SnapshotMeta | None, bytes]:
-        """What the disk has of a group, and its snapshot's data; `core.damage` says what counts of a damaged one."""
+        """Return a group's log, hard state, snapshot and snapshot data from the disk. `core/damage` handles losses."""
         record = context.wal.take_group(group_id)
         snapshot, data = context.snapshots.load(group_id) or (None, b"")
         is_damaged = record.is_damaged(snapshot.index if snapshot is not None else 0)
@@ -272,7 +270,7 @@ class RaftHost:
         return log, hard_state, snapshot, data
 
     def _begin_history(self, given_up: frozenset[int]) -> None:
-        """One for all groups, and durable before one of them says that this node is alone."""
+        """Start a new cluster history, once for all groups, and durably before any of them drops its other members."""
         if self._is_forced:
             return
         self._is_forced = True
@@ -293,8 +291,8 @@ class RaftHost:
         replace_file(self._disk, f"{self.path}/{name}", text.encode("utf-8"))
 
     def receive(self, batch: Batch) -> None:
-        """Take messages of another node, each with its group id, in order; one for a group that is not open here
-        is lost."""
+        """Pass the messages of another node to their groups, in order. Those for a group that is not open are
+        dropped."""
         self._guard(lambda: self._receive(batch))
 
     def _receive(self, batch: Batch) -> None:
@@ -304,8 +302,8 @@ class RaftHost:
                 group.receive(message)
 
     def on_peer_lost(self, node_id: int) -> None:
-        """A hint of the transport: the connection to this node broke. Groups that it leads look for another leader
-        soon; where it lives, those who still hear it keep it."""
+        """Note that the connection to a node broke. The groups that it leads hold an election soon, which fails if
+        other voters still hear that node."""
         self._guard(lambda: self._on_peer_lost(node_id))
 
     def _on_peer_lost(self, node_id: int) -> None:
@@ -313,7 +311,7 @@ class RaftHost:
             group.on_peer_lost(node_id)
 
     def on_peer_found(self, node_id: int) -> None:
-        """A hint: that node can be reached now. Groups without a leader ask for votes soon."""
+        """Note that a node has become reachable. Groups without a leader hold an election soon."""
         self._guard(lambda: self._on_peer_found(node_id))
 
     def _on_peer_found(self, node_id: int) -> None:
@@ -321,7 +319,7 @@ class RaftHost:
             group.on_peer_found(node_id)
 
     async def stop(self) -> None:
-        """Make everything durable and end. Open proposals fail with RaftStoppedError. Raises DiskError."""
+        """Sync and close the write-ahead log. Pending proposals fail with RaftStoppedError. Raises DiskError."""
         for group in self._groups.values():
             group.stop(RaftStoppedError("the host was stopped"))
         if self._deadlines is not None:
@@ -348,7 +346,7 @@ class RaftHost:
             self._loop.call_soon(self._turn)
 
     def _turn(self) -> None:
-        """Let every woken group do its work, then write what all of them want written."""
+        """Process every woken group, then write the entries of all of them at once."""
         self._turn_scheduled = False
         self._guard(self._process)
 
@@ -401,7 +399,7 @@ class RaftHost:
         return slices.run(self._guarded(steps))
 
     def _guarded(self, steps: Steps[None]) -> Steps[None]:
-        """`_guard` for long work."""
+        """Run steps until the host stops. An ApplyError stops the group, and any other exception the host."""
         try:
             for _ in steps:
                 yield
@@ -413,8 +411,8 @@ class RaftHost:
             self._fail(error)
 
     def _guard(self, callback: Callable[[], object]) -> None:
-        """The boundary of all work on the loop: whatever escapes ends the host, a failing disk and a broken
-        invariant alike."""
+        """Run a callback unless the host has stopped. Any exception, a disk error or a broken invariant, stops the
+        host."""
         if self._context is None or self.failure is not None:
             return
         try:
@@ -425,8 +423,7 @@ class RaftHost:
     # -- failures
 
     def _fail(self, error: Exception) -> None:
-        """The disk failed, or an invariant: stop everything, once. What was not confirmed stays
-        unconfirmed."""
+        """Stop all groups, once, after a disk failure or a broken invariant. Nothing more is acknowledged."""
         if self.failure is not None or self._context is None:
             return
         self.failure = error
@@ -441,7 +438,7 @@ class RaftHost:
             self._on_failure(error)
 
     def _give_up(self, reason: str) -> None:
-        """Durably: the node that said so may be away at the next start."""
+        """Stop because the cluster continued without this log. The reason is stored: its sender may be down later."""
         self._guard(lambda: self._write(GIVEN_UP_FILE, reason))
         self._fail(GivenUpError(reason))
 

@@ -1,7 +1,4 @@
-"""What the shell of a consensus group needs from its owner, and the errors it hands back.
-
-Decides nothing. Everything here is called on the event loop's thread.
-"""
+"""The interfaces that a user of Raft implements, and Raft's errors. All calls are on the event loop's thread."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
@@ -16,54 +13,54 @@ Batch = Sequence[tuple[int, Message]]
 
 
 class Relay(Protocol):
-    """Stands between the gRPC transport and the network, for a node whose port serves another protocol too."""
+    """Carries the gRPC transport's connections for a node whose port serves another protocol too."""
 
     def caller(self, peer: str) -> tuple[str, str]:
-        """For gRPC's name of a caller: its true address, and why it is refused (empty if it is not)."""
+        """Return the real address of a gRPC peer, and the reason to refuse it (empty if there is none)."""
 
     def proxy_to(self, address: Address) -> AbstractAsyncContextManager[tuple[str, str] | None]:
-        """An HTTP proxy and the target to ask it for, good for one connection. None: dial directly.
+        """Provide an HTTP proxy and its CONNECT target for one connection to `address`, or None to connect directly.
 
-        Raises OSError, and PermissionError where the peer refuses this node."""
+        Raises OSError, and PermissionError if the peer refuses this node.
+        """
 
 
 class StateMachine(Protocol):
-    """The state that a group replicates. Every node applies the same data in the same order, so `apply` may
-    depend on nothing else: no clock, no chance, no set order. An exception from `apply` stops the group, on
-    every node, at this very entry; so data is validated before it is proposed. LaterReleaseError stops it on this
-    node alone."""
+    """The state that a Raft group replicates. Every node applies the same data in the same order.
+
+    So `apply` must not depend on a clock, randomness or set order. An exception from it stops the group on every node
+    at that entry: validate data before you propose it. LaterReleaseError stops the group on this node alone.
+    """
 
     def apply(self, index: int, data: bytes) -> Iterator[None] | None:
-        """Take one committed proposal. Indexes grow, not always by one. An iterator does it in steps (see
-        `odradek.common.slices`). Between them, the only call that the machine may get is the loss of leadership."""
+        """Apply one committed proposal. Indexes grow, not always by one. It may return an iterator of steps
+        (`odradek.common.slices`), between which the only possible call is the loss of leadership."""
 
     def snapshot(self) -> bytes | Iterator[bytes]:
-        """The whole state, after everything applied so far. In pieces where the state may be large: the event loop
-        may turn between two of them, and what is applied meanwhile does not change them."""
+        """Return the whole state. A large one comes as an iterator of pieces, between which the event loop may run.
+        Entries that are applied meanwhile must not change the pieces."""
 
     def restore(self, data: bytes) -> Iterator[None] | None:
         """Replace the whole state by that of a snapshot. An iterator does it in steps, between which the event loop
         turns: the new state is in force after the last one, and nothing is applied before."""
 
     def on_leadership(self, is_leader: bool, term: int) -> None:
-        """Gained: everything committed in earlier terms is applied, and proposals are accepted now. Lost:
-        whatever was proposed and not applied may or may not be applied later."""
+        """Note that this node has gained or lost the leadership. At a gain, all commits of earlier terms are applied.
+        After a loss, pending proposals may or may not be applied later."""
 
 
 class Transport(Protocol):
-    """Carries messages between nodes. Never blocks and never raises: a message may be lost, late or
-    repeated."""
+    """Carries Raft messages between nodes. It never blocks or raises: a message may be lost, late or repeated."""
 
     def send(self, to: int, batch: Batch) -> None:
-        """Hand `batch`, pairs of a group id and a message, to `RaftHost.receive` of node `to`, or lose it. Called
-        once per peer and turn of the event loop, with the messages of all groups in order."""
+        """Deliver `batch` to `RaftHost.receive` of node `to`, or drop it. Called once per peer and turn of the loop."""
 
 
 class NoTransport:
-    """The transport of a cluster of one node: there is nobody to talk to."""
+    """The transport of a single-node cluster, which has no peers."""
 
     def send(self, to: int, batch: Batch) -> None:
-        """Lose the messages."""
+        """Drop the messages."""
 
 
 class NotAskedError(ConnectionError):
@@ -75,7 +72,7 @@ class CannotBeAskedError(NotAskedError):
 
 
 class RaftError(Exception):
-    """What was asked for did not, or did not certainly, happen."""
+    """A Raft operation failed, or its outcome is unknown."""
 
 
 class NotLeaderError(RaftError):
@@ -90,16 +87,15 @@ class NotLeaderError(RaftError):
 
 
 class ProposalTooLargeError(RaftError):
-    """The proposal can never be accepted; nothing was done."""
+    """A proposal exceeds `proposal_bytes_max`, and was not appended."""
 
 
 class ProposalQueueFullError(RaftError):
-    """Too many bytes wait for commitment; nothing was done, later it may work."""
+    """A proposal was not appended, because too many bytes are uncommitted. A retry may succeed."""
 
 
 class MembershipChangeError(RaftError):
-    """Another change of membership, or a transfer of leadership, is under way; nothing was done, later it may
-    work."""
+    """A membership change was refused during another one or a leadership transfer. A retry may succeed."""
 
 
 class TransferError(RaftError):
@@ -115,8 +111,8 @@ class GivenUpError(Exception):
 
 
 class LaterReleaseError(Exception):
-    """A state machine was given an entry or a snapshot that only a later release can read. To leave it out would make
-    this node's state another one than that of the other nodes."""
+    """A state machine got an entry or a snapshot that only a later release can read. Skipping it would make this node's
+    state differ from that of the others."""
 
     def __init__(self, what: str) -> None:
         super().__init__(
@@ -126,8 +122,7 @@ class LaterReleaseError(Exception):
 
 
 class ApplyError(Exception):
-    """The state machine of `group_id` raised while applying or restoring at `index` (`__cause__` says
-    what)."""
+    """The state machine of a Raft group raised `__cause__` while applying an entry or restoring a snapshot."""
 
     def __init__(self, group_id: int, index: int) -> None:
         super().__init__(f"the state machine of group {group_id} failed at index {index}")
@@ -136,5 +131,5 @@ class ApplyError(Exception):
 
     @property
     def reason(self) -> Exception:
-        """What an operator is told: an entry of a later release is no failure of the machine."""
+        """The error to report: the cause if it is a LaterReleaseError, which is no bug, and otherwise this error."""
         return self.__cause__ if isinstance(self.__cause__, LaterReleaseError) else self

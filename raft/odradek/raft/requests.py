@@ -1,8 +1,4 @@
-"""What users of a group wait for: proposals, reads, a change of membership, a transfer of the leadership.
-
-Decides when each future is done, and with what. Decides nothing about consensus. Invariants: every future ends, at
-the latest when the group stops; a proposal ends well only when it is applied, a read only when its index is.
-"""
+"""The futures that callers of a Raft group wait on: proposals, reads, a membership change, a leadership transfer."""
 
 import asyncio
 from collections import deque
@@ -20,7 +16,8 @@ _T = TypeVar("_T")
 
 
 class PendingRequests:
-    """The open requests of one group. All calls on the loop's thread."""
+    """Completes or fails the pending futures of one Raft group, at the latest when the group stops. A proposal succeeds
+    only once it is applied, and a read only once its index is."""
 
     def __init__(self, group_id: int) -> None:
         self._group_id = group_id
@@ -30,14 +27,14 @@ class PendingRequests:
         self._reads_at: list[tuple[int, int, list[asyncio.Future[int]]]] = []
         self._confirmations: set[asyncio.Future[int]] = set()  # reads that do not wait for the machine
         self._change: tuple[Configuration, asyncio.Future[None]] | None = None
-        # The successor, the term that ends, and whoever waits for that.
+        # A leadership transfer: the successor, the term that ends, and the caller's future.
         self._transfer: tuple[int, int, asyncio.Future[None]] | None = None
         self._leader_waiters: list[asyncio.Future[None]] = []
 
-    # -- new ones
+    # -- new requests
 
     def add_proposal(self, index: int, future: asyncio.Future[int]) -> None:
-        """Indexes come in order."""
+        """Register the future of a proposal. Indexes must come in ascending order."""
         self._proposals.append((index, future))
 
     def add_read(self, read_id: int, future: asyncio.Future[int], *, applied: bool = True) -> None:
@@ -51,22 +48,22 @@ class PendingRequests:
         self._change = (target, future)
 
     def set_transfer(self, to: int, term: int, future: asyncio.Future[None]) -> bool:
-        """False when one is waited for already."""
+        """Register the future of a leadership transfer. Return False if one is pending already."""
         if self._transfer is None:
             self._transfer = (to, term, future)
             return True
         return False
 
     def leadership(self) -> asyncio.Future[None]:
-        """Done when this node may lead, or the group has stopped: look again."""
+        """Return a future that is done when this node becomes the leader, or the group stops."""
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._leader_waiters.append(future)
         return future
 
-    # -- what happens
+    # -- events
 
     def on_applied(self, applied: int) -> None:
-        """The machine has everything up to `applied`."""
+        """Complete the proposals and reads up to the index `applied`."""
         proposals, reads = self._proposals, self._reads_at
         while proposals and proposals[0][0] <= applied:
             index, future = proposals.popleft()
@@ -77,7 +74,7 @@ class PendingRequests:
                 _complete(future, index)
 
     def on_reads(self, results: Sequence[ReadResult], applied: int, leader_id: int | None) -> None:
-        """The core's answers to reads."""
+        """Fail the reads that the core rejected, and let the others wait until their index is applied."""
         for result in results:
             futures = self._reads.pop(result.read_id, [])
             if result.index is None:
@@ -91,7 +88,7 @@ class PendingRequests:
         self.on_applied(applied)
 
     def settle(self, raft: Raft) -> None:
-        """Complete a change or a transfer that has come to its end."""
+        """Complete the membership change or the leadership transfer, if it has ended."""
         if self._change is not None and raft.is_membership_committed and not raft.configuration.is_joint:
             target, future = self._change
             if target == raft.configuration:
@@ -107,7 +104,7 @@ class PendingRequests:
                 _fail(future, TransferError(f"node {to} did not take over the leadership in time"))
 
     def on_leadership_lost(self, leader_id: int | None) -> None:
-        """What was under way may or may not happen."""
+        """Fail the pending proposals and the membership change. They may still be committed under the next leader."""
         proposals, self._proposals = self._proposals, deque()
         for _, future in proposals:
             _fail(future, NotLeaderError(leader_id))
@@ -121,7 +118,7 @@ class PendingRequests:
             _complete(waiter, None)
 
     def on_stopped(self, failure: BaseException) -> None:
-        """Nothing will happen any more."""
+        """Fail all pending requests, because the group has stopped."""
         futures: list[asyncio.Future[int] | asyncio.Future[None]] = [future for _, future in self._proposals]
         futures += [future for waiting in self._reads.values() for future in waiting]
         futures += [future for _, _, waiting in self._reads_at for future in waiting]
@@ -139,7 +136,7 @@ class PendingRequests:
 
 
 def stopped(group_id: int, failure: BaseException) -> RaftStoppedError:
-    """The error for everything that is asked of a group after its end."""
+    """Return the error for a request to a group that has stopped."""
     error = RaftStoppedError(f"group {group_id} has stopped")
     error.__cause__ = failure
     return error

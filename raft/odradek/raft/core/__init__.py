@@ -1,5 +1,4 @@
-"""The consensus core: plain classes without a clock, a disk, a socket or randomness of their own.
+"""The Raft algorithm as plain classes, without a clock, a disk, a socket or randomness of their own.
 
-Read in this order: `types`, `messages`, `quorum`, `log_view`, `progress`, `election`, `replication`, `following`,
-`ready`, `raft`.
+Start with `types` and `messages`; `raft` joins the parts, and `ready` is its output.
 """

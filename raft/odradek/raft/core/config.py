@@ -1,4 +1,4 @@
-"""Timeouts and limits of the core. Each has a unit, and a value that cannot work is refused here."""
+"""The timeouts and limits of the Raft core."""
 
 from dataclasses import dataclass
 
@@ -8,9 +8,11 @@ MIB = 1024 * KIB
 
 @dataclass(frozen=True, slots=True)
 class RaftConfig:
-    """`election_timeout_ms` is the shortest silence after which a follower campaigns; the deadline is drawn
-    from [timeout, 2 x timeout). It is also the time without a quorum after which a leader steps down. Both grow
-    after failed elections: see `election`."""
+    """The timeouts and limits of one Raft group. Invalid values raise ValueError.
+
+    A follower campaigns after a silence of one to two times `election_timeout_ms`, and a leader steps down after that
+    timeout without a quorum. The timeout grows after failed elections (`election`).
+    """
 
     election_timeout_ms: int = 500
     heartbeat_interval_ms: int = 100
@@ -18,21 +20,21 @@ class RaftConfig:
     """A follower whose connection to the leader broke campaigns within this time, and again after one to two times
     it, until an election timeout has passed or a leader is heard."""
     append_bytes_max: int = 1 * MIB
-    """Entries of one message; a single larger entry still travels, alone."""
+    """The limit for the entries of one message. A larger entry is sent alone."""
     inflight_appends_max: int = 64
     inflight_bytes_max: int = 16 * MIB
     proposal_bytes_max: int = 8 * MIB
     uncommitted_bytes_max: int = 64 * MIB
     """Memory for the entries of a group that wait for a quorum or for this node's disk."""
     apply_bytes_max: int = 8 * MIB
-    """Entries handed out for application in one `Ready`."""
+    """The limit for the committed entries in one `Ready`."""
     reads_waiting_max: int = 100_000
-    """Reads of all nodes that wait for the leader's word; those of one node and turn are one."""
+    """The limit for reads that wait at the leader. The reads of one node in one turn of the loop count as one."""
     snapshot_chunk_bytes: int = 512 * KIB
     snapshot_bytes_max: int = 1024 * MIB
     """A larger snapshot is stored and sent as well, with a warning: a follower that installs it holds it in memory."""
     may_found: bool = True
-    """Take part in founding a group; otherwise this node only joins one that exists."""
+    """Whether this node takes part in founding a group. Otherwise it only joins an existing one."""
 
     def __post_init__(self) -> None:
         if not 0 < self.heartbeat_interval_ms < self.election_timeout_ms:

@@ -1,19 +1,17 @@
-"""What a node does whose Raft log lost something, and when it counts again.
+"""Detects that a node's Raft log has lost durable data, and decides when that node may vote again.
 
-A group is *damaged* on a node when something may be missing that the node had made durable: entries that it
-acknowledged, or a vote. A torn end that was never synced is no damage.
+A group is *damaged* on a node if acknowledged entries or a vote may be missing. A torn tail that was never synced is no
+damage. A disk that was replaced by an empty one shows no loss: `election` handles that case.
 
-1. `RecoveredGroup` collects what the write-ahead log still tells of a group, and decides whether something is missing.
-2. A damaged group begins with nothing, not even its snapshot (`RecoveredGroup.restored`). Its remaining log may end
-   with entries that a later leader replaced, and a leader that knows nothing of the loss could add to it.
-3. Until it is refilled the node neither votes nor campaigns, and it accepts nothing: to everything that the leader
-   sends it answers that its log was lost, and how far it is refilled (`following`).
-4. The leader sends everything again. It lets the node count once no older promise of it can matter (`may_count_again`),
-   and says so by telling it that an entry of the leader's term is committed (`is_refilled`).
-5. Without another voter there is no leader to refill it. The node does not start (`node/quorum/quorum`), until the
-   operator restores the log, or goes on with what is left of it (`only_here` of `RaftHost.open_group`).
-
-A disk that was replaced by an empty one knows of no loss: see `election`.
+1. `RecoveredGroup` collects what the write-ahead log still has of a group, and finds out whether something is missing.
+2. A damaged group starts empty, even without its snapshot. The rest of its log may end with entries that a later leader
+   replaced, and a leader that does not know of the loss could append to them.
+3. Until it is refilled, the node does not vote, campaign or acknowledge. It answers each message of the leader with
+   "log lost" and with how far it is refilled (`following`).
+4. The leader sends the whole log again. Once no forgotten promise of the node can matter (`may_count_again`), the
+   leader tells it that an entry of the current term is committed (`is_refilled`), and the node counts again.
+5. A single voter has no leader to refill it. It does not start (`node/quorum/quorum`) until the operator restores the
+   log, or continues with what is left (`only_here` of `RaftHost.open_group`).
 """
 
 from collections.abc import Callable, Sequence
@@ -28,7 +26,7 @@ _UNKNOWN_LAST: Final = 1 << 63
 
 
 class EntryRun(NamedTuple):
-    """Entries without a gap, after the one at `prev_index`; (0, 0) for the beginning of a log."""
+    """Consecutive entries that follow the entry at `prev_index`. A log begins after index 0, term 0."""
 
     prev_index: int
     prev_term: int
@@ -45,15 +43,14 @@ class EntryRun(NamedTuple):
         return self.prev_term if position == 0 else None
 
     def after(self, index: int, term: int) -> LogView:
-        """The log after a snapshot, as far as this run goes on from it. Where it disagrees, it was written for a leader
-        that lost."""
+        """Return the log that follows a snapshot. It is empty if this run, written for a deposed leader, conflicts."""
         fits = self.term_at(index) == term
         return LogView(index, term, self.entries[index - self.prev_index :] if fits else [])
 
 
 @dataclass(slots=True)
 class RecoveredGroup:
-    """One group as the write-ahead log tells it, write by write."""
+    """The log and hard state of one Raft group, rebuilt from the write-ahead log write by write."""
 
     hard_state: HardState = field(default_factory=HardState)
     run: EntryRun = field(default_factory=lambda: EntryRun(0, 0, []))
@@ -61,7 +58,7 @@ class RecoveredGroup:
     former: list[EntryRun] = field(default_factory=list)
     # Invariant: the log once durably ended here. Ending earlier means loss, unless a snapshot makes up for it.
     expected_last: int = 0
-    # The end of entries that cannot be read and that no later entry has been seen to follow; 0: there are none.
+    # The last index of unreadable entries, if no later entry was seen to follow them; otherwise 0.
     lost_last: int = 0
     hard_state_lost: bool = False
     commit: int = 0
@@ -86,12 +83,13 @@ class RecoveredGroup:
     def last_term(self) -> int:
         return self.run.entries[-1].term if self.run.entries else self.run.prev_term
 
-    # -- what the write-ahead log tells, in its order
+    # -- replaying the write-ahead log
 
     def add(self, first_index: int, prev_term: int, entries: Sequence[Entry], commit: int) -> None:
-        """Append, or replace from `first_index` on; without entries the log ends before it.
+        """Append entries, or replace those from `first_index` on. Without entries, truncate the log there.
 
-        Where they fit, nothing before them is missing: logs that agree on the term at one index agree up to there."""
+        If they fit, nothing before them is missing: logs that agree on the term at one index agree up to there.
+        """
         before = first_index - 1
         if before != self.run.last_index or prev_term != self.last_term:
             self._go_back(before, prev_term)
@@ -111,26 +109,26 @@ class RecoveredGroup:
         del self.run.entries[index - self.run.prev_index :]
 
     def add_hard_state(self, state: HardState, last_index: int) -> None:
-        """`last_index` is where the log ended. That says nothing of entries that are lost: the older ones in their
-        places may end there too."""
+        """Replay a hard state. `last_index` is where the log ended then. It does not prove that no entries are lost:
+        older entries that they replaced may end at the same index."""
         self.hard_state = state
         self.hard_state_lost = False
         self.expected_last = last_index
         self.commit = max(self.commit, state.commit)
 
     def lose_entries(self, last_index: int) -> None:
-        """Entries up to `last_index` were here, and cannot be read. They may have replaced others."""
+        """Note that entries up to `last_index` are unreadable. They may have replaced others."""
         self.lost_last = max(self.lost_last, last_index)
 
     def lose_anything(self) -> None:
-        """Something was here that cannot be read, perhaps of this group."""
+        """Note that an unreadable part of the write-ahead log may have belonged to this group."""
         self.hard_state_lost = True
         self.expected_last = _UNKNOWN_LAST
 
-    # -- what that means
+    # -- the result
 
     def is_damaged(self, snapshot_index: int) -> bool:
-        """Something that was made durable is missing, given a snapshot that covers up to `snapshot_index`."""
+        """Whether durable data is missing, given a snapshot that covers the log up to `snapshot_index`."""
         # A group that has a snapshot has had a term.
         is_unknown = snapshot_index > 0 and self.hard_state.term == self.last_term == 0
         return (
@@ -142,8 +140,8 @@ class RecoveredGroup:
         )
 
     def restored(self, snapshot: SnapshotMeta | None, *, only_here: bool) -> tuple[LogView, HardState]:
-        """What the group begins with; a damaged one must not use `snapshot` either. `only_here`: no other node will
-        refill it, so the best of what is left is the log."""
+        """Return the log and hard state with which the group starts. A damaged group must not use `snapshot` either.
+        With `only_here` no other node will refill it, so it gets the most complete log that is left."""
         index, term = (snapshot.index, snapshot.term) if snapshot is not None else (0, 0)
         if not self.is_damaged(index):
             return self.run.after(index, term), self.hard_state
@@ -158,21 +156,22 @@ class RecoveredGroup:
 
 
 def is_refilled(log: LogView, told_commit: int, term: int) -> bool:
-    """The leader of `term` says that an entry of its own, held here, is committed: everything that was ever
-    acknowledged precedes that entry."""
+    """Whether a damaged log is complete again: it has a committed entry of the leader's `term`, and every entry that
+    was ever acknowledged precedes that one."""
     return log.term_at(told_commit) == term
 
 
 def may_count_again(configuration: Configuration, lost: int, is_holder: Callable[[int], bool]) -> bool:
-    """Whether the voters that lost nothing have shut out every leader to whom `lost` may have promised something.
+    """Whether voter `lost`, which lost its log, may count again: no older leader can use a promise that it forgot.
 
-    `is_holder`: has an entry of the present term that is younger than the loss, and lost nothing itself. Among any
-    majority with such a promise there has to be one of these."""
+    `is_holder` is true for a voter that lost nothing and has an entry of the current term from after the loss. Every
+    majority that relies on such a promise must include one of these voters.
+    """
     halves = (configuration.incoming, configuration.outgoing)
     return all(_shuts_out(half, lost, is_holder) for half in halves if half)
 
 
 def _shuts_out(half: frozenset[int], lost: int, is_holder: Callable[[int], bool]) -> bool:
     holders = sum(map(is_holder, half))
-    # A majority that includes the lost one has one voter less among the others, so fewer of those meet it.
+    # A majority with the lost voter has one fewer of the other voters, so fewer holders intersect it.
     return holders >= (len(half) + 1) // 2 if lost in half else holders >= quorum_size(len(half))

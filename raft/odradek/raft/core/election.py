@@ -1,17 +1,13 @@
-"""Elections: when to campaign, whom to vote for, and who has won.
+"""The rules of Raft elections: when to campaign, whom to vote for, and who has won. `raft` changes roles and terms.
 
-Computes the random deadline after which a member campaigns, judges requests for votes and pre-votes, and counts the
-answers. Roles and terms are changed in `raft`.
-
-* A member votes once per term. The caller makes `vote` durable before the answer leaves.
+* A member votes once per term. The caller makes the vote durable before the response is sent.
 * A member that heard a leader within the election timeout votes for no other. So a node that was cut off, or removed,
   cannot disturb a working group.
-* A log that began empty, and that no leader has filled since, may be that of a new disk in place of one with
-  acknowledged entries. The vote of such a voter would help to elect a leader without these entries, so it counts only
-  if every voter grants its vote. That is why all voters found a group together, and why after the loss of a disk the
-  most complete log that is left wins.
-* The timeout doubles when a term ends before its leader has held, because the voters may be too slow for it. Pre-votes
-  do not count and keep their pace: a late answer to one is good for the next, and no timeout helps without a majority.
+* A log that began empty, and that no leader has filled since, may be on a new disk that replaces one with acknowledged
+  entries. Such a voter could help to elect a leader without these entries, so its vote counts only if every voter
+  grants its own. So all voters found a group together, and after the loss of a disk the most complete log wins.
+* The timeout doubles when a term ends before its leader was stable, because the voters may be too slow for it.
+  Pre-votes keep their pace: a late response to one is good for the next, and no timeout helps without a majority.
 
 Source: Raft thesis 3.4, 3.6, 4.2.3, 9.6.
 """
@@ -26,16 +22,17 @@ from odradek.raft.core.quorum import Configuration, VoteResult
 from odradek.raft.core.types import NO_NODE, HardState, Random
 
 BACK_OFF_MAX: Final = 16
-"""The longest timeout, as a multiple of the configured one."""
+"""The longest election timeout, as a multiple of the configured one."""
 HOLD_TIMEOUTS: Final = 4
-"""A leader holds when it is heard without a gap of a configured timeout for so many of them, beyond the timeout in
-force. For that long even a leader lasts that no quorum answers."""
+"""A leader is stable once it was heard without a gap for the current timeout plus this many configured timeouts. A
+shorter time would not do: even a leader that no quorum answers lasts so long."""
 
 
 class ElectionState:
-    """Deadline, contact with the leader, and the ballots of the campaign under way.
+    """Tracks a member's election deadline, its contact with the leader, and the votes of its current campaign.
 
-    `timeout_ms` is the election timeout in force: the configured one, or a multiple after failed elections."""
+    `timeout_ms` is the current election timeout: the configured one, or a multiple after failed elections.
+    """
 
     __slots__ = (
         "_base_ms",
@@ -56,32 +53,32 @@ class ElectionState:
 
     def __init__(self, config: RaftConfig, random: Random, now_ms: int) -> None:
         self.timeout_ms = self._base_ms = config.election_timeout_ms
-        # Since when elections run with this timeout; None while a leader holds.
+        # Since when elections run with this timeout; None while there is a stable leader.
         self._trial_ms: int | None = None
         # When leader and quorum last heard of each other, and since when they do so without a gap.
         self._heard_ms = self._steady_ms = now_ms
         self._lost_delay_ms_max = config.leader_lost_delay_ms_max
-        # The leader of whose loss there was a hint, and when; NO_NODE once any leader was heard.
+        # The leader whose connection broke, and when; NO_NODE once any leader was heard.
         self._lost_leader_id = NO_NODE
         self._lost_ms = 0
         self._may_give_way = False
         self._random = random
         self._contact_ms: int | None = None
         self._votes: dict[int, bool] = {}
-        # Those who granted their votes with incomplete logs.
+        # The voters that granted their votes with incomplete logs.
         self._incomplete: set[int] = set()
         self.deadline_ms = 0
         self.reset_deadline(now_ms)
 
     def reset_deadline(self, now_ms: int) -> None:
-        """Called for word from the leader, a vote granted, an office left, and a new term after failed elections.
-
-        Why not for every message: a candidate that cannot win would otherwise keep everyone from campaigning.
-        """
+        """Draw a new election deadline: after contact with the leader, a granted vote, stepping down, or failed
+        elections. Other messages do not reset it, or a candidate that cannot win would keep everyone from
+        campaigning."""
         self.deadline_ms = now_ms + self._random.randrange(self.timeout_ms, 2 * self.timeout_ms)
 
     def on_new_term(self, now_ms: int, *, is_transfer: bool) -> None:
-        """Notes an election by any node, and backs off if the last one has failed. A transfer is no sign of that."""
+        """Note an election by any node, and back off if the previous one failed. A leadership transfer is no
+        failure."""
         self._contact_ms = None
         self._steady_ms = now_ms
         if self._trial_ms is None or is_transfer:
@@ -95,11 +92,11 @@ class ElectionState:
 
     @property
     def is_leader_unproven(self) -> bool:
-        """Whether no leader has held since the last election."""
+        """Whether no leader has been stable since the last election."""
         return self._trial_ms is not None
 
     def on_heard(self, heard_ms: int) -> None:
-        """Notes when this node last heard its leader or, as the leader, a quorum. Ends the back-off once it holds."""
+        """Note when this node last heard its leader or, as the leader, a quorum. A stable leader ends the back-off."""
         if heard_ms >= self._heard_ms + self._base_ms:
             self._steady_ms = heard_ms
         self._heard_ms = heard_ms
@@ -108,7 +105,7 @@ class ElectionState:
 
     def on_leader_contact(self, leader_id: int, now_ms: int) -> None:
         if leader_id == self._lost_leader_id and now_ms < self._lost_ms + self._lost_delay_ms_max:
-            # Its last words, which were under way when the connection broke. One who lives will speak again.
+            # This message was in flight when the connection broke. A leader that is alive will send another.
             return
         self._contact_ms = now_ms
         self._lost_leader_id = NO_NODE
@@ -116,19 +113,20 @@ class ElectionState:
         self.reset_deadline(now_ms)
 
     def on_leader_lost(self, leader_id: int, now_ms: int) -> None:
-        """A hint that the leader is gone. Its promise is void here; the others keep theirs until they know."""
+        """Campaign soon, because the leader seems to be gone. Its lease ends on this node, but not yet on the
+        others."""
         self._contact_ms = None
         self._lost_leader_id, self._lost_ms = leader_id, now_ms
         self.deadline_ms = min(self.deadline_ms, now_ms + self._random.randrange(0, self._lost_delay_ms_max))
 
     def on_voter_found(self, now_ms: int) -> None:
-        """There is another voter to be asked, and nobody leads: do not wait out a silence that means nothing."""
+        """Campaign soon, because another voter has become reachable and no leader is known."""
         self.deadline_ms = min(
             self.deadline_ms, now_ms + self._random.randrange(0, 2 * self._lost_delay_ms_max)
         )
 
     def has_lease(self, now_ms: int) -> bool:
-        """A leader was heard so recently that it still has its quorum's promise."""
+        """Whether a leader was heard within the election timeout, so that this node must not vote for another."""
         return self._contact_ms is not None and now_ms < self._contact_ms + self._base_ms
 
     def begin(self, now_ms: int, *, is_pre_vote: bool = False) -> None:
@@ -142,8 +140,9 @@ class ElectionState:
             self.deadline_ms = min(self.deadline_ms, now_ms + self._random.randrange(delay_ms, 2 * delay_ms))
 
     def give_way(self, now_ms: int) -> None:
-        """Takes back this node's pre-vote after failed elections, for a voter with a lower id that asks too. Both
-        would win theirs and then split the votes. Only once in a term: the other may hear no answers."""
+        """Withdraw this node's pre-vote after failed elections, in favour of a pre-candidate with a lower id. Both
+        would win their pre-votes and then split the votes. Only once per term, because the other may get no
+        responses."""
         if self._may_give_way:
             self._may_give_way = False
             self._votes.clear()
@@ -151,7 +150,7 @@ class ElectionState:
             self.reset_deadline(now_ms)
 
     def record(self, voter: int, granted: bool, incomplete: bool) -> None:
-        """The first answer of a voter counts, a repeated one does not."""
+        """Count a vote. Only the first response of each voter counts."""
         if voter not in self._votes:
             self._votes[voter] = granted
             if granted and incomplete:
@@ -161,31 +160,31 @@ class ElectionState:
         return configuration.vote_result(self._votes, self._incomplete)
 
     def needed_incomplete(self, configuration: Configuration) -> frozenset[int]:
-        """After a victory: the voters with incomplete logs, if it could not have been won without them."""
+        """After a won election, return the voters with incomplete logs if their votes were needed to win."""
         votes = {voter: granted for voter, granted in self._votes.items() if voter not in self._incomplete}
         is_needed = configuration.vote_result(votes) != VoteResult.WON
         return frozenset(self._incomplete) if is_needed else frozenset()
 
 
 def is_up_to_date(log: LogView, last_index: int, last_term: int) -> bool:
-    """A log that ends with (last_index, last_term) holds at least what `log` holds."""
+    """Whether a log that ends with (last_index, last_term) is at least as up to date as `log`."""
     return (last_term, last_index) >= (log.last_term, log.last_index)
 
 
 def accepts_log(config: RaftConfig, log: LogView, request: PreVoteRequest | VoteRequest) -> bool:
-    """The candidate may lead `log`, as far as its own log goes; one without a log founds a group."""
+    """Whether the candidate's log is recent enough for this node's vote. A candidate without a log founds a group."""
     is_allowed = request.last_index > 0 or config.may_found
     return is_allowed and is_up_to_date(log, request.last_index, request.last_term)
 
 
 def may_found(config: RaftConfig, node_id: int, configuration: Configuration) -> bool:
-    """This node may campaign without a log. It can only win where no voter has one, and then all are there: one
-    candidate is enough, and several would take each other's votes."""
+    """Whether this node may campaign without a log. Only the lowest id does: such an election needs all voters anyway,
+    and several candidates would split the votes."""
     return config.may_found and node_id == min(configuration.voters)
 
 
 def may_vote(hard_state: HardState, leader_id: int, candidate: int) -> bool:
-    """No other vote was given in this term, and the term has no leader yet."""
+    """Whether this node is undamaged and free to vote for `candidate`: the term has no other vote and no leader."""
     if hard_state.damaged:
         return False
     return hard_state.vote == candidate or (hard_state.vote == NO_NODE and leader_id == NO_NODE)
@@ -194,7 +193,6 @@ def may_vote(hard_state: HardState, leader_id: int, candidate: int) -> bool:
 def pre_vote_requests(
     node_id: int, configuration: Configuration, term: int, log: LogView
 ) -> Iterator[PreVoteRequest]:
-    """To every other voter, before `term` begins."""
     for voter in sorted(configuration.voters - {node_id}):
         yield PreVoteRequest(node_id, voter, term, log.last_index, log.last_term)
 
@@ -202,6 +200,5 @@ def pre_vote_requests(
 def vote_requests(
     node_id: int, configuration: Configuration, term: int, log: LogView, is_transfer: bool
 ) -> Iterator[VoteRequest]:
-    """To every other voter."""
     for voter in sorted(configuration.voters - {node_id}):
         yield VoteRequest(node_id, voter, term, log.last_index, log.last_term, is_transfer)

@@ -1,11 +1,7 @@
-"""The follower's side of replication: what the leader's messages do to the log, and the answers.
+"""The follower's side of Raft replication: applies the leader's messages to the log, and builds the responses.
 
-Decides which entries are taken over, when a snapshot that arrives in pieces is complete, and whether this log may be
-trusted. Whom to follow, and for how long, is decided in `raft` and `election`, and when a damaged log is complete
-again in `damage`.
-
-Invariants: a committed entry is never dropped; an accepted index is what the request proved.
-Source: Raft thesis 3.5, 5.1.
+A committed entry is never dropped, and a follower acknowledges only the index that the request proved. `raft` and
+`election` decide whom to follow, and `damage` when a damaged log is complete again. Source: Raft thesis 3.5, 5.1.
 """
 
 from dataclasses import replace
@@ -32,8 +28,11 @@ FollowerResponse = AppendAccepted | AppendRejected | HeartbeatResponse | Snapsho
 
 
 class FollowerState:
-    """`snapshot` is the newest one on the disk; `installed` one that was received and not handed out yet. `damaged` and
-    `incomplete`: see `HardState`."""
+    """Handles the appends, heartbeats and snapshot chunks that a Raft follower gets from its leader.
+
+    `snapshot` is the newest one on disk, `installed` a received one that waits for the next `Ready`. `HardState`
+    explains `damaged` and `incomplete`.
+    """
 
     __slots__ = (
         "_config",
@@ -65,28 +64,30 @@ class FollowerState:
         self.installed: InstalledSnapshot | None = None
         self.damaged = damaged
         self.incomplete = incomplete
-        # Whether the disk takes entries, and how much came since it stopped to do so.
+        # Whether the disk accepts writes, and the bytes that have arrived since it stopped.
         self.is_writable = True
         self._unwritten_bytes = 0
 
     def on_writable(self, is_writable: bool) -> None:
-        """See `Raft.on_writable`."""
         self.is_writable = is_writable
         self._unwritten_bytes = 0
 
     @property
     def can_vote(self) -> bool:
-        """A vote that it gives is kept, and none was forgotten."""
+        """Whether this node can store a vote, and has forgotten none."""
         return self.is_writable and not self.damaged
 
     def drop_incoming(self) -> None:
-        """Its sender leads no more."""
+        """Discard a partly received snapshot, because its sender is no longer the leader."""
         self._incoming.drop()
 
     def answer(self, message: LeaderMessage) -> FollowerResponse | None:
-        """Take words of the leader of the present term. An `AppendAccepted` vouches for the disk: it leaves after
-        the next write, everything else at once, also in a term that is not durable yet. A `HeartbeatResponse` says that
-        this node has voted for no newer leader, which a crash cannot change: votes leave only when they are durable."""
+        """Handle a message of the current leader, and return the response.
+
+        An `AppendAccepted` vouches for the disk, so it is sent after the next sync. Other responses are sent at once,
+        even in a term that is not durable yet. A `HeartbeatResponse` says that this node has voted for no newer leader,
+        which a crash cannot change: votes are sent only when they are durable.
+        """
         if isinstance(message, Heartbeat):
             return self._answer_heartbeat(message)
         answer = (
@@ -95,7 +96,7 @@ class FollowerState:
             else self._answer_chunk(message)
         )
         if self._log.last_term == message.term:
-            # With an entry of this leader it holds all that was committed before the leader's term.
+            # With an entry of this leader, the log has all that was committed before the leader's term.
             self.incomplete = False
         return answer
 
@@ -116,7 +117,7 @@ class FollowerState:
     def _accepted(self, message: LeaderMessage, prev_index: int, index: int) -> FollowerResponse | None:
         sender, to, term = message.to, message.sender, message.term
         if not self.damaged:
-            # Answers that wait for a disk which takes nothing would fill the memory. The leader asks again.
+            # Responses that wait for an unwritable disk would fill the memory. The leader asks again.
             return AppendAccepted(sender, to, term, index) if self.is_writable else None
         index_term = self._log.term_at(index)
         assert index_term is not None, (index, self._log.base_index)
@@ -125,12 +126,12 @@ class FollowerState:
     def _answer_heartbeat(self, message: Heartbeat) -> FollowerResponse:
         log = self._log
         if message.commit > log.last_index:
-            # The leader takes this node for one that holds what it lost, and would send nothing by itself.
-            # That is also how a node finds out whose disk was emptied behind its back.
+            # The leader believes that this node has the lost entries, and would not send them again. This is also how a
+            # node finds out that its disk was emptied.
             self.damaged = True
         if self.damaged:
-            # Its word confirms nobody, since it may have forgotten a vote for a newer leader; and the leader's
-            # commit index speaks of what this node held before, perhaps not of what it was refilled with since.
+            # A damaged node must not confirm the leader: it may have forgotten a vote for a newer one. And the commit
+            # index refers to what this node had before, perhaps not to what it was refilled with.
             hint = (log.last_index, log.last_term)
             return AppendRejected(
                 message.to, message.sender, message.term, message.commit, *hint, log_lost=True
@@ -158,14 +159,13 @@ class FollowerState:
         return self._accepted(chunk, chunk.index, chunk.index)
 
     def on_snapshot_stored(self, snapshot: SnapshotMeta, keep_from: int) -> None:
-        """See `Raft.on_snapshot_stored`."""
         if self.snapshot is None or snapshot.index > self.snapshot.index:
             self.snapshot = snapshot
             self._log.compact(min(keep_from - 1, snapshot.index))
             self._membership.compact(self._log.base_index)
 
     def take_installed(self) -> InstalledSnapshot | None:
-        """The snapshot to store and restore, once."""
+        """Return the received snapshot that has to be stored and restored, only once."""
         installed, self.installed = self.installed, None
         return installed
 
@@ -173,10 +173,9 @@ class FollowerState:
 def answer_append(
     log: LogView, membership: MembershipHistory, message: AppendRequest, log_lost: bool
 ) -> AppendAccepted | AppendRejected:
-    """Merge a leader's append into the log, or say where to look for common ground.
+    """Merge a leader's append into the log, or reject it with a hint where the two logs may agree.
 
-    The accepted index is what the request proves, never the length of the own log: entries beyond it may be
-    an older leader's.
+    The accepted index is what the request proves, not the end of this log: later entries may be an older leader's.
     """
     sender, to, term = message.to, message.sender, message.term
     known = log.commit - message.prev_index
@@ -202,8 +201,8 @@ def answer_append(
 
 
 def _agrees_with_committed(log: LogView, message: AppendRequest) -> bool:
-    """False only after a group was continued by a minority (`RaftHost.open_group`, `only_here`) and a member of the
-    former majority returns."""
+    """Whether the append matches the committed entries. It differs only if a minority continued the group (`only_here`
+    of `RaftHost.open_group`) and a member of the former majority returns."""
     terms = [message.prev_term, *(entry.term for entry in message.entries)]
     committed = terms[: log.commit - message.prev_index + 1]
     return all(log.term_at(index) in (None, term) for index, term in enumerate(committed, message.prev_index))

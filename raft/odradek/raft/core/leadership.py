@@ -1,11 +1,8 @@
-"""What a leader does from its election to the end of its term: proposals, replication, reads, transfer, membership.
+"""The work of a Raft leader during its term: proposals, commits, reads, membership changes and leadership transfer.
 
-Decides what enters the log, when a membership change continues, when the leadership may be transferred, and when a
-leader has removed itself. When a term of leadership begins and ends is decided in `raft`.
-
-* A leader begins with an entry of its own term.
+* A leader begins with an entry of its own term. `raft` decides when the term begins and ends.
 * There is one membership change at a time, and none before that first entry is committed.
-* While the leadership is transferred, no proposals are accepted, so that the successor can have everything.
+* During a leadership transfer no proposals are accepted, so that the successor can catch up.
 
 Source: Raft thesis 3.4, 3.10, 4.2.2, 4.3, 6.4.
 """
@@ -34,7 +31,7 @@ from odradek.raft.core.types import CONFIGURATION, NO_NODE, NOOP, NORMAL, WAITIN
 
 
 class LeaderState:
-    """Lives as long as this node leads in `term`."""
+    """The state of a Raft leader, which exists as long as this node leads in `term`."""
 
     __slots__ = (
         "_config",
@@ -66,19 +63,19 @@ class LeaderState:
         self._config = config
         self._log = log
         self._membership = membership
-        # Proposals that wait for commitment or for this node's disk, as (last index, bytes): memory holds them.
+        # (last index, bytes) of the proposals that stay in memory until they are committed and on this node's disk.
         self._unsettled: deque[tuple[int, int]] = deque()
         self._unsettled_bytes = 0
         self.replication = RaftReplicator(node_id, term, membership, config, log, now_ms)
         self.reads = ReadRounds(node_id, config.reads_waiting_max)
-        # The successor while the leadership is being handed over.
+        # The successor during a leadership transfer.
         self.transfer_to = NO_NODE
         self._transfer_deadline_ms = 0
         self._transfer_asked = False
-        # Voters that did not take the leadership in time.
+        # Voters that did not take over the leadership in time.
         self._passed_over: set[int] = set()
         if membership.needs_record:
-            # From now on the log says who takes part, whatever the next start is told.
+            # From now on the log has the members, whatever voters the next start is given.
             self._append_configuration(membership.configuration, now_ms)
         else:
             log.append([Entry(term, NOOP, b"")])
@@ -87,12 +84,12 @@ class LeaderState:
 
     @property
     def is_settled(self) -> bool:
-        """An entry of this term is committed, and with it everything before."""
+        """Whether an entry of this term is committed, and with it all earlier entries."""
         return self._log.commit >= self.replication.term_start_index
 
     @property
     def is_over(self) -> bool:
-        """This node is no voter any more, and that is committed: it has no say in what comes next."""
+        """Whether this leader's removal from the voters is committed, so that it has to step down."""
         membership = self._membership
         return self._node_id not in membership.configuration.voters and self._log.commit >= membership.index
 
@@ -107,8 +104,7 @@ class LeaderState:
     # -- what enters the log
 
     def propose(self, proposals: Sequence[bytes]) -> bool:
-        """Append proposals, unless too many bytes wait for commitment or for this node's disk, or the leadership is
-        being handed over."""
+        """Append proposals. Return False during a leadership transfer, or if too many bytes are not durable yet."""
         size = sum(map(len, proposals)) + WAITING_ENTRY_BYTES * len(proposals)
         if self.transfer_to != NO_NODE or (
             self._unsettled_bytes and self._unsettled_bytes + size > self._config.uncommitted_bytes_max
@@ -120,8 +116,7 @@ class LeaderState:
         return True
 
     def change_membership(self, voters: Iterable[int], learners: Iterable[int], now_ms: int) -> bool:
-        """Begin a change; False while another one, or a transfer, is under way. Raises ValueError for a target
-        that cannot be."""
+        """Begin a membership change, or return False during another one or a transfer. Raises ValueError if invalid."""
         membership = self._membership
         configuration = membership.configuration
         if (
@@ -145,7 +140,7 @@ class LeaderState:
     # -- commitment
 
     def maybe_commit(self, now_ms: int) -> None:
-        """Commit what a quorum holds, and end a change of membership whose joint configuration is committed."""
+        """Commit what a quorum has, and leave a joint configuration once it is committed."""
         log = self._log
         self.replication.readmit_recovered()
         index = self.replication.committable_index()
@@ -162,7 +157,7 @@ class LeaderState:
     # -- transfer
 
     def begin_transfer(self, to: int, now_ms: int) -> bool:
-        """Hand over to `to`; False when it is no voter of what comes next, or a transfer is under way."""
+        """Begin a leadership transfer. Return False if `to` is no incoming voter, or during a transfer to another."""
         if self.transfer_to != NO_NODE:
             return self.transfer_to == to
         if to not in self._membership.configuration.incoming or to not in self.replication.progress:
@@ -173,9 +168,11 @@ class LeaderState:
         return True
 
     def maybe_transfer_leadership(self, now_ms: int) -> None:
-        """This node's disk takes no entries: hand over to the voter that holds most. Not before a quorum has committed
-        something without this node: only then it is sure that others can write, and elect a leader. A voter that did
-        not take over, perhaps because its disk is full as well, is asked again after all others."""
+        """Transfer the leadership to the most up-to-date voter, because this node's disk accepts no writes.
+
+        This waits until a quorum has committed an entry without this node, which proves that others can write and elect
+        a leader. A voter that did not take over, perhaps with a full disk too, is asked again after all others.
+        """
         log, progress = self._log, self.replication.progress
         if log.commit > log.durable_index:
             successors = sorted(
@@ -187,8 +184,8 @@ class LeaderState:
                 self._passed_over.clear()
 
     def handover(self) -> Iterator[TimeoutNow]:
-        """The word that makes a successor campaign: the chosen one, once it holds everything, or, when this node
-        has removed itself, the voter that holds most."""
+        """Yield the TimeoutNow that makes a successor campaign: for the target of a transfer once it has caught up, or
+        for the most up-to-date voter if this leader has removed itself."""
         progress, to = self.replication.progress, self.transfer_to
         if self.is_over:
             successors = sorted(self._membership.configuration.incoming)
@@ -201,20 +198,20 @@ class LeaderState:
     # -- time
 
     def on_timer(self, now_ms: int) -> Iterator[Heartbeat]:
-        """Heartbeats that are due."""
+        """Yield the heartbeats that are due, and give up a leadership transfer that has timed out."""
         if self.transfer_to != NO_NODE and now_ms >= self._transfer_deadline_ms:
             self._passed_over.add(self.transfer_to)
             self.transfer_to = NO_NODE
         replication = self.replication
         if replication.progress and now_ms >= replication.heartbeat_deadline_ms:
-            # The word to the successor may have been lost.
+            # The TimeoutNow for the successor may have been lost.
             self._transfer_asked = False
             yield from replication.heartbeats(now_ms, self.reads.number)
 
     # -- answers
 
     def on_answer(self, message: FollowerResponse, now_ms: int) -> None:
-        """Take an answer of this term. That of a node which gets nothing any more is late, and means nothing."""
+        """Handle a follower's response of this term. A late response of a removed member is ignored."""
         progress = self.replication.progress.get(message.sender)
         if progress is None:
             return
@@ -222,7 +219,7 @@ class LeaderState:
         if isinstance(message, AppendAccepted):
             if message.index >= progress.recovery_index:
                 if progress.recovery_index:
-                    # Accepted after the loss: the word of it was a late one, and this node counts already.
+                    # The follower accepted an entry from after the loss: its report was stale, and it counts already.
                     progress.on_recovered()
                 news = progress.on_accepted(message.index)
             else:
@@ -243,11 +240,11 @@ class LeaderState:
             self.maybe_commit(now_ms)
 
     def on_read_request(self, message: ReadIndexRequest) -> bool:
-        """Take a read of another node; False when too many wait."""
+        """Queue a read of another node. Return False if too many reads wait."""
         return self.reads.gather(message.sender, message.read_id)
 
     def serve_reads(self, own_read_id: int | None, pending: PendingReads) -> Iterator[Message]:
-        """Ask for a new round of reads, this node's own included, and answer those that are confirmed."""
+        """Start a heartbeat round for the queued reads, this node's included, and answer the confirmed reads."""
         if own_read_id is not None and not self.reads.gather(self._node_id, own_read_id):
             pending.finish(own_read_id, None)
         if self.is_settled and self.reads.begin(self._log.commit):

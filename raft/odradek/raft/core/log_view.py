@@ -1,8 +1,7 @@
-"""The log as the core sees it: the entries after the last snapshot, in memory, and three cursors.
- Decides where an append fits, what conflicts, and what may be handed out for persisting and for applying.
-Does not decide what is committed. Invariants: base_index <= applied <= commit <= last_index (the cursors
-never go back except in `reset`, which replaces everything by a snapshot), durable_index <= last_index, a
-committed entry is never truncated. Source: Raft thesis 3.5 and 5.1.
+"""The Raft log in memory: the entries after the last snapshot, and how far they are durable, committed and applied.
+
+Invariants: base_index <= applied <= commit <= last_index, and durable_index <= last_index. Only `reset` moves the
+commit and applied indexes back, and a committed entry is never truncated. Source: Raft thesis 3.5, 5.1.
 """
 
 from collections import deque
@@ -12,7 +11,7 @@ from odradek.raft.core.types import Entry
 
 
 class LogView:
-    """Entries with index in (`base_index`, `last_index`]; everything up to `base_index` is in a snapshot."""
+    """The entries of a Raft log with an index in (`base_index`, `last_index`]. Earlier ones are in a snapshot."""
 
     __slots__ = (
         "_entries",
@@ -53,8 +52,7 @@ class LogView:
         return self.base_term if at == -1 else None
 
     def entries(self, first: int, last: int, bytes_max: int) -> list[Entry]:
-        """Entries first..last as far as `bytes_max` allows, but at least one. `first` must be above the
-        base."""
+        """Return the entries `first` (above the base) to `last`, up to `bytes_max` but at least one."""
         start, stop = first - self.base_index - 1, last - self.base_index
         assert 0 <= start <= stop <= len(self._entries), (first, last, self.base_index, len(self._entries))
         chosen = self._entries[start:stop]
@@ -66,18 +64,16 @@ class LogView:
         return chosen
 
     def all_entries(self) -> Sequence[Entry]:
-        """Everything after the base."""
         return self._entries
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """A leader's own entries, at the end."""
+        """Append entries that this node creates as the leader."""
         self._entries.extend(entries)
 
     def merge(self, prev_index: int, entries: Sequence[Entry]) -> int | None:
-        """A leader's entries after a matching (prev_index, prev_term). Truncates only at a real conflict. The first
-        index that holds something new, or None.
+        """Merge a leader's entries that follow a matching `prev_index`. Return the first index that changed, or None.
 
-        Why: a delayed or repeated request may describe a shorter log; what it does not contradict stays.
+        The log is truncated only at a conflict, because a delayed or repeated request may describe a shorter log.
         """
         index = prev_index
         for position, entry in enumerate(entries):
@@ -103,7 +99,7 @@ class LogView:
         self._writes = deque((number, min(last, index - 1)) for number, last in self._writes)
 
     def commit_to(self, index: int) -> bool:
-        """Move the commit index forward; False when that is no news."""
+        """Advance the commit index. Return False if it was there already."""
         if index <= self.commit:
             return False
         assert index <= self.last_index, f"commit {index} beyond the last entry {self.last_index}"
@@ -111,7 +107,7 @@ class LogView:
         return True
 
     def take_unwritten(self, number: int) -> tuple[int, list[Entry]]:
-        """Entries not handed out for persisting yet, as (first index, entries); registers them as write
+        """Return (first index, entries) of the entries that are not written yet, and register them as write
         `number`."""
         first = self._handed_out + 1
         entries = self._entries[self._handed_out - self.base_index :]
@@ -125,12 +121,12 @@ class LogView:
         return self._handed_out < self.base_index + len(self._entries)
 
     def on_durable(self, number: int) -> None:
-        """All writes up to `number` survive a crash."""
+        """Note that all writes up to `number` are synced."""
         while self._writes and self._writes[0][0] <= number:
             self.durable_index = max(self.durable_index, self._writes.popleft()[1])
 
     def take_committed(self, bytes_max: int) -> tuple[int, list[Entry]]:
-        """Committed entries not handed out for application yet, as (first index, entries)."""
+        """Return (first index, entries) of the next committed entries to apply, and count them as applied."""
         first = self.applied + 1
         if self.commit < first:
             return first, []
@@ -139,8 +135,7 @@ class LogView:
         return first, entries
 
     def last_possible_match(self, index: int, term: int) -> tuple[int, int]:
-        """The last (index, term) not after `index` whose term is at most `term`: where two logs may still
-        agree."""
+        """Return the last (index, term) at which two logs may agree: not after `index`, with a term up to `term`."""
         index = min(index, self.last_index)
         while index > self.base_index:
             own = self._entries[index - self.base_index - 1].term
@@ -150,7 +145,7 @@ class LogView:
         return self.base_index, self.base_term
 
     def tail_start(self, index: int, bytes_max: int) -> int:
-        """The first index of the entries that end at `index` and are at most `bytes_max` long in all."""
+        """Return the first index of the longest run of entries that ends at `index` and fits into `bytes_max`."""
         while index > self.base_index:
             bytes_max -= len(self._entries[index - self.base_index - 1].data)
             if bytes_max < 0:
@@ -172,8 +167,7 @@ class LogView:
         self._handed_out = max(self._handed_out, index)
 
     def reset(self, index: int, term: int) -> None:
-        """Replace everything by the snapshot (index, term). The caller persists that snapshot before any
-        later write."""
+        """Replace the log by the snapshot (index, term). The caller stores that snapshot before any later write."""
         assert index > self.commit, (index, self.commit)
         self.base_index, self.base_term = index, term
         self._entries = []

@@ -1,10 +1,8 @@
-"""Who takes part, as the log tells it: the configuration in force, and the way from one to the next.
+"""The voters and learners of a Raft group, and the configuration entries that change them.
 
-Decides which configuration a log implies, and what entry a change begins and ends with. Does not decide when a
-change may begin (`raft`) nor who has a quorum (`quorum`). Invariants: the newest configuration entry of the log is
-in force, committed or not; truncating it brings back the one before; a change of voters passes through a joint
-configuration, so that no two disjoint majorities ever exist. Source: Raft thesis 4.1 and 4.3 (joint consensus),
-4.2.1 (learners).
+The newest configuration entry of the log is in force, committed or not, and truncating it brings back the one before. A
+change of voters passes through a joint configuration, so that there are never two disjoint majorities. Source: Raft
+thesis 4.1 and 4.3 (joint consensus), 4.2.1 (learners).
 """
 
 import struct
@@ -18,11 +16,11 @@ from odradek.raft.core.types import CONFIGURATION, Entry, SnapshotMeta
 _HEADER: Final = struct.Struct("<BHHH")
 _VERSION: Final = 1
 MEMBERS_MAX: Final = 1000
-"""Of each kind: a bound for what is read from a disk or a wire."""
+"""The limit for each kind of member in a configuration that is read from disk or network."""
 
 
 class MembershipHistory:
-    """The configurations of one log, from its base on. `is_recorded`: `base` was found on the disk."""
+    """Tracks the configurations (voters and learners) in one Raft log. `is_recorded`: `base` came from the disk."""
 
     __slots__ = ("_base", "_changes", "configuration", "index", "is_recorded")
 
@@ -35,7 +33,7 @@ class MembershipHistory:
         self.index = 0
 
     def replace_from(self, first_index: int, entries: Sequence[Entry]) -> None:
-        """`entries` now stand at `first_index` and after, in the place of whatever was there."""
+        """Note that `entries` replace the log from `first_index` on."""
         while self._changes and self._changes[-1][0] >= first_index:
             self._changes.pop()
         for index, entry in enumerate(entries, first_index):
@@ -44,14 +42,14 @@ class MembershipHistory:
         self._settle()
 
     def compact(self, index: int) -> None:
-        """The log begins after `index` now."""
+        """Note that the log was compacted up to `index`."""
         while self._changes and self._changes[0][0] <= index:
             self._base = self._changes.pop(0)[1]
             self.is_recorded = True
         self._settle()
 
     def reset(self, configuration: Configuration) -> None:
-        """A snapshot replaced the log."""
+        """Note that a snapshot with this configuration replaced the log."""
         self._base, self.is_recorded = configuration, True
         self._changes.clear()
         self._settle()
@@ -66,13 +64,13 @@ class MembershipHistory:
         return found
 
     def may_lead(self, node_id: int, commit: int) -> bool:
-        """Also a voter that the newest configuration leaves out, until that is committed: its log may be the only one
-        with which an election can be won (thesis 4.2.2)."""
+        """Whether a node may campaign. A removed voter may until its removal is committed, because its log may be the
+        only one that can win an election (thesis 4.2.2)."""
         return node_id in self.configuration.voters or node_id in self.at(commit).voters
 
     @property
     def needs_record(self) -> bool:
-        """Neither a snapshot nor the log says who takes part: only the one who opened the group knows."""
+        """Whether neither a snapshot nor the log has a configuration yet, so that the leader has to write one."""
         return not self.is_recorded and not self._changes
 
     def _settle(self) -> None:
@@ -80,8 +78,8 @@ class MembershipHistory:
 
 
 def changed(current: Configuration, voters: Iterable[int], learners: Iterable[int]) -> Configuration:
-    """The configuration with which a change to `voters` and `learners` begins. Raises ValueError for a target
-    that cannot be (no voter, or someone who is both)."""
+    """Return the first configuration of a change. Raises ValueError without voters, or for a voter that is a
+    learner."""
     assert not current.is_joint, current
     target = Configuration(frozenset(voters), frozenset(), frozenset(learners))
     if target.incoming == current.incoming:
@@ -91,14 +89,14 @@ def changed(current: Configuration, voters: Iterable[int], learners: Iterable[in
 
 
 def left(joint: Configuration) -> Configuration:
-    """The configuration with which a change ends."""
+    """Return the configuration that follows a joint one and ends the change."""
     assert joint.is_joint, joint
     return Configuration(joint.incoming, frozenset(), joint.learners)
 
 
 def make_only_member(node_id: int, log: LogView, term: int, snapshot: SnapshotMeta | None) -> frozenset[int]:
-    """Put a configuration with this node alone at the end of a log that has another one: it is in force at once. The
-    members that are gone by it. `term` is the newest that this node knows."""
+    """Append a configuration with this node as the only member, which is in force at once, unless the log has it.
+    Return the members that this removes. `term` is the newest term that this node knows."""
     alone = Configuration(frozenset({node_id}))
     membership = MembershipHistory(
         snapshot.configuration if snapshot is not None else alone, snapshot is not None
@@ -112,14 +110,14 @@ def make_only_member(node_id: int, log: LogView, term: int, snapshot: SnapshotMe
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """The content of a configuration entry; equal configurations have equal bytes."""
+    """Return the data of a configuration entry. Equal configurations have equal bytes."""
     groups = [sorted(part) for part in _parts(configuration)]
     header = _HEADER.pack(_VERSION, *map(len, groups))
     return header + b"".join(struct.pack(f"<{len(group)}i", *group) for group in groups)
 
 
 def decode_configuration(data: bytes) -> Configuration:
-    """The opposite of `encode_configuration`. Raises ValueError for anything else."""
+    """Read the data of a configuration entry. Raises ValueError if it is malformed."""
     if len(data) < _HEADER.size:
         raise ValueError(f"a configuration of {len(data)} bytes is too short")
     version, *counts = _HEADER.unpack_from(data)

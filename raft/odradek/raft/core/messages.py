@@ -13,7 +13,7 @@ from odradek.raft.core.types import Entry
 
 @dataclass(frozen=True, slots=True)
 class PreVoteRequest:
-    """Would you vote for me in `term`? Changes nothing at the receiver."""
+    """Asks a voter whether it would vote for the sender in `term`. It changes no state at the receiver."""
 
     sender: int
     to: int
@@ -24,7 +24,7 @@ class PreVoteRequest:
 
 @dataclass(frozen=True, slots=True)
 class PreVoteResponse:
-    """`incomplete`: see `HardState`."""
+    """Says whether the sender would grant its vote. `incomplete`: its log began empty and is not filled yet."""
 
     sender: int
     to: int
@@ -35,8 +35,8 @@ class PreVoteResponse:
 
 @dataclass(frozen=True, slots=True)
 class VoteRequest:
-    """Leaves only when the sender's own term and vote are durable. `is_transfer`: the present leader asked for
-    this campaign, so that hearing it is no reason to refuse."""
+    """Asks for a vote, once the candidate's own term and vote are durable. `is_transfer`: the current leader asked for
+    this campaign, so recent contact with that leader is no reason to refuse."""
 
     sender: int
     to: int
@@ -48,7 +48,8 @@ class VoteRequest:
 
 @dataclass(frozen=True, slots=True)
 class VoteResponse:
-    """Leaves only when the sender's vote is durable. `incomplete`: see `HardState`."""
+    """Grants or refuses a vote, once that is durable. `incomplete`: the voter's log began empty and is not filled
+    yet."""
 
     sender: int
     to: int
@@ -59,8 +60,7 @@ class VoteResponse:
 
 @dataclass(frozen=True, slots=True)
 class AppendRequest:
-    """`entries` follow directly after the entry (`prev_index`, `prev_term`); `commit` is the leader's commit
-    index."""
+    """Replicates the `entries` that follow (`prev_index`, `prev_term`), with the leader's commit index."""
 
     sender: int
     to: int
@@ -73,7 +73,7 @@ class AppendRequest:
 
 @dataclass(frozen=True, slots=True)
 class AppendAccepted:
-    """The sender's log equals the leader's up to `index`, and that part is durable at the sender."""
+    """Acknowledges that the follower's log equals the leader's up to `index`, and is durable so far."""
 
     sender: int
     to: int
@@ -83,10 +83,10 @@ class AppendAccepted:
 
 @dataclass(frozen=True, slots=True)
 class AppendRejected:
-    """The sender does not hold (`prev_index`, the term asked for).
+    """Rejects an append, because the follower lacks the leader's entry at `prev_index`.
 
-    (`hint_index`, `hint_term`) is the last place at which both logs may still agree. `log_lost`: the sender
-    lost entries which it had acknowledged; the leader must forget what it knew of it.
+    (`hint_index`, `hint_term`) is the last entry at which both logs may agree. `log_lost`: the follower lost entries
+    that it had acknowledged, and the leader must forget its progress.
     """
 
     sender: int
@@ -100,8 +100,8 @@ class AppendRejected:
 
 @dataclass(frozen=True, slots=True)
 class Heartbeat:
-    """`commit` never exceeds what the receiver is known to hold. `read_round` is the newest round of reads that
-    waits for a quorum's word that this leader still leads; 0 before the first."""
+    """Tells a follower that the leader is alive, with a `commit` index up to what that follower is known to have.
+    `read_round` is the newest round of reads for which a quorum has to confirm the leader; 0 before the first."""
 
     sender: int
     to: int
@@ -112,9 +112,8 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatResponse:
-    """Also the answer to any message of a leader whose term is over: it carries the newer term back.
-    `read_round` is that of the heartbeat it answers. `in_memory_index` is how far a node follows whose disk takes no
-    entries, 0 otherwise."""
+    """Answers a heartbeat with its `read_round`, or tells a stale leader the newer term. `in_memory_index` is how far a
+    follower with an unwritable disk has followed, otherwise 0."""
 
     sender: int
     to: int
@@ -125,7 +124,7 @@ class HeartbeatResponse:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotChunk:
-    """Bytes [`offset`, `offset` + len(`data`)) of the snapshot (`index`, `index_term`), `total` bytes long.
+    """Carries the bytes from `offset` on of the snapshot (`index`, `index_term`), which has `total` bytes.
     `configuration` is the one in force at `index`."""
 
     sender: int
@@ -141,7 +140,7 @@ class SnapshotChunk:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotProgress:
-    """The sender holds the bytes of the snapshot at `index` up to `next_offset` (in memory, not durable)."""
+    """Tells the leader that a follower has the snapshot at `index` up to `next_offset`, in memory only."""
 
     sender: int
     to: int
@@ -161,8 +160,8 @@ class TimeoutNow:
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexRequest:
-    """How far must I have applied for a read to be linearizable? `read_id` is unique among all reads of the
-    sender, also across restarts, so that an answer to an older read is never taken for this one's."""
+    """Asks the leader which index a node must have applied for a linearizable read. `read_id` is unique for the sender,
+    also across restarts, so that the response to an older read is never taken for this one."""
 
     sender: int
     to: int
@@ -172,7 +171,7 @@ class ReadIndexRequest:
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexAccepted:
-    """Whoever applied `index` has seen everything that was acknowledged before the read `read_id` began."""
+    """Gives a reader the `index` that covers everything acknowledged before its read began."""
 
     sender: int
     to: int
@@ -183,7 +182,7 @@ class ReadIndexAccepted:
 
 @dataclass(frozen=True, slots=True)
 class ReadIndexRejected:
-    """The sender does not lead, or has too many reads waiting."""
+    """Rejects a read, because the sender is not the leader or has too many reads waiting."""
 
     sender: int
     to: int
@@ -209,4 +208,4 @@ Message = (
     | ReadIndexRejected
 )
 FromLeader = AppendRequest | Heartbeat | SnapshotChunk | TimeoutNow
-"""What only the leader of `term` sends."""
+"""The messages that only the leader of `term` sends."""

@@ -1,11 +1,7 @@
-"""What a leader knows of one follower, and how much it may have under way to it.
+"""A Raft leader's record of one follower's log, and the flow control of appends to that follower.
 
-Decides when the next append (or snapshot chunk) may leave. Three states:
-* PROBE: the follower's log is unknown; one append at a time, until one is accepted.
-* REPLICATE: appends are pipelined, within a window of messages and bytes.
-* SNAPSHOT: the entries it needs are gone; chunks of a snapshot go out one by one.
-Invariant: match_index < next_index; match_index only grows, except when the follower says that it lost its
-log. Source: Raft thesis 3.5, 10.2.1; state names after etcd's `tracker`.
+match_index < next_index, and match_index only grows, unless the follower reports that it lost its log. Source: Raft
+thesis 3.5, 10.2.1; the names of the states are those of etcd's `tracker`.
 """
 
 from collections import deque
@@ -15,13 +11,16 @@ from odradek.raft.core.types import SnapshotMeta
 
 
 class ProgressState(IntEnum):
+    """How a leader sends to a follower: one append at a time until one is accepted (PROBE), a window of pipelined
+    appends (REPLICATE), or one snapshot chunk at a time, because the entries are compacted (SNAPSHOT)."""
+
     PROBE = 0
     REPLICATE = 1
     SNAPSHOT = 2
 
 
 class FollowerProgress:
-    """Progress of one follower; lives as long as the leadership."""
+    """Tracks how much of the leader's log one follower has, and what is in flight to it, for one term."""
 
     __slots__ = (
         "_inflight",
@@ -48,18 +47,18 @@ class FollowerProgress:
         self.next_index = next_index
         self.probe_sent = False
         self.sent_commit = 0
-        # The last answer; before the first one, when this began.
+        # The time of the follower's last response, or of the start of tracking.
         self.contact_ms = now_ms
         self.was_heard = False
-        # The last time at which it is known to have held the leader's whole log; None: not in this term.
+        # When the follower last had the leader's whole log; None if not in this term.
         self.caught_up_ms: int | None = None
-        # The end of the leader's log at an earlier contact: reaching it later proves that much about then.
+        # The leader's last index at an earlier contact. Reaching it later counts as caught up at that time.
         self._seen_last_index = 0
         self._seen_ms = now_ms
         self.snapshot: SnapshotMeta | None = None
         self.snapshot_offset = 0
-        # While it has lost its log: how far it says to be refilled, and the entry that settles what it may have
-        # promised and forgotten; 0 otherwise.
+        # For a follower that lost its log: how far it is refilled, and the entry that it and enough other voters must
+        # have before it counts again. Otherwise 0.
         self.held_index = 0
         self.recovery_index = 0
         self._inflight: deque[tuple[int, int]] = deque()
@@ -70,7 +69,7 @@ class FollowerProgress:
         return len(self._inflight)
 
     def on_contact(self, now_ms: int, last_index: int) -> None:
-        """It answered, after its answer was taken into account; the leader's log ends at `last_index`."""
+        """Note the time of a response, after it was handled. `last_index` is the end of the leader's log."""
         self.contact_ms = now_ms
         self.was_heard = True
         if self.match_index >= last_index:
@@ -82,14 +81,13 @@ class FollowerProgress:
         self._seen_last_index, self._seen_ms = last_index, now_ms
 
     def is_paused(self, appends_max: int, bytes_max: int) -> bool:
-        """Nothing may leave before the follower answers."""
+        """Whether the leader has to wait for a response before it sends more to this follower."""
         if self.state == ProgressState.REPLICATE:
             return len(self._inflight) >= appends_max or self._inflight_bytes >= bytes_max
         return self.probe_sent
 
     def on_sent(self, last_index: int, size: int, commit: int) -> None:
-        """An append that ends at `last_index` left, with `size` bytes of entries (none: last_index = next -
-        1)."""
+        """Note a sent append with `size` bytes of entries up to `last_index` (next_index - 1 if it is empty)."""
         self.sent_commit = max(self.sent_commit, commit)
         if self.state == ProgressState.REPLICATE:
             if last_index >= self.next_index:
@@ -100,7 +98,7 @@ class FollowerProgress:
             self.probe_sent = True
 
     def on_accepted(self, index: int) -> bool:
-        """The follower durably holds everything up to `index`. True when that is news."""
+        """Note that the follower has synced its log up to `index`. Return whether `match_index` advanced."""
         while self._inflight and self._inflight[0][0] <= index:
             self._inflight_bytes -= self._inflight.popleft()[1]
         news = index > self.match_index
@@ -116,11 +114,10 @@ class FollowerProgress:
         return news
 
     def on_rejected(self, prev_index: int, next_index: int) -> bool:
-        """The follower does not hold `prev_index`; try again at `next_index`. False for an answer out of
-        date.
+        """Go back to `next_index`, because the follower lacks `prev_index`. Return False for a stale response.
 
-        Why: answers arrive late and twice. While pipelining, only a rejection above `match_index` can be
-        real; while probing, only the rejection of the one probe under way.
+        Responses arrive late and twice. While pipelining, only a rejection above `match_index` can be real; while
+        probing, only that of the one probe in flight.
         """
         if self.state == ProgressState.REPLICATE:
             if prev_index <= self.match_index:
@@ -133,8 +130,8 @@ class FollowerProgress:
         return True
 
     def on_log_lost(self, prev_index: int, recovery_index: int) -> None:
-        """First word of it, in answer to a message about `prev_index`: the follower lost entries it had acknowledged,
-        so nothing known of it holds any more. It counts again some time after the entry `recovery_index`."""
+        """Forget the progress of a follower that reports a lost log, in response to a message about `prev_index`. It
+        counts again some time after it has the entry `recovery_index`."""
         self.match_index = self.held_index = 0
         self.next_index = prev_index + 1
         self.recovery_index = recovery_index
@@ -144,22 +141,21 @@ class FollowerProgress:
     def on_refilled(
         self, prev_index: int, hint_index: int, is_held: bool, next_index: int, last_index: int
     ) -> None:
-        """It says again that it lost its log, and that it is refilled up to `hint_index` by now (`is_held`: with what
-        the leader has there)."""
+        """Note that a follower that lost its log is refilled up to `hint_index`. `is_held`: that entry is the
+        leader's."""
         if is_held:
             self.held_index = max(self.held_index, hint_index)
         if self.snapshot is not None and hint_index >= self.snapshot.index:
             self._enter(ProgressState.PROBE)
         elif self.state != ProgressState.PROBE or prev_index != self.next_index - 1:
-            # Not the answer to the one message under way: each of these would set off another one.
+            # This does not answer the probe in flight. Reacting to it would multiply the probes.
             return
         self.next_index = next_index
-        # With nothing to send it would only say the same again, at the speed of the network.
+        # An empty probe would only get the same response again, in a tight loop.
         self.probe_sent = next_index > last_index
 
     def on_uncounted(self, index: int) -> None:
-        """It has entries up to `index`, perhaps in memory alone, or before it lost its log: go on from there, and count
-        nothing."""
+        """Continue after `index` without counting it: the follower has it only in memory, or had it before a loss."""
         if self.snapshot is not None:
             if index >= self.snapshot.index:
                 self._enter(ProgressState.PROBE)
@@ -169,12 +165,12 @@ class FollowerProgress:
             self.probe_sent = False
 
     def on_recovered(self) -> None:
-        """It may count again as soon as it says so: tell it."""
+        """End the recovery of a follower that lost its log. The next append tells it that it counts again."""
         self.held_index = self.recovery_index = 0
         self.probe_sent = False
 
     def on_heartbeat_response(self) -> None:
-        """It lives, so whatever was under way may be lost: allow one more message."""
+        """Allow one more message: the follower is alive, and those in flight may be lost."""
         self.probe_sent = False
         if self.state == ProgressState.REPLICATE and self._inflight:
             self._inflight_bytes -= self._inflight.popleft()[1]
@@ -185,7 +181,7 @@ class FollowerProgress:
         self.snapshot_offset = 0
 
     def on_snapshot_progress(self, index: int, next_offset: int) -> bool:
-        """The follower holds the snapshot's bytes up to `next_offset`. False for an answer out of date."""
+        """Note that the follower has the snapshot up to `next_offset`. Return False for a stale response."""
         if self.snapshot is None or self.snapshot.index != index or next_offset > self.snapshot.size:
             return False
         self.snapshot_offset = next_offset
@@ -193,7 +189,7 @@ class FollowerProgress:
         return True
 
     def abort_snapshot(self) -> None:
-        """The snapshot under way cannot be read any more: start over."""
+        """Go back to probing, because the snapshot that is being sent cannot be read any more."""
         if self.state == ProgressState.SNAPSHOT:
             self._enter(ProgressState.PROBE)
 

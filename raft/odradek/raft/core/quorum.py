@@ -1,8 +1,7 @@
-"""Majorities: who has won a vote, and up to where a log is committed.
+"""Computes Raft's majorities: the result of an election, and the index that a quorum has reached.
 
-Both work for any set of voters, also of even size, and for a joint configuration, which needs a majority of both
-halves. Two majorities of one configuration share a voter, so a majority of n voters is n // 2 + 1 of them. Source:
-Raft thesis 3.4, 3.6 and 4.3.
+A majority of n voters is n // 2 + 1, also for an even n, so that any two share a voter. A joint configuration needs a
+majority of both halves. Source: Raft thesis 3.4, 3.6, 4.3.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -11,13 +10,14 @@ from enum import IntEnum
 
 
 class VoteResult(IntEnum):
+    """The state of an election after the votes so far."""
+
     PENDING = 0
     WON = 1
     LOST = 2
 
 
 def quorum_size(voters: int) -> int:
-    """The smallest number of `voters` of which any two groups overlap."""
     return voters // 2 + 1
 
 
@@ -47,8 +47,8 @@ def vote_result(
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Who takes part. `outgoing` holds the old voters while membership changes (joint), otherwise nobody.
-    `learners` get the log and never count; while joint, one of the old voters may be a learner to be."""
+    """The voters and learners of a Raft group. `outgoing` has the old voters during a joint configuration, and is
+    otherwise empty. `learners` get the log and never count; an outgoing voter may be one already."""
 
     incoming: frozenset[int]
     outgoing: frozenset[int] = frozenset()
@@ -70,7 +70,7 @@ class Configuration:
 
     @property
     def members(self) -> frozenset[int]:
-        """Everyone who gets the log."""
+        """All nodes that get the log: voters and learners."""
         return self.incoming | self.outgoing | self.learners
 
     def vote_result(self, votes: Mapping[int, bool], incomplete: Collection[int] = ()) -> VoteResult:
@@ -83,7 +83,7 @@ class Configuration:
         return VoteResult.WON if result == other == VoteResult.WON else VoteResult.PENDING
 
     def quorum_value(self, value_of: Callable[[int], int]) -> int:
-        """The largest value that a quorum (of both halves) has reached: a commit index, or a time of
-        contact."""
+        """Return the largest value, such as a log index or a time of contact, that a quorum of both halves has
+        reached."""
         value = quorum_value(map(value_of, self.incoming))
         return min(value, quorum_value(map(value_of, self.outgoing))) if self.outgoing else value

@@ -1,13 +1,8 @@
-"""One member of one consensus group: roles, terms, and the routing of every input.
+"""One member of a Raft group as a pure state machine: its role, its term, and the dispatch of every input.
 
-Decides who leads, what is committed, and what the shell must do about it (`Ready`). Does not touch a disk, a
-socket, a clock or a random generator: time comes in as `now_ms`, the next deadline is a query, chance is an
-injected `Random`. Invariants: `term` never goes back; one vote per term; at most one leader per term; what a
-`Ready` marks as after-durable was never true only in memory. Source: Ongaro's thesis (chapter numbers in the
-parts), etcd/raft for `Ready`.
-
-Use: feed `step`, `propose`, `on_timer`, `on_durable`; after any of them take `ready()` until it is None; call
-`on_timer` when `next_deadline` has come.
+Time comes in as `now_ms`, randomness from an injected `Random`, and all I/O goes out as a `Ready`. Invariants: the term
+never goes back; a term has one vote and at most one leader; `messages_after_durable` never vouch for state that is only
+in memory. Source: Ongaro's thesis, and etcd/raft for `Ready`.
 """
 
 from collections import deque
@@ -54,8 +49,11 @@ from odradek.raft.core.types import NO_NODE, HardState, Random, Role, SnapshotMe
 
 
 class Raft:
-    """`log`, `hard_state` and `snapshot` are what the disk held; `snapshot` is the newest one the shell can serve.
-    `voters` only count where neither log nor snapshot says who takes part; this node need not be one of them."""
+    """Runs the Raft algorithm for one group on this node.
+
+    After each input, take `ready()` until it is None, and call `on_timer` at `next_deadline`. `log`, `hard_state` and
+    `snapshot` come from the disk. `voters` count only if those have no configuration, and need not include this node.
+    """
 
     def __init__(
         self,
@@ -89,7 +87,7 @@ class Raft:
         self._reads = PendingReads(random)
         self._number = 0
         self._durable = self._handed_out = hard_state._replace(commit=0, incomplete=incomplete)
-        # While leading: voters with new disks that elected this log, which is older. What only they held is lost.
+        # On a leader: the voters with emptied disks whose votes it needed. Entries that only they had are lost.
         self.emptied_voters: frozenset[int] = frozenset()
         self._hard_state_writes: deque[tuple[int, HardState]] = deque()
         self._now: list[Message] = []
@@ -110,27 +108,27 @@ class Raft:
 
     @property
     def term_start_index(self) -> int | None:
-        """While leading: the index of the entry that opened the term; who applied it has seen all that came before."""
+        """On a leader, the index of its first entry. A state machine that has applied it has all earlier commits."""
         return self._leadership.replication.term_start_index if self._leadership is not None else None
 
     @property
     def snapshot(self) -> SnapshotMeta | None:
-        """The newest snapshot that the shell stored."""
+        """The newest stored snapshot."""
         return self._following.snapshot
 
     @property
     def replication(self) -> RaftReplicator | None:
-        """While leading: what is known of the followers."""
+        """On a leader, the progress of its followers."""
         return self._leadership.replication if self._leadership is not None else None
 
     @property
     def configuration(self) -> Configuration:
-        """Who takes part: the newest configuration in the log, committed or not."""
+        """The voters and learners by the newest configuration in the log, committed or not."""
         return self._membership.configuration
 
     @property
     def is_membership_committed(self) -> bool:
-        """`configuration` can not be taken back any more."""
+        """Whether the newest configuration is committed."""
         return self.log.commit >= self._membership.index
 
     def configuration_at(self, index: int) -> Configuration:
@@ -139,7 +137,7 @@ class Raft:
 
     @property
     def transfer_to(self) -> int:
-        """While leading: the node to which the leadership is being handed over, or NO_NODE."""
+        """On a leader, the target of the leadership transfer in progress, or NO_NODE."""
         return self._leadership.transfer_to if self._leadership is not None else NO_NODE
 
     @property
@@ -153,7 +151,7 @@ class Raft:
 
     @property
     def _election_deadline(self) -> int | None:
-        # Who only waits for its own disk gains nothing by asking again.
+        # A single voter that waits for the sync of its own vote gains nothing by campaigning again.
         is_waiting = self._is_alone and self.role == Role.CANDIDATE
         return self._election.deadline_ms if self._may_campaign and not is_waiting else None
 
@@ -164,7 +162,7 @@ class Raft:
     @property
     def _may_campaign(self) -> bool:
         is_able = self.log.last_index > 0 or may_found(self.config, self.node_id, self.configuration)
-        # Its vote for itself would not become durable. A lone voter has to wait for that.
+        # Without a writable disk a candidate cannot store its own vote. A single voter has to wait for the disk.
         has_disk = self._following.is_writable or self._is_alone
         is_voter = self._membership.may_lead(self.node_id, self.log.commit)
         return is_able and has_disk and is_voter and not self._following.damaged
@@ -172,25 +170,26 @@ class Raft:
     # -- inputs
 
     def propose(self, proposals: Sequence[bytes], now_ms: int) -> int | None:
-        """Append them; the index of the last. None: not leading, or more than `uncommitted_bytes_max` would wait."""
+        """Append proposals and return the last index. None if not the leader, or beyond `uncommitted_bytes_max`."""
         self._check_quorum(now_ms)
         if self._leadership is None or not proposals or not self._leadership.propose(proposals):
             return None
         return self.log.last_index
 
     def change_membership(self, voters: Iterable[int], learners: Iterable[int], now_ms: int) -> bool:
-        """Begin a change to these voters and learners: done when `configuration` is not joint and committed. False
-        while this node does not lead, or another change or a transfer is under way. Raises as `membership.changed`."""
+        """Begin a membership change, which is done when `configuration` is committed and not joint. Return False if
+        this node does not lead, or during another change or a transfer. Raises ValueError for an invalid target."""
         self._check_quorum(now_ms)
         return self._leadership is not None and self._leadership.change_membership(voters, learners, now_ms)
 
     def transfer_leadership(self, to: int, now_ms: int) -> bool:
-        """Begin to hand over: no proposals until that is done or an election timeout has passed. False: cannot be."""
+        """Begin a leadership transfer, or return False. Proposals are refused for up to an election timeout."""
         self._check_quorum(now_ms)
         return self._leadership is not None and self._leadership.begin_transfer(to, now_ms)
 
     def read(self, now_ms: int) -> int:
-        """Begin a linearizable read; its id, which comes back in `Ready.reads`. Reads of one turn share an id."""
+        """Begin a linearizable read and return its id, which comes back in `Ready.reads`. Reads of one turn share an
+        id."""
         self._check_quorum(now_ms)
         return self._reads.open(now_ms + self._election.timeout_ms)
 
@@ -205,35 +204,35 @@ class Raft:
             self._campaign(now_ms)
 
     def on_writable(self, is_writable: bool, now_ms: int) -> None:
-        """Whether this node's disk takes entries. While it does not, this node leads only if no other can."""
+        """Note whether this node's disk accepts writes. While it does not, this node leads only if no other can."""
         self._following.on_writable(is_writable)
         self._election.reset_deadline(now_ms)
 
     def on_leader_lost(self, now_ms: int) -> None:
-        """A hint that the leader is gone: ask for votes soon. Those who still hear it refuse; its next word ends it."""
+        """Campaign soon, because the leader seems to be gone. Voters that still hear it refuse their votes."""
         if self._leadership is None and self.leader_id != NO_NODE:
             self._reads.fail_all()
             self._election.on_leader_lost(self.leader_id, now_ms)
 
     def on_voter_found(self, now_ms: int) -> None:
-        """A hint that another voter can be reached: where no leader is known, ask for votes soon."""
+        """Campaign soon if no leader is known, because another voter has become reachable."""
         if self._leadership is None and self.leader_id == NO_NODE and self.role != Role.CANDIDATE:
             self._election.on_voter_found(now_ms)
 
     def on_durable(self, number: int, now_ms: int) -> None:
-        """The writes of all `Ready`s up to `number` survive a crash."""
+        """Note that the writes of all `Ready`s up to `number` are synced."""
         self.log.on_durable(number)
         while self._hard_state_writes and self._hard_state_writes[0][0] <= number:
             self._durable = self._hard_state_writes.popleft()[1]
         if self.role == Role.CANDIDATE and self._durable[:2] == (self._term, self.node_id):
-            # The own vote counts like any other: when it can no longer be forgotten.
+            # A candidate's own vote counts like any other: only once it is durable.
             self._election.record(self.node_id, True, self._following.incomplete)
             self._count_votes(now_ms)
         if self._leadership is not None:
             self._leadership.maybe_commit(now_ms)
 
     def step(self, message: Message, now_ms: int) -> None:
-        """Take one message of another node. Late, repeated, lost and reordered messages are all fine."""
+        """Handle one message of another node. Messages may be late, repeated, lost or reordered."""
         if not self._concerns(message):
             return
         self._check_quorum(now_ms)
@@ -248,9 +247,8 @@ class Raft:
         _HANDLERS[type(message)](self, message, now_ms)
 
     def on_snapshot_stored(self, snapshot: SnapshotMeta, keep_from: int) -> None:
-        """The shell durably stored a snapshot of the own machine. Entries before `keep_from` are forgotten;
-        those from there on, even where the snapshot covers them, stay for followers that are a little
-        behind."""
+        """Compact the log before `keep_from`, because a snapshot of the local state machine is durable. Later entries
+        stay for followers that are a little behind, even if the snapshot covers them."""
         self._following.on_snapshot_stored(snapshot, keep_from)
 
     def on_snapshot_unreadable(self, to: int) -> None:
@@ -261,7 +259,7 @@ class Raft:
     # -- output
 
     def ready(self) -> Ready | None:
-        """What has to be done now, or None. Each part is handed out once."""
+        """Return the work that the caller has to do now, or None. Each part is returned only once."""
         chunks: list[ChunkToSend] = []
         if self._leadership is not None:
             self._collect_leader_output(self._leadership, chunks)
@@ -314,11 +312,11 @@ class Raft:
                 self._now.append(item)
         self._now.extend(leadership.handover())
         if leadership.is_over:
-            # What it had to say about its own removal leaves with this `Ready`.
+            # The last messages of the removed leader still leave with this `Ready`.
             self._become_follower(self._term, None)
 
     def _forward_reads(self) -> None:
-        """Have the reads of this turn asked for, and answer those that are confirmed."""
+        """Send the reads of this turn to the leader. On the leader, answer those that a quorum has confirmed."""
         read_id = self._reads.take_open()
         if self._leadership is not None:
             self._now.extend(self._leadership.serve_reads(read_id, self._reads))
@@ -330,8 +328,8 @@ class Raft:
     # -- terms and roles
 
     def _concerns(self, message: Message) -> bool:
-        """Requests are taken from everyone, since the sender may know a newer configuration; answers only from
-        members, so that one who was removed and has a higher term ends nobody's office."""
+        """Whether to handle a message. Requests are accepted from any node, which may know a newer configuration.
+        Responses are accepted only from members, so that a removed node with a higher term deposes no leader."""
         sender = message.sender
         if message.to != self.node_id or sender == self.node_id:
             return False
@@ -339,7 +337,7 @@ class Raft:
         return is_request or sender in self.configuration.members or sender == self.leader_id
 
     def _accept_newer_term(self, message: Message, now_ms: int) -> bool:
-        """Adopt the term of `message` where it means something; False when the message ends here."""
+        """Adopt the newer term of `message`, except for pre-votes. Return False if the message is to be ignored."""
         if isinstance(message, PreVoteRequest) or (isinstance(message, PreVoteResponse) and message.granted):
             return True
         is_transfer = isinstance(message, VoteRequest) and message.is_transfer
@@ -386,7 +384,7 @@ class Raft:
         self._election.on_leader_contact(leader_id, now_ms)
 
     def _campaign(self, now_ms: int) -> None:
-        """Ask whether an election could be won; only then raise the term."""
+        """Start a pre-vote. The term is raised only if that shows that an election can be won."""
         if not self._may_campaign:
             return
         if self._is_alone:
@@ -427,7 +425,7 @@ class Raft:
         )
 
     def _check_quorum(self, now_ms: int) -> None:
-        """A leader that has not heard a quorum for an election timeout is one no longer (perhaps it was paused)."""
+        """Step down if no quorum was heard for an election timeout, for example because this process was paused."""
         replication = self.replication
         if replication is None or not replication.progress or now_ms < replication.quorum_deadline_ms:
             return
@@ -477,8 +475,7 @@ class Raft:
         elif answer is not None:
             self._now.append(answer)
         if was_damaged and not self._following.damaged:
-            # A vote that may have been forgotten is filled in with the leader's name, so that this term cannot get a
-            # second one.
+            # The node may have forgotten a vote in this term. Recording one for the leader prevents a second.
             self._vote = self.leader_id
 
     def _on_answer(self, message: FollowerResponse, now_ms: int) -> None:

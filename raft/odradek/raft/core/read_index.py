@@ -1,10 +1,8 @@
-"""Linearizable reads without a proposal: how far must a machine have applied to answer.
+"""Raft's ReadIndex: finds the index that a node must have applied to serve a linearizable read, without a log write.
 
-Decides when a read may be answered and with which index. Does not decide who leads. Invariants: the index of a read
-is the leader's commit index of a moment after the read began, taken only once the leader has committed an entry of
-its own term; it is handed out only after a quorum, asked after that moment, said that the leader still leads. Rounds
-are numbered per term, so an old word never confirms a new round; ids of reads are unique across restarts, so an old
-answer never serves a new read. Source: Raft thesis 6.4.
+That index is the leader's commit index at a moment after the read began, once the leader has committed an entry of its
+own term. It is returned only after a quorum, asked after that moment, has confirmed the leader. Rounds are numbered per
+term and read ids are unique across restarts, so no old response serves a new read. Source: Raft thesis 6.4.
 """
 
 from collections import deque
@@ -18,14 +16,14 @@ READ_ID_MAX = 1 << 62
 
 @dataclass(frozen=True, slots=True)
 class ReadResult:
-    """`index` to wait for before reading, or None: the read failed and may be tried again."""
+    """The result of a linearizable read: the `index` to wait for, or None if it failed and may be retried."""
 
     read_id: int
     index: int | None
 
 
 class ReadRounds:
-    """The leader's side. All reads of one turn share one round of heartbeats."""
+    """Has a quorum confirm the leader for linearizable reads, with one round of heartbeats for all reads of a turn."""
 
     __slots__ = ("_acknowledged", "_gathered", "_node_id", "_rounds", "_waiting", "_waiting_max", "number")
 
@@ -40,7 +38,7 @@ class ReadRounds:
         self._acknowledged: dict[int, int] = {}
 
     def gather(self, reader: int, read_id: int) -> bool:
-        """Take a read of node `reader` for the next round; False when too many wait."""
+        """Queue a read of node `reader` for the next round. Return False if too many wait."""
         if self._waiting >= self._waiting_max:
             return False
         self._waiting += 1
@@ -48,7 +46,7 @@ class ReadRounds:
         return True
 
     def begin(self, commit: int) -> bool:
-        """Open a round for what was gathered, at this commit index; False when there is nothing to ask for."""
+        """Start a round for the queued reads at this commit index. Return False if there are none."""
         if not self._gathered:
             return False
         self.number += 1
@@ -57,12 +55,12 @@ class ReadRounds:
         return True
 
     def on_acknowledged(self, voter: int, number: int) -> None:
-        """`voter` heard the heartbeat of round `number`, and has this term."""
+        """Note that `voter` has answered the heartbeat of round `number` in this term."""
         if number > self._acknowledged.get(voter, 0):
             self._acknowledged[voter] = number
 
     def take_confirmed(self, configuration: Configuration) -> list[tuple[int, int, int]]:
-        """Reads that may be answered, as (reader, read id, index)."""
+        """Return the reads that a quorum has confirmed, as (reader, read id, index)."""
         if not self._rounds:
             return []
         number = configuration.quorum_value(
@@ -77,19 +75,20 @@ class ReadRounds:
 
 
 class PendingReads:
-    """The reader's side, on any node. Reads of one turn share one id; each has a deadline, since words get lost."""
+    """Tracks this node's linearizable reads until the leader answers or they time out. Those of one turn share an
+    id."""
 
     __slots__ = ("_deadlines", "_next_id", "_open", "_results")
 
     def __init__(self, random: Random) -> None:
         self._next_id = random.randrange(1, READ_ID_MAX)
         self._open: int | None = None
-        # By id, in the order in which they were opened. None fails before those that are older.
+        # By read id, oldest first. No read times out before an older one.
         self._deadlines: dict[int, int] = {}
         self._results: list[ReadResult] = []
 
     def open(self, deadline_ms: int) -> int:
-        """Begin a read, or join the one that begins in this turn; its id."""
+        """Begin a read, or join the one that began in this turn, and return its id."""
         if self._open is None:
             self._open = self._next_id
             self._next_id += 1
@@ -97,23 +96,23 @@ class PendingReads:
         return self._open
 
     def take_open(self) -> int | None:
-        """The read that has to be asked for now."""
+        """Return the id of the read that has not been sent to the leader yet, if any."""
         read_id, self._open = self._open, None
         return read_id
 
     def finish(self, read_id: int, index: int | None) -> None:
-        """The answer; only the first one counts."""
+        """Complete a read with its index, or fail it with None. Only the first result counts."""
         if self._deadlines.pop(read_id, None) is not None:
             self._results.append(ReadResult(read_id, index))
 
     def fail_all(self) -> None:
-        """Whoever was asked will not answer any more."""
+        """Fail all reads, because the leader that was asked will not answer."""
         self._open = None
         for read_id in list(self._deadlines):
             self.finish(read_id, None)
 
     def on_timer(self, now_ms: int) -> None:
-        """Fail what has waited too long."""
+        """Fail the reads that have timed out."""
         while self._deadlines:
             read_id, deadline_ms = next(iter(self._deadlines.items()))
             if deadline_ms > now_ms:
@@ -127,7 +126,6 @@ class PendingReads:
         return next(iter(self._deadlines.values()), None)
 
     def take_results(self) -> list[ReadResult]:
-        """What is decided, each once."""
         results, self._results = self._results, []
         return results
 

@@ -1,13 +1,13 @@
-"""What the shell has to do next: `Ready`, with durability visible in its fields.
+"""The output of the Raft core: what its caller has to write, send and apply, in this order.
 
-Decides nothing. The contract, in order:
-1. `snapshot`, if any: store it durably, then restore the machine from it. Nothing below may happen before.
-2. Append `entries` (they replace everything from `first_index` on) and `hard_state` to the disk, in the order
-   of `Ready.number`. Send `messages_now` and the chunks at any time, also before the disk is done.
-3. When this write **and all earlier ones** survive a crash: send `messages_after_durable`, and call
-   `Raft.on_durable(number)`. A `Ready` without a write waits for the earlier writes all the same.
-4. Apply `committed` in order. This may happen at once, also while the write is under way.
+1. Store `snapshot`, if any, durably, then restore the state machine from it. Nothing below may happen before.
+2. Append `entries` (they replace everything from `first_index` on) and `hard_state` to the disk, in the order of
+   `Ready.number`. Send `messages_now` and the chunks at any time, also before the sync.
+3. When this write **and all earlier ones** are synced, send `messages_after_durable` and call
+   `Raft.on_durable(number)`. A `Ready` without a write also waits for the earlier writes.
+4. Apply `committed` in order. This need not wait for the write.
 5. Complete each of `reads` once its index is applied, or fail it.
+
 A failed write is never retried: nothing more is sent for the group.
 """
 
@@ -23,8 +23,7 @@ from odradek.raft.core.types import Entry, HardState
 
 @dataclass(frozen=True, slots=True)
 class InstalledSnapshot:
-    """A snapshot received from the leader: the machine's state after `index`, an entry of `term`, and the
-    configuration in force there."""
+    """A complete snapshot from the leader: the state and the configuration after the entry (`index`, `term`)."""
 
     index: int
     term: int
@@ -34,8 +33,7 @@ class InstalledSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class ChunkToSend:
-    """Read `length` bytes at `offset` of the stored snapshot `index` and send them to `to` as a
-    `SnapshotChunk`."""
+    """Tells the caller to read `length` bytes at `offset` of the stored snapshot `index`, and to send them to `to`."""
 
     to: int
     term: int
@@ -52,6 +50,9 @@ class ChunkToSend:
 
 
 class Ready(NamedTuple):
+    """One batch of work from the Raft core: entries to write, messages to send before and after the sync, and
+    commits."""
+
     number: int
     snapshot: InstalledSnapshot | None
     hard_state: HardState | None

@@ -1,12 +1,8 @@
-"""The leader's side of log replication: what each follower gets, and what is committed.
+"""The leader's side of Raft replication: chooses what each follower is sent, and computes the commit index.
 
-Chooses which appends, heartbeats and snapshot chunks to send, and computes up to where a majority has the log on
-disk. Roles and terms are changed in `raft`.
-
-* The leader counts itself only up to what it has on its own disk.
-* Only entries of the leader's own term are committed by counting, and older ones with them (thesis figure 3.7,
-  "Figure 8" of the paper).
-* Learners, and nodes that were removed, never count.
+* The leader counts itself only up to what it has on its own disk. Learners and removed nodes never count.
+* Only entries of the leader's own term are committed by counting, and older ones with them (thesis figure 3.7, "Figure
+  8" of the paper).
 
 Source: Raft thesis 3.5, 3.6.2, 6.2 (check quorum), 10.2.1.
 """
@@ -25,7 +21,7 @@ from odradek.raft.core.types import SnapshotMeta
 
 
 class RaftReplicator:
-    """One `FollowerProgress` per follower, the heartbeat and the check-quorum deadline."""
+    """Sends a Raft leader's appends, heartbeats and snapshot chunks, and tracks the progress of each follower."""
 
     __slots__ = (
         "_config",
@@ -61,18 +57,18 @@ class RaftReplicator:
             for member in sorted(membership.configuration.members)
             if member != node_id
         }
-        # Removed members that do not know it yet, and how many more heartbeats they get once it is committed.
+        # Removed members, and how many more heartbeats they get to learn of the removal once it is committed.
         self._departing: dict[int, int] = {}
         self.heartbeat_deadline_ms = _next_beat(now_ms, config)
         self.quorum_deadline_ms = now_ms + config.election_timeout_ms
 
     @property
     def next_deadline(self) -> int | None:
-        """A leader without followers has nothing to wait for."""
+        """The time of the next heartbeat or quorum check; None for a leader without followers."""
         return min(self.heartbeat_deadline_ms, self.quorum_deadline_ms) if self.progress else None
 
     def on_configuration(self, now_ms: int) -> None:
-        """Another configuration is in force: begin with new members, and see removed ones off."""
+        """Start to replicate to new members, and mark removed ones as departing."""
         members = self._membership.configuration.members
         for member in sorted(members):
             self._departing.pop(member, None)
@@ -84,7 +80,7 @@ class RaftReplicator:
                 self._departing.setdefault(member, beats)
 
     def _forget_departed(self) -> None:
-        """Forget removed members that know it, or have had their time to hear it."""
+        """Stop replicating to removed members that know of their removal, or have had time to learn of it."""
         index = self._membership.index
         if self._log.commit < index:
             return
@@ -96,7 +92,7 @@ class RaftReplicator:
                 self._departing[member] = beats - 1
 
     def committable_index(self) -> int:
-        """How far the log may be committed; at most the present commit index when nothing new is."""
+        """Return the index up to which the log may be committed, which is at least the current commit index."""
         progress, own = self.progress, self._log.durable_index
         if not progress:
             index = own
@@ -109,32 +105,32 @@ class RaftReplicator:
         return self._log.commit
 
     def quorum_contact_ms(self, now_ms: int) -> int:
-        """Since when a quorum has answered."""
+        """Return the latest time since which a quorum has responded."""
         progress = self.progress
         return self._membership.configuration.quorum_value(
             lambda voter: progress[voter].contact_ms if voter in progress else now_ms
         )
 
     def has_quorum(self, now_ms: int, timeout_ms: int) -> bool:
-        """A quorum answered within `timeout_ms`. Moves the deadline to when that may stop being true."""
+        """Whether a quorum responded within `timeout_ms`. Also sets the deadline of the next check."""
         lapse_ms = self.quorum_contact_ms(now_ms) + timeout_ms
         # A timeout that has grown may return to the configured one meanwhile.
         self.quorum_deadline_ms = min(lapse_ms, now_ms + self._config.election_timeout_ms)
         return now_ms < lapse_ms
 
     def heartbeats(self, now_ms: int, read_round: int) -> Iterator[Heartbeat]:
-        """The regular heartbeat, to everyone."""
+        """Yield the periodic heartbeat for every follower."""
         self.heartbeat_deadline_ms = _next_beat(now_ms, self._config)
         if self._departing:
             self._forget_departed()
         for member, progress in self.progress.items():
             if progress.recovery_index:
-                # Its answers to heartbeats set off nothing, so this is where a lost message is sent again.
+                # A recovering follower's heartbeat responses trigger no append, so a lost one is repeated here.
                 progress.probe_sent = False
             yield self._heartbeat(member, read_round)
 
     def read_heartbeats(self, read_round: int) -> Iterator[Heartbeat]:
-        """Heartbeats out of turn, to those whose word counts: is this node still the leader?"""
+        """Yield extra heartbeats for the voters, whose responses confirm the leader for a round of reads."""
         for voter in sorted(self._membership.configuration.voters):
             if voter in self.progress:
                 yield self._heartbeat(voter, read_round)
@@ -144,7 +140,7 @@ class RaftReplicator:
         return Heartbeat(self._node_id, member, self._term, commit, read_round)
 
     def appends(self, snapshot: SnapshotMeta | None) -> Iterator[AppendRequest | ChunkToSend]:
-        """Everything that may leave now, for all followers. `snapshot` is the newest stored one."""
+        """Yield all appends and snapshot chunks that flow control allows now. `snapshot` is the newest stored one."""
         for voter, progress in self.progress.items():
             while (message := self._next_for(voter, progress, snapshot)) is not None:
                 yield message
@@ -174,8 +170,7 @@ class RaftReplicator:
             else []
         )
         size = sum(len(entry.data) for entry in entries)
-        # A follower that lost its log takes the news that an entry of this term is committed for the sign that it
-        # counts again.
+        # A committed entry of this term would tell a follower that lost its log that it counts again.
         commit = min(log.commit, self.term_start_index - 1) if progress.recovery_index else log.commit
         progress.on_sent(prev_index + len(entries), size, commit)
         return AppendRequest(self._node_id, voter, self._term, prev_index, prev_term, commit, tuple(entries))
@@ -199,7 +194,7 @@ class RaftReplicator:
     def readmit_recovered(self) -> None:
         """Let followers that lost their logs count again, once they are refilled and no older promise can matter."""
         if self._log.commit < self.term_start_index:
-            return  # there is no sign yet by which to tell them
+            return  # they learn it from a committed entry of this term, and there is none yet
         for member, progress in self.progress.items():
             if progress.recovery_index and progress.held_index >= progress.recovery_index:
                 is_holder = partial(self._holds, progress.recovery_index)
@@ -227,8 +222,8 @@ class RaftReplicator:
             progress.on_rejected(message.prev_index, next_index)
 
     def on_heartbeat_response(self, sender: int, in_memory_index: int) -> None:
-        """Whatever left without an answer may be lost: resend, or ask with an empty append where the follower
-        is. One whose disk takes nothing accepts nothing, and follows all the same: it gets what comes next."""
+        """Resend what may be lost, or probe the follower with an empty append. A follower with an unwritable disk
+        acknowledges nothing, but follows in memory and gets the next entries."""
         progress = self.progress[sender]
         progress.on_heartbeat_response()
         if in_memory_index:
@@ -238,6 +233,6 @@ class RaftReplicator:
 
 
 def _next_beat(now_ms: int, config: RaftConfig) -> int:
-    """The next multiple of the interval: all groups that one node leads beat together, in one message per peer."""
+    """Return the next multiple of the heartbeat interval, so that all groups of a node share one message per peer."""
     interval_ms = config.heartbeat_interval_ms
     return now_ms - now_ms % interval_ms + interval_ms

@@ -1,8 +1,4 @@
-"""A snapshot coming in from the leader, chunk by chunk.
- Decides which chunk is expected next. Invariant: all bytes come from one sender, in one term, for one
-snapshot: two nodes may serialise the same state differently, so their bytes are never mixed. Source: Raft
-thesis 5.1, figure 5.3.
-"""
+"""Assembles a snapshot from the chunks that the Raft leader sends. Source: Raft thesis 5.1, figure 5.3."""
 
 from io import BytesIO
 
@@ -10,7 +6,8 @@ from odradek.raft.core.messages import SnapshotChunk
 
 
 class IncomingSnapshot:
-    """At most one at a time per group; a chunk of another snapshot starts over."""
+    """Buffers the one snapshot that a follower is receiving. A chunk of another snapshot, sender or term starts over,
+    because two nodes may serialise the same state differently."""
 
     __slots__ = ("_data", "_key")
 
@@ -20,8 +17,7 @@ class IncomingSnapshot:
         self._data = BytesIO()
 
     def add(self, chunk: SnapshotChunk) -> bool:
-        """Take a chunk; True when the snapshot is complete. Chunks out of order or repeated change
-        nothing."""
+        """Add a chunk, and return whether the snapshot is complete. Repeated or out-of-order chunks are ignored."""
         key = (chunk.sender, chunk.term, chunk.index, chunk.index_term, chunk.configuration, chunk.total)
         if key != self._key:
             self._key = key
@@ -35,7 +31,7 @@ class IncomingSnapshot:
         return self._data.tell()
 
     def take(self) -> bytes:
-        """The complete snapshot; nothing is kept."""
+        """Return the complete snapshot, and empty the buffer."""
         data = self._data.getvalue()
         self.drop()
         return data

@@ -1,7 +1,4 @@
-"""What an operator may ask a group: who leads, how far everyone is.
-
-Decides nothing; a value to look at, out of date as soon as it is made.
-"""
+"""Reports the leader of a Raft group and the progress of its members, for DescribeQuorum and metrics."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -19,9 +16,11 @@ CAUGHT_UP_MS: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One voter or learner, as the leader knows it. `match_index` is the end of its log as far as it equals the
-    leader's and is durable. Times in ms, on the clock of `now_ms`; None: not in this term. `answers`: it did within the
-    last election timeout."""
+    """The progress of one voter or learner, as the leader knows it.
+
+    Up to `match_index` its log equals the leader's and is durable. Times are on the clock of `now_ms`, and None if not
+    in this term. `answers`: it responded within the last election timeout.
+    """
 
     node_id: int
     is_voter: bool
@@ -34,7 +33,7 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """`members` is empty unless this node leads; then it holds the leader too, in the order of node ids."""
+    """The state of a Raft group at one moment. Only on the leader, `members` lists all members by node id."""
 
     role: Role
     term: int
@@ -61,7 +60,7 @@ class Status:
 
 
 def status_of(raft: Raft, applied_index: int, now_ms: int) -> Status:
-    """The group as this member sees it; its state machine has applied `applied_index`."""
+    """Return the status of the group on this node, whose state machine has applied `applied_index`."""
     log = raft.log
     return Status(
         raft.role,

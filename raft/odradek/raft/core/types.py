@@ -1,7 +1,7 @@
-"""The values of the consensus core: entries, hard state, roles.
+"""The basic values of Raft: log entries, the hard state, and roles.
 
-A *term* is a number that grows with every election. An *index* is a position in the log, starting at 1. Index 0 with
-term 0 is the empty log. Source: Ongaro, "Consensus: Bridging Theory and Practice", 3.3.
+A *term* grows with every election, like a leader epoch. An *index* is a position in the log, starting at 1. Index 0
+with term 0 is the empty log. Source: Ongaro, "Consensus: Bridging Theory and Practice", 3.3.
 """
 
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, Protocol
 from odradek.raft.core.quorum import Configuration
 
 NO_NODE: Final = -1
-"""No vote, no leader. (0 is a valid node id in Kafka's configuration.)"""
+"""Stands for no vote or no leader. It is not 0, which is a valid `node.id`."""
 
 NORMAL: Final = 0
 """Kind of an entry that carries a proposal for the state machine."""
@@ -22,11 +22,11 @@ CONFIGURATION: Final = 2
 
 
 WAITING_ENTRY_BYTES: Final = 700
-"""What an entry costs in memory beside its data while it waits for a disk; measured. Most entries are shorter."""
+"""The measured memory overhead of an entry that waits for a disk. The data of most entries is smaller."""
 
 
 class Entry(NamedTuple):
-    """One log entry. Its index follows from its place in the list that holds it."""
+    """One entry of a Raft log. Its index follows from its position in the list that holds it."""
 
     term: int
     kind: int
@@ -34,12 +34,11 @@ class Entry(NamedTuple):
 
 
 class HardState(NamedTuple):
-    """What a node must find again after a crash.
+    """The state that a Raft member must keep across a crash: its term, its vote, and a lower bound of the commit index.
 
-    `commit` is only a lower bound (it travels with other writes); `term` and `vote` are exact. `damaged` says
-    that acknowledged entries were lost: the node neither votes nor leads until a leader refilled it. `incomplete`: the
-    log began empty, on a new disk or on one that replaces a lost one, and no leader has filled it up to its own term
-    yet. What the lost one had acknowledged may be missing, so this node's vote has less weight (`election`).
+    `damaged`: acknowledged entries were lost, and the node neither votes nor leads until a leader has refilled it.
+    `incomplete`: the log began empty, perhaps on a replaced disk, and no leader has filled it up to its own term yet.
+    Acknowledged entries may be missing, so this node's vote has less weight (`election`).
     """
 
     term: int = 0
@@ -50,6 +49,8 @@ class HardState(NamedTuple):
 
 
 class Role(IntEnum):
+    """The role of a member in its Raft group. A pre-candidate collects pre-votes and has not raised its term."""
+
     FOLLOWER = 0
     PRE_CANDIDATE = 1
     CANDIDATE = 2
@@ -58,8 +59,7 @@ class Role(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class SnapshotMeta:
-    """A state of the machine after applying `index` (an entry of `term`), `size` bytes long. `configuration` was
-    in force at `index`."""
+    """Describes a snapshot: the last entry that it covers, its size in bytes, and the configuration at that entry."""
 
     index: int
     term: int

@@ -1,7 +1,4 @@
-"""The snapshots that wait to be written: one at a time for all groups of a host.
-
-A write that finds the disk full begins again later. No other part of the snapshot code handles a full disk.
-"""
+"""Queues the snapshot writes of all Raft groups of a node. It is the only snapshot code that handles a full disk."""
 
 import logging
 from collections import deque
@@ -15,7 +12,7 @@ from odradek.storage.disk.port import DiskFullError
 logger = logging.getLogger(__name__)
 
 ROOM_RETRY_S: Final = 0.25
-"""How soon a full disk is tried again, at the earliest."""
+"""The shortest pause before a write to a full disk is retried."""
 _RETRY_FACTOR: Final = 10
 """The pause after an attempt that found the disk full, as a multiple of the time that the attempt took."""
 
@@ -24,8 +21,10 @@ Write = Callable[[], Steps[None]]
 
 
 class SnapshotQueue:
-    """`run_later(seconds, steps)` runs steps in slices until the host ends. `now` is the loop's clock in seconds.
-    `on_broken` is called for a state machine that raised."""
+    """Writes snapshots one at a time, and retries a write that found the disk full.
+
+    `run_later(seconds, steps)` runs steps in slices, `now` gives seconds, and `on_broken` gets a state machine's error.
+    """
 
     def __init__(
         self,

@@ -1,9 +1,7 @@
-"""Snapshots of all groups of a node, one file each.
+"""The snapshot files of all Raft groups of a node, named `<group>-<index>-<term>.snap`.
 
-Decides the file format, and that the last two of a group are kept. Invariants: a file under its final name
-is complete and durable (written under another name, synced, renamed, directory synced); a file whose checksum
-does not fit is passed over. Names: `<group>-<index>-<term>.snap`. Layout: header, CRC of the header, the machine's
-data, the configuration in force at the index.
+A file has a header, its CRC, the state machine's data, and the configuration at the index. Under its final name it is
+complete and durable: it is written under another name, synced and renamed, and then the directory is synced.
 """
 
 import struct
@@ -30,7 +28,7 @@ KEPT: Final = 2
 
 
 class RaftSnapshotStore:
-    """All calls on the loop's thread; only syncs happen elsewhere."""
+    """Writes and reads snapshot files, keeps the last two of each group, and skips those with a wrong checksum."""
 
     def __init__(self, disk: Disk, path: str, flusher: Flusher) -> None:
         self._disk = disk
@@ -41,7 +39,7 @@ class RaftSnapshotStore:
         self._files: dict[int, list[tuple[int, int]]] = {}
 
     def open(self) -> None:
-        """Look what is there; drop half-written files. Raises DiskError."""
+        """List the snapshots on disk, and delete half-written files. Raises DiskError."""
         self._disk.makedirs(self._path)
         for name in self._disk.listdir(self._path):
             if name.endswith(_SUFFIX):
@@ -109,7 +107,7 @@ class RaftSnapshotStore:
 
     def _on_stored(self, group_id: int, index: int, term: int, done: Callable[[], None]) -> None:
         files = self._files.get(group_id, [])
-        # Later ones are there only where the log was damaged, and began anew.
+        # Newer snapshots exist only if the log was damaged and began again.
         kept = [*(file for file in files if file < (index, term)), (index, term)][-KEPT:]
         self._files[group_id] = kept
         for file in files:
@@ -118,8 +116,8 @@ class RaftSnapshotStore:
         done()
 
     def read(self, group_id: int, index: int, term: int, offset: int, length: int) -> bytes | None:
-        """`length` bytes of a stored snapshot's data, which holds that many; None when it is not kept any more, or no
-        file can be opened now. Raises DiskError."""
+        """Read `length` bytes of a stored snapshot's data. Return None if the snapshot was deleted, or no file can be
+        opened now. Raises DiskError."""
         if (index, term) not in self._files.get(group_id, ()):
             return None
         try:
@@ -136,7 +134,7 @@ class RaftSnapshotStore:
 
 
 def _writes(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """The same data in pieces of about `_WRITE_BYTES`. An empty piece is a step that only collects."""
+    """Regroup data into pieces of about `_WRITE_BYTES`. An empty piece is a step that only collects."""
     collected = bytearray()
     for piece in pieces:
         for start in range(0, len(piece), _WRITE_BYTES):

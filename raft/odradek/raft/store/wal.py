@@ -1,8 +1,8 @@
-"""The write-ahead log of a node: entries and hard states of all its groups, one fdatasync for all of them.
- Decides what a batch holds, when a file is full, and which files are no longer needed. Does not decide what
-is committed. Invariants: everything appended between two `flush` calls is one write; writes are confirmed in
-order, and only when synced; a file is removed only when snapshots cover every entry in it and a younger file
-repeats all hard states durably; after a failure nothing is written or confirmed any more.
+"""Raft's write-ahead log: the entries and hard states of all groups of a node, with one fdatasync for all of them.
+
+All appends between two `flush` calls are one write, and writes are confirmed in order once they are synced. A file is
+removed only when snapshots cover all its entries and a newer file durably repeats all hard states. After a failure
+nothing is written or confirmed.
 """
 
 from collections import deque
@@ -29,27 +29,28 @@ from odradek.storage.disk.flusher import Flusher, PathSync
 from odradek.storage.disk.port import Disk, DiskFullError, DiskSyncError, File, replace_file
 
 DEFAULT_SEGMENT_BYTES: Final = 4 * 1024 * 1024
-"""A start reads all files before the node serves. A file of small entries takes about 0.1 s."""
+"""Files are small because a start reads all of them before the node serves: about 0.1 s each with small entries."""
 _SUFFIX: Final = ".wal"
 
 
 OnDurable = Callable[[int], None]
-"""Hears that everything appended with a number up to this one survives a crash."""
+"""Called when all appends with a number up to the argument are synced."""
 
 
 @dataclass(slots=True)
 class _GroupState:
-    """What the start of each file repeats."""
+    """The hard state and log end of one group, which the start of each write-ahead log file repeats."""
 
     hard_state: HardState
     last_index: int
     last_term: int
     snapshot_index: int = 0
     shortened_in: int = 0
-    """The last batch that took entries back: until it is durable, the older ones may come back."""
+    """The last batch that truncated the group's log. Until it is durable, a crash may bring the old entries back."""
 
     def parts(self, group_id: int) -> list[Part]:
-        """In this order: a crash between the two must not leave a commit index beyond the log."""
+        """Return the log end, then the hard state: a crash between them must not leave a commit index beyond the
+        log."""
         end = end_part(group_id, self.last_index, self.last_term)
         return [end, hard_state_part(group_id, self.hard_state, self.last_index)]
 
@@ -58,7 +59,8 @@ _Confirmation = tuple[OnDurable, int]
 
 
 class Wal:
-    """Use: `open`, `take_group` for each group, then `append` and `flush`. All calls on the loop's thread."""
+    """The write-ahead log of all Raft groups of a node. Call `open`, `take_group` for each, then `append` and
+    `flush`."""
 
     def __init__(self, disk: Disk, path: str, node_id: int, flusher: Flusher, segment_bytes: int) -> None:
         self._disk = disk
@@ -86,8 +88,7 @@ class Wal:
     # -- start and end
 
     def open(self) -> None:
-        """Read what is there, cut a torn tail, and make the rest durable. Raises DiskError,
-        WalFormatError."""
+        """Recover the files, truncate a torn tail, and sync the rest. Raises DiskError, WalFormatError."""
         disk = self._disk
         disk.makedirs(self._path)
         numbers = sorted(
@@ -136,7 +137,7 @@ class Wal:
         self._durable_batch = self._batch
 
     def take_group(self, group_id: int) -> RecoveredGroup:
-        """What the log held of a group when it was opened; handed out once, then forgotten."""
+        """Return what `open` recovered of a group. It is returned only once."""
         record = self._records.pop(group_id, None)
         if record is None:
             record = RecoveredGroup(hard_state_lost=self._unknown_loss)
@@ -159,8 +160,8 @@ class Wal:
         self._close_files()
 
     def halt(self, error: Exception) -> None:
-        """Give up after a failure: nothing is written any more. What a failed sync left, the next process must not
-        trust."""
+        """Stop writing after a failure. A failed sync is marked on disk, so that the next start distrusts the page
+        cache."""
         if isinstance(error, DiskSyncError):
             mark_failed_sync(self._disk, self._path)
         self._parts.clear()
@@ -186,12 +187,10 @@ class Wal:
         entries: Sequence[Entry],
         commit: int,
     ) -> None:
-        """Queue one write; `on_durable(number)` confirms it. `entries` replace everything from
-        `first_index`."""
+        """Queue a write of `entries`, which replace the log from `first_index` on. `on_durable(number)` confirms it."""
         state = self._states[group_id]
         if entries:
-            # Entries before the hard state: a crash between the two must not leave a commit index beyond the
-            # log.
+            # Entries come first: a crash before the hard state must not leave a commit index beyond the log.
             self._parts += entries_parts(group_id, first_index, prev_term, entries, commit)
             if first_index <= state.last_index:
                 state.shortened_in = self._batch + 1
@@ -204,8 +203,7 @@ class Wal:
         self._confirmations.append((on_durable, number))
 
     def note_reset(self, group_id: int, index: int, term: int) -> None:
-        """The group's log ends at `index` now, with an entry of `term`: a snapshot replaced it, or the rest is given
-        up."""
+        """Record that a group's log now ends at (`index`, `term`): a snapshot replaced it, or the rest is given up."""
         state = self._states[group_id]
         state.last_index, state.last_term, state.shortened_in = index, term, self._batch + 1
         self._parts.append(end_part(group_id, index, term))
@@ -255,10 +253,8 @@ class Wal:
         return [part for group_id, state in self._states.items() for part in state.parts(group_id)]
 
     def _open_segment(self, number: int, parts: Sequence[Part]) -> None:
-        """Start a file with the states of all groups; synced by whoever calls.
-
-        Why in one batch with `parts`, and after them: the states speak of entries that may be in `parts`.
-        """
+        """Start a file with `parts` and the states of all groups, in one batch. The states come last, because they
+        refer to entries that may be in `parts`. The caller syncs."""
         self._file = self._disk.open(self._name(number), create=True)
         self._segments.append(WalSegment(number, 0))
         self._write([segment_part(self._node_id, number), *parts, *self._state_parts()])
@@ -283,7 +279,7 @@ class Wal:
         self._full = full
 
     def _end_full(self) -> None:
-        """The newest file is durable: note that in the one before, so that its loss would show."""
+        """Record in the previous file that the newest one is durable, so that recovery would notice its loss."""
         full, self._full = self._full, None
         assert full is not None
         with suppress(DiskFullError):
@@ -291,7 +287,7 @@ class Wal:
         self._flusher.sync_then(full, full.close)
 
     def note_snapshot(self, group_id: int, index: int) -> None:
-        """A durable snapshot covers the group up to `index`: older entries are not needed any more."""
+        """Note that a durable snapshot covers a group up to `index`, and remove the files that are no longer needed."""
         state = self._states[group_id]
         state.snapshot_index = max(state.snapshot_index, index)
         self._remove_covered()
@@ -332,18 +328,18 @@ class Wal:
 
     @property
     def durable_batch(self) -> int:
-        """The newest batch of which a sync has ended."""
+        """The number of the newest batch that is synced."""
         return self._durable_batch
 
     @property
     def is_synced(self) -> bool:
-        """No sync is under way for anything written."""
+        """Whether everything that was written is synced."""
         return self._durable_batch == self._batch
 
     def groups_to_snapshot(self, files_max: int) -> list[int]:
-        """Groups whose entries hold the oldest file, once there are more than `files_max` files."""
+        """Return the groups that still need the oldest file, if there are more than `files_max` files."""
         return self._blocking(self._segments[0]) if len(self._segments) > files_max else []
 
 
 def _nothing() -> None:
-    """The sync is done; no caller waits for it alone."""
+    """The callback for a sync that no caller waits for."""

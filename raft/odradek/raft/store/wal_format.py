@@ -1,14 +1,11 @@
-"""Frames of the write-ahead log: what one write of one group looks like on disk.
+"""The file format of Raft's write-ahead log: a sequence of frames, each a header and a payload padded to 8 bytes.
 
-Decides the layout and the checks. A file is a sequence of frames, each aligned to 8 bytes:
-    header: magic, payload length, batch, durable batch, last index, group, kind, bytes of this batch that
-    follow,
-            CRC-32C of the payload, CRC-32C of the header up to here
-    payload, then zeros up to the alignment
-A *batch* is everything that one append to the file wrote; batches are numbered without gaps. `durable` is the
-newest batch known to be synced when the frame was written: a bad frame of a batch that a later frame calls
-durable is corruption, any other bad frame is a write that a crash cut short. The header has its own CRC so
-that a damaged payload still tells its group.
+The header has: magic, payload length, batch, durable batch, last index, group, kind, the bytes of this batch that
+follow, the payload's CRC-32C, and its own CRC-32C, so that the group of a damaged payload is still known.
+
+A *batch* is all that one append to the file wrote; batches are numbered without gaps. The durable batch is the newest
+one that was synced when the frame was written. A bad frame in a batch that a later frame calls durable is corruption.
+Any other bad frame is a write that a crash cut short.
 """
 
 import struct
@@ -24,7 +21,7 @@ SEGMENT: Final = 1
 HARD_STATE: Final = 2
 ENTRIES: Final = 3
 CONTINUED: Final = 4
-"""The end of a full file: the first batch of the next one is durable."""
+"""The kind of the frame that ends a full file. It says that the first batch of the next file is durable."""
 
 ALIGNMENT: Final = 8
 HEADER: Final = struct.Struct("<IIQQQiIQI")
@@ -43,16 +40,16 @@ _INCOMPLETE: Final = 2
 _ENTRIES: Final = struct.Struct("<QQQQHHI")
 _PADDING: Final = tuple(bytes(count) for count in range(ALIGNMENT))
 SEGMENT_BATCH_SIZE: Final = HEADER_SIZE + _SEGMENT.size
-"""Bytes of a file in which no group has written yet."""
+"""The size of a file to which no group has written yet."""
 assert HEADER_SIZE % ALIGNMENT == _SEGMENT.size % ALIGNMENT == 0
 
 
 class WalFormatError(Exception):
-    """The file is not a log of this node."""
+    """A write-ahead log file has an unknown format, or belongs to another node or position in the sequence."""
 
 
 class Frame(NamedTuple):
-    """A frame whose header is intact. `payload` is None when its CRC does not fit."""
+    """A decoded frame of the write-ahead log, with an intact header. `payload` is None if its CRC is wrong."""
 
     batch: int
     durable: int
@@ -66,13 +63,14 @@ class Frame(NamedTuple):
 
 
 class HardStateRecord(NamedTuple):
+    """The payload of a hard state frame: a group's term, vote and commit index, and the end of its log at that time."""
+
     state: HardState
     last_index: int
-    """Where the group's log ended when this was written."""
 
 
 class EntriesRecord(NamedTuple):
-    """Entries from `first_index`; they replace everything that was there before. Without entries the log ends there."""
+    """The payload of an entries frame, which replaces a group's log from `first_index` on, or truncates it if empty."""
 
     first_index: int
     prev_term: int
@@ -82,7 +80,7 @@ class EntriesRecord(NamedTuple):
 
 
 class Part(NamedTuple):
-    """A frame without the fields that only the batch knows."""
+    """A frame that waits to be written. The header fields of its batch are added by `encode_batch`."""
 
     group_id: int
     kind: int
@@ -120,7 +118,7 @@ def decode_hard_state(payload: bytes) -> HardStateRecord:
 def entries_parts(
     group_id: int, first_index: int, prev_term: int, entries: Sequence[Entry], commit: int
 ) -> list[Part]:
-    """One part per run of entries with the same term and kind; nearly always one."""
+    """Encode entries as one part per run with the same term and kind, which is nearly always a single part."""
     parts: list[Part] = []
     start = 0
     while start < len(entries):
@@ -139,9 +137,9 @@ def entries_parts(
 
 
 def end_part(group_id: int, last_index: int, last_term: int) -> Part:
-    """Says where a group's log ends. Why also the term: entries that replaced others may have been lost, and those
-    others may end at the same index."""
-    # It holds no entry, so no file has to be kept for it, and its own loss is none.
+    """Encode where a group's log ends. The term is included, because lost entries may have replaced older ones that end
+    at the same index."""
+    # The last index is 0, because the frame has no entry: it keeps no file alive, and its loss is harmless.
     return Part(group_id, ENTRIES, 0, _ENTRIES.pack(last_index + 1, last_term, last_term, 0, 0, 0, 0))
 
 
@@ -160,7 +158,7 @@ def decode_entries(payload: bytes) -> EntriesRecord:
 
 
 def encode_batch(parts: Sequence[Part], batch: int, durable: int) -> list[bytes]:
-    """The buffers of one append."""
+    """Encode parts as the buffers of one append to the file."""
     remaining = sum(HEADER_SIZE + _padded(len(part.payload)) for part in parts)
     buffers: list[bytes] = []
     for part in parts:
@@ -175,8 +173,8 @@ def encode_batch(parts: Sequence[Part], batch: int, durable: int) -> list[bytes]
 
 
 def continued(batch: int) -> bytes:
-    """Ends a file whose successor begins with `batch`, which is durable. It says that the rest of that batch follows,
-    so the loss of the successor shows."""
+    """Encode the frame that ends a full file. It announces more of the durable `batch` with which the next file begins,
+    so that recovery notices the loss of that file."""
     return _header(0, batch, batch, 0, 0, CONTINUED, 1, b"")
 
 
@@ -218,7 +216,7 @@ def decode_frame(data: bytes, position: int) -> Frame | None:
 
 
 def find_frame(data: bytes, position: int) -> int | None:
-    """Position of the first intact header after `position`; it finds the way back after garbage."""
+    """Return the position of the first intact frame header after `position`, to resume reading after garbage."""
     magic = MAGIC.to_bytes(4, "little")
     while (position := data.find(magic, position + 1)) >= 0:
         if position % ALIGNMENT == 0 and decode_frame(data, position) is not None:
@@ -227,7 +225,7 @@ def find_frame(data: bytes, position: int) -> int | None:
 
 
 def is_blank(data: bytes) -> bool:
-    """A whole file in which no group has an entry. Ends at the first one that has."""
+    """Whether a file is intact and has no entry of any group. Reading stops at the first entry."""
     position = 0
     while position < len(data):
         frame = decode_frame(data, position)

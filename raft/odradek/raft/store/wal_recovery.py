@@ -1,9 +1,8 @@
-"""What the bytes of a write-ahead log say after a crash: pure, bytes in, group records out.
+"""Rebuilds the Raft groups from the bytes of the write-ahead log, and tells a torn tail from corruption.
 
-Decides where a torn tail begins, and what is corruption. What a loss means for a group is decided in `core/damage`.
-Invariants: a frame that a later frame calls durable is never dropped silently, every group it may have belonged to is
-told; files before a gap in the numbering are not read (the state of all groups is repeated at the start of each file,
-so only entries can be missing, and that shows).
+A frame that a later frame calls durable is never dropped silently: every group that it may belong to is marked, and
+`core/damage` decides what follows. Files before a gap in the numbering are not read. Each file repeats the state of all
+groups, so only entries can be missing then, and that is detected.
 """
 
 from collections.abc import Sequence
@@ -26,7 +25,7 @@ from odradek.raft.store.wal_format import (
 
 @dataclass(slots=True)
 class WalSegment:
-    """One file: its number, its intact size in bytes, and the last index it holds per group."""
+    """One file of the write-ahead log: its number, its intact size in bytes, and its last index of each group."""
 
     number: int
     size: int
@@ -35,8 +34,8 @@ class WalSegment:
 
 @dataclass(slots=True)
 class Recovery:
-    """`segments` are those to keep, in order. `unknown_loss`: a part was lost that may have held any
-    group."""
+    """The result of reading the write-ahead log: the groups, and the `segments` to keep, in order. `unknown_loss`: a
+    lost part may have belonged to any group."""
 
     groups: dict[int, RecoveredGroup] = field(default_factory=dict)
     segments: list[WalSegment] = field(default_factory=list)
@@ -47,15 +46,15 @@ class Recovery:
 
 @dataclass(slots=True)
 class _Problem:
-    """A place where no intact frame of `batch` is; `frame` when its header is intact at least."""
+    """A missing or damaged frame of `batch`. `frame` is set if its header is intact."""
 
     batch: int
     frame: Frame | None
 
 
 class _Scan:
-    """Walks over the files. A batch counts as a whole; from the first problem on everything waits until it is
-    clear what was durable."""
+    """Replays the files of the write-ahead log, one whole batch at a time. After the first problem it holds back all
+    frames, until it is clear which were durable."""
 
     def __init__(self, recovery: Recovery, node_id: int, durable: int) -> None:
         self._recovery = recovery
@@ -63,8 +62,7 @@ class _Scan:
         self._waiting: list[tuple[WalSegment, int, Frame | _Problem]] = []
         self._has_problem = False
         self._durable = durable
-        # The batch that the next frame must belong to, None when anything may follow; and the same as a lower
-        # bound.
+        # The batch that the next frame must belong to (None if any), and the lowest batch that it can belong to.
         self._expected: int | None = None
         self._at_least = 1
 
@@ -97,8 +95,8 @@ class _Scan:
         self._waiting.append((segment, position, _Problem(batch, frame)))
 
     def _forgive_end(self, first: Frame) -> None:
-        """Where no batch is missing before the `first` frame of a file, a bad end of the file before it held none: only
-        the news that this file had begun was being written there."""
+        """Ignore a damaged end of the previous file if no batch is missing before this file's `first` frame. Only the
+        CONTINUED frame was being written there."""
         last = self._waiting[-1][2] if self._waiting else None
         if isinstance(last, _Problem) and last.frame is None and last.batch == first.batch:
             self._waiting.pop()
@@ -141,14 +139,13 @@ class _Scan:
 
 
 def recover(node_id: int, files: Sequence[tuple[int, bytes]]) -> Recovery:
-    """Read the log from its files, as (number, content) in order. Raises WalFormatError for a foreign
-    file."""
+    """Recover the log from its files, given as (number, content) in order. Raises WalFormatError for a foreign file."""
     recovery = Recovery()
     first = max(len(files) - 1, 0)
     while first > 0 and files[first - 1][0] == files[first][0] - 1:
         first -= 1
     if first > 0:
-        # What a state at the start of the next file clears again.
+        # The hard states at the start of the next file clear this loss again.
         _note_loss(recovery, None)
     # Nothing is written behind the first batch of a log before that is durable.
     has_begun = bool(files) and len(files[first][1]) > SEGMENT_BATCH_SIZE

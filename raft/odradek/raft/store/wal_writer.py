@@ -1,9 +1,8 @@
-"""When the write-ahead log is written, and whether the disk takes it.
+"""Flushes Raft's write-ahead log, and detects a disk that is full or hangs.
 
-Decides when a write that found no room is tried again, and from when on this node's disk counts as one that takes no
-entries: when a second attempt finds it full, or when no sync ends for `SYNC_MS_MAX`, as with log directories. The
-groups are told, so that other nodes lead meanwhile. Nothing is lost: what could not be written stays queued, and what
-was written is synced when the disk goes on. The log has one line for the beginning and one for the end.
+The disk counts as unwritable when a second attempt finds it full, or when no sync ends for `SYNC_MS_MAX`, as with log
+directories. The groups are told, so that other nodes lead meanwhile. Nothing is lost: unwritten data stays queued, and
+written data is synced when the disk recovers. The start and the end of an outage are logged once each.
 """
 
 import asyncio
@@ -19,12 +18,12 @@ from odradek.storage.disk.writability import SYNC_MS_MAX
 logger = logging.getLogger(__name__)
 
 _SYNC_S_MAX: Final = SYNC_MS_MAX // 1000
-"""Looked at once a second, so that a process that was stopped meanwhile does not take its disk for one that hangs."""
+"""Counted in checks of one second, so that a process that was paused does not take its disk for one that hangs."""
 
 
 class WalWriter:
-    """`call_later(seconds, callback)` sets a timer of the event loop; `on_writable` hears when the answer to
-    `is_writable` changes."""
+    """Writes the write-ahead log, retries while the disk is full, and calls `on_writable` when `is_writable`
+    changes."""
 
     def __init__(
         self,
@@ -82,7 +81,7 @@ class WalWriter:
             self._look = self._call_later(1, self._watch)
 
     def _watch(self) -> None:
-        """Once a second while a sync is under way."""
+        """Check whether the sync in progress hangs. Runs once a second."""
         wal, synced = self._wal, self._synced
         self._synced = wal.durable_batch
         if wal.is_synced or wal.durable_batch != synced:

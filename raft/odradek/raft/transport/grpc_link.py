@@ -1,14 +1,10 @@
-"""The way from this node to one peer: dials, greets, and writes what waits, again and again. Requests take the
-connection of the stream, so that one that breaks is noticed by both at once.
+"""The outgoing gRPC connection to one Raft peer: connects, makes the handshake, and writes the queued messages.
 
-Decides when to dial (at once, then with growing pauses; at once again when the peer shows that it lives) and what one
-write carries (everything that waits, up to a limit, so that a busy stream makes larger writes and not more of them).
-Does not decide where (`peer_addresses`), what is lost (`queue`) or who is welcome (`greeting`, at the other side).
-Invariants: one stream at a time; every `on_link_up` is followed by one `on_link_down`; what waited when a stream broke
-is never written to the next one, because the peer may be another process.
-
-Every attempt has a channel of its own: gRPC's channels share one back-off per address within the process, and cannot
-be told to stop waiting.
+The link reconnects with a growing back-off, and at once when the peer shows that it is alive. A write takes all queued
+messages up to a limit, so a busy stream makes larger writes and not more of them. Requests share the connection of the
+stream, so both notice a break at once. Messages that were queued when a stream broke are dropped, because the peer may
+be another process by then. Each attempt has its own channel: gRPC's channels share one back-off per address within the
+process, and cannot be told to stop waiting.
 """
 
 import asyncio
@@ -43,11 +39,13 @@ logger = logging.getLogger(__name__)
 METHOD: Final = "/odradek.proto.v1.RaftTransportService/Exchange"
 ASK_METHOD: Final = "/odradek.proto.v1.RaftTransportService/Ask"
 UNREACHABLE_AFTER_FAILURES: Final = 8
-"""Failed dials in a row after which an operator hears of it (about 5 s): nodes are not started in one moment."""
+"""A warning is logged only after this many failed attempts in a row (about 5 s), because nodes start at different
+times."""
 
 
 class _LinkBrokenError(Exception):
-    """The stream ended, or never came to be. `is_refusal`: the peer refuses this node. `is_given_up`: for good."""
+    """A stream to a peer ended or could not be opened. `is_refusal`: the peer refuses this node; `is_given_up`: for
+    good."""
 
     def __init__(self, reason: str, is_refusal: bool = False, is_given_up: bool = False) -> None:
         super().__init__(reason)
@@ -56,7 +54,7 @@ class _LinkBrokenError(Exception):
 
 
 class PeerLink:
-    """Use: `start()`, `send(batch)`, `await ask(frame, timeout_ms)`, `await stop()`."""
+    """Keeps one stream to a Raft peer open, and sends messages and requests on it. Each `on_up` has one `on_down`."""
 
     def __init__(
         self,
@@ -72,7 +70,7 @@ class PeerLink:
         self.peer = peer
         self.addresses = addresses
         self._channel: grpc.aio.Channel | None = None
-        """While the stream is up."""
+        """The channel of the stream; None while it is down."""
         self._last_failure = "it has not answered yet"
         self._relay = relay
         self._handshake_for = handshake_for
@@ -98,12 +96,12 @@ class PeerLink:
 
     @property
     def is_up(self) -> bool:
-        """The peer hears this node."""
+        """Whether the stream is open and the peer has accepted the handshake."""
         return self._channel is not None
 
     @property
     def lost_messages(self) -> int:
-        """Thrown away since the start, because the peer was away or did not keep up."""
+        """The number of messages dropped since the start, because the peer was unreachable or too slow."""
         return self._queue.lost
 
     def start(self) -> None:
@@ -111,21 +109,20 @@ class PeerLink:
         self._task = self._loop.create_task(self._run(), name=f"raft-link-{self.peer}")
 
     def take_down(self) -> None:
-        """What is sent from now on has no way; tells the owner if that is news."""
+        """Mark the link as down, drop the queued messages and call `on_down`, if it was up."""
         if self.is_up:
             self._channel = None
             self._queue.clear()
             self._on_down(self.peer)
 
     async def stop(self) -> None:
-        """Take down, and end."""
         self.take_down()
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
 
     def send(self, batch: Batch) -> None:
-        """Queue; what does not fit is lost, oldest first."""
+        """Queue messages for the peer. If the queue is full, the oldest are dropped."""
         queue, now_ms = self._queue, self._now_ms()
         lost = queue.lost
         for item in batch:
@@ -140,12 +137,12 @@ class PeerLink:
                 continue
             queue.put(item, weight, now_ms)
         if self.is_up and queue.lost > lost == self._lost_before:
-            # Once until the queue is empty again.
+            # Logged once, until the queue is empty again.
             logger.warning("node %d is too slow: the oldest Raft messages for it are dropped", self.peer)
         self._work.set()
 
     async def ask(self, frame: bytes, timeout_ms: int) -> bytes:
-        """See `GrpcTransport.ask`."""
+        """Send one request and return the response. Raises as `GrpcTransport.ask`."""
         host, port = self.address
         channel = self._channel
         if channel is None:
@@ -168,16 +165,16 @@ class PeerLink:
             answer.cancel()
 
     def dial_now(self) -> None:
-        """The peer lives: dial now instead of later."""
+        """Skip the back-off and connect now, because the peer has shown that it is alive."""
         self._dial_now.set()
 
     def on_told(self, address: Address) -> None:
-        """The peer lives, and says that it listens there."""
+        """Note the address that the peer announced in its handshake, and try it if the link is down."""
         if self.addresses.on_told(address, is_connected=self.is_up):
             self._restart_dial()
 
     def redial(self) -> None:
-        """End the stream, and see who answers now."""
+        """Close the stream and connect to the configured address again, to learn which process answers there."""
         self.addresses.start_over()
         self._restart_dial()
 
@@ -226,7 +223,7 @@ class PeerLink:
     def _log_failure(self, broken: _LinkBrokenError, failures: int) -> None:
         host, port = self.address
         if self.address != self.addresses.configured:
-            return  # another try, of which the operator need not know
+            return  # a fallback address, whose failure is not worth a log line
         if broken.is_refusal:
             if str(broken) != self._last_refusal:
                 logger.error(
@@ -246,8 +243,8 @@ class PeerLink:
     # -- one stream
 
     async def _attempt(self) -> _LinkBrokenError:
-        """The boundary of the task: a bug costs this stream, and the next one is tried. The reason is returned and not
-        raised, because nobody looks at it when the link is stopped in that moment."""
+        """Run one stream, and return why it ended. A bug costs only this stream. The reason is returned and not raised,
+        because nobody would retrieve the exception if the link is stopped at that moment."""
         try:
             async with self._relay.proxy_to(self.address) if self._relay else nullcontext() as proxy:
                 return await self._run_stream(proxy)
@@ -263,7 +260,7 @@ class PeerLink:
     async def _run_stream(self, proxy: tuple[str, str] | None) -> _LinkBrokenError:
         """Returns why a stream that was up ended; raises _LinkBrokenError when there was none."""
         way: list[tuple[str, Any]]
-        if proxy is None:  # a proxy for the world is none for the neighbours
+        if proxy is None:  # the environment's HTTP proxy is not meant for the other nodes
             target, way = _target(self.address), [("grpc.enable_http_proxy", 0)]
         else:
             target, way = f"dns:///{proxy[1]}", [("grpc.http_proxy", proxy[0])]
@@ -319,7 +316,7 @@ class PeerLink:
         self._on_up(response)
 
     async def _write_all(self, call: Any) -> _LinkBrokenError:
-        """Until the stream breaks.
+        """Write the queued messages until the stream breaks, and return the reason.
 
         The peer needs several turns of its event loop for each batch, and gRPC's flow control counts only bytes. So at
         most two receipts are outstanding, and a busy peer gets fewer and larger batches.
@@ -375,7 +372,7 @@ def _plain(details: str) -> str:
 
 
 async def _reason(call: Any, error: BaseException | None) -> _LinkBrokenError:
-    """Why the call ended, in words."""
+    """Return an error that says in plain words why a gRPC call ended."""
     if not call.done():
         return _LinkBrokenError(str(error))
     code: grpc.StatusCode = await call.code()
@@ -390,7 +387,7 @@ async def _outcome(call: Any) -> bytes:
 
 
 def _failure_of(error: grpc.aio.AioRpcError, peer: str) -> Exception:
-    """The exception for a request that failed; see `GrpcTransport.ask`."""
+    """Translate the gRPC status of a failed request into an exception of `GrpcTransport.ask`."""
     text = f"{peer}: {_plain(error.details() or error.code().name)}"
     if error.code() is grpc.StatusCode.UNIMPLEMENTED:
         return CannotBeAskedError(text)
@@ -415,5 +412,5 @@ def _options(limits: TransportLimits) -> list[tuple[str, Any]]:
         ("grpc.http2.ping_timeout_ms", limits.keepalive_timeout_ms),
         ("grpc.http2.max_pings_without_data", 0),
         ("grpc.enable_retries", 0),
-        ("grpc.use_local_subchannel_pool", 1),  # see the module's docstring
+        ("grpc.use_local_subchannel_pool", 1),  # no back-off shared with earlier attempts
     ]

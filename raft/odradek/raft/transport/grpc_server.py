@@ -1,8 +1,7 @@
-"""The way from all peers to this node: greets who calls, and hands on what those say and ask who belong here.
+"""The gRPC server for the Raft streams and requests of other nodes (`proto/odradek/proto/v1/raft.proto`).
 
-Decides nothing about who is welcome (`greeting`); decides that a node has one incoming stream, the newest. Invariants:
-no batch is handed on before the welcome, or after the stream was ended; the sender of a message is who greeted.
-Source: `proto/odradek/proto/v1/raft.proto`.
+A node has one incoming stream, its newest. No batch is delivered before the handshake is accepted, or after the stream
+was ended. The sender of every message is the node that made the handshake.
 """
 
 import asyncio
@@ -35,7 +34,7 @@ SERVICE: Final = "odradek.proto.v1.RaftTransportService"
 
 @dataclass(slots=True, eq=False)
 class _IncomingStream:
-    """`ended` holds the sentence with which it is ended from this side."""
+    """The open stream of one peer. `ended` gets the reason when this node ends it."""
 
     node_id: int
     incarnation: int
@@ -47,7 +46,7 @@ class _IncomingStream:
 
 
 class RaftServer:
-    """Use: `await start(...)`, `await stop()`."""
+    """Accepts the Raft streams and requests of peers, and passes their handshakes, batches and frames to callbacks."""
 
     def __init__(
         self,
@@ -97,13 +96,13 @@ class RaftServer:
             stream.end(sentence)
 
     def incarnation_of(self, node_id: int) -> int | None:
-        """That of the process whose stream is open."""
+        """Return the incarnation of the process whose stream is open for this node id, if any."""
         stream = self._streams.get(node_id)
         return stream.incarnation if stream is not None else None
 
     @property
     def sources(self) -> tuple[int, ...]:
-        """Nodes whose stream is open."""
+        """The ids of the nodes whose incoming stream is open."""
         return tuple(self._streams)
 
     async def _exchange(self, _: AsyncIterator[bytes], context: Any) -> None:
@@ -133,8 +132,7 @@ class RaftServer:
             judged = self._on_handshake(handshake, context.peer())
             if isinstance(judged, HandshakeRefusal):
                 await context.abort(grpc.StatusCode.FAILED_PRECONDITION, judged.sentence)
-            # Why a task of its own: gRPC cancels this one when the caller gives up, and what it began has to end in one
-            # piece.
+            # A separate task, because gRPC cancels this one when the caller gives up, and the request must finish.
             work = asyncio.ensure_future(self._on_ask(frame))
             self._asked.add(work)
             work.add_done_callback(self._asked.discard)
@@ -144,7 +142,7 @@ class RaftServer:
             raise AssertionError("abort does not return") from error
 
     async def _listen(self, stream: _IncomingStream, context: Any) -> None:
-        """Until one side ends the stream."""
+        """Deliver the batches of a stream until one side ends it."""
         # Why a task of its own: cancelling the one that gRPC made can leave a stream that never ends for the peer.
         reader = asyncio.get_running_loop().create_task(self._deliver_batches(stream, context))
         try:
@@ -189,7 +187,7 @@ class RaftServer:
             stream.end(f"invalid Raft message: {error}")
         except Exception:
             if ended.done() or self._server is None:
-                return  # gRPC's way of saying so
+                return  # gRPC raises when a stream or the server was closed
             # The boundary of the task: a bug costs this stream, and the peer begins another.
             logger.exception("messages from node %d could not be processed", stream.node_id)
             stream.end("the receiver had an internal error")
@@ -203,7 +201,7 @@ def _options(limits: TransportLimits) -> list[tuple[str, Any]]:
         ("grpc.keepalive_timeout_ms", limits.keepalive_timeout_ms),
         ("grpc.http2.ping_timeout_ms", limits.keepalive_timeout_ms),
         ("grpc.http2.max_pings_without_data", 0),
-        # The peers ping as often as we do; they are not to be punished for it.
+        # Peers ping as often as this node does, which gRPC's default would treat as abuse.
         ("grpc.http2.min_ping_interval_without_data_ms", limits.keepalive_ms // 2),
         ("grpc.http2.max_ping_strikes", 0),
         ("grpc.so_reuseport", 0),  # two nodes must not share a port unnoticed

@@ -1,12 +1,9 @@
-"""Raft's messages between processes, and requests to the one that leads: a gRPC stream to each peer, and a server for
-theirs.
+"""Raft's transport between processes: a gRPC stream to each peer, and a server for the peers' streams and requests.
 
-Decides nothing: `greeting` judges who belongs together, `grpc_link` when to dial, `outbox` what is lost. Invariants:
-`send` neither blocks nor raises; `on_peer_lost` follows each `on_peer_found` once, in the turn of the loop that learns
-of the break; the module loads gRPC only when it is started (which costs 0.1 s and 13 MB).
-
-A refusal is one log line on each side until its reason changes, and is tried again: configurations are repaired while
-nodes run. Works on uvloop and on asyncio's loops, not on a virtual one: gRPC has a thread of its own.
+`send` neither blocks nor raises. Each `on_peer_found` is followed by one `on_peer_lost`, in the turn of the event loop
+that learns of the break. A refused handshake is logged once per reason on each side and retried, because settings are
+corrected while nodes run. gRPC is imported only by `start` (0.1 s and 13 MB). It has a thread of its own, so the
+transport works on uvloop and asyncio's loops, but not in virtual time.
 """
 
 import asyncio
@@ -41,12 +38,11 @@ async def _serve_nothing(_: bytes) -> bytes:
 
 
 class GrpcTransport:
-    """Use: `await start(host, port)`, then `send`, `set_peers`, and `await stop()`; all on the loop's thread.
+    """Sends Raft messages and requests to the other controllers over gRPC, and receives theirs.
 
-    `cluster_id` is asked at every greeting and may be empty until the cluster is founded. If `peers` names this node
-    itself, the peers are told that address. `on_batch` gets what a peer sent, in order, as `RaftHost.receive` takes
-    it. `on_ask` returns the response to a peer's request, or raises ValueError for one that is not served.
-    `on_peer_found` and `on_peer_lost` say whether what is sent to a peer has a way.
+    `cluster_id` is called at every handshake, and may return "" until the cluster is founded. If `peers` has this node
+    itself, the peers are told that address. `on_batch` gets a peer's messages in order. `on_ask` returns the response
+    to a peer's request, or raises ValueError. `on_peer_found` and `on_peer_lost` report whether a peer is reachable.
     """
 
     def __init__(
@@ -71,11 +67,11 @@ class GrpcTransport:
         self._on_peer_found = on_peer_found
         self._on_ask = on_ask
         self.history = History()
-        """Of the log here; may be set until `start`."""
+        """The cluster history of this node's log. It may be set until `start`."""
         self.former_peers: Mapping[int, Address] = {}
         """Where peers listened before the setting changed, as a second try; may be set until `start`."""
         self.relay: Relay | None = None
-        """May be set until `start`."""
+        """Carries the connections if the port is shared. It may be set until `start`."""
         self._handshake = Handshake(node_id, self._peers)
         self._links: dict[int, PeerLink] = {}
         self._server: RaftServer | None = None
@@ -87,18 +83,18 @@ class GrpcTransport:
 
     @property
     def port(self) -> int:
-        """Where it listens, once started."""
+        """The port of the gRPC server, once started."""
         assert self._port is not None, "the transport is not started"
         return self._port
 
     @property
     def connected(self) -> tuple[int, ...]:
-        """Peers that hear this node now."""
+        """The peers to which this node has an open stream."""
         return tuple(peer for peer, link in self._links.items() if link.is_up)
 
     @property
     def lost_messages(self) -> dict[int, int]:
-        """By peer: what was thrown away, because it was away or did not keep up."""
+        """The number of dropped messages for each peer, because it was unreachable or too slow."""
         return {peer: link.lost_messages for peer, link in self._links.items()}
 
     async def start(self, host: str, port: int) -> None:
@@ -117,15 +113,14 @@ class GrpcTransport:
         return self._peers.get(peer) if link is None else link.addresses.answered
 
     def send(self, to: int, batch: Batch) -> None:
-        """See `Transport.send`."""
         link = self._links.get(to)
         if link is not None:
             link.send(batch)
 
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
-        """The response of a peer to one request.
+        """Send one request to a peer, and return its response.
 
-        Raises NotAskedError where nothing was done, CannotBeAskedError where the peer has an earlier release;
+        Raises NotAskedError if nothing was done, and CannotBeAskedError if the peer has an earlier release.
         ConnectionError and TimeoutError leave open whether the request was carried out.
         """
         link = self._links.get(to)
@@ -142,7 +137,7 @@ class GrpcTransport:
             self._adjust()
 
     async def stop(self) -> None:
-        """End every stream. Nothing is called any more."""
+        """Close all streams and the server. No callback is called afterwards."""
         for task in self._tasks:
             task.cancel()
         if self._tasks:
@@ -169,7 +164,7 @@ class GrpcTransport:
         )
 
     def on_link_up(self, response: HandshakeResponse) -> None:
-        """The peer hears this node until `on_link_down`."""
+        """Report a peer as reachable, and end an incoming stream of another process that claims its node id."""
         peer = response.node_id
         self._handshake.on_link_up(peer, response.incarnation)
         if self._server is not None:
@@ -185,11 +180,11 @@ class GrpcTransport:
             self._on_peer_lost(peer)
 
     def on_given_up(self, reason: str) -> None:
-        """A peer says that the cluster goes on without the log of this node."""
+        """Stop Raft on this node, because a peer says that the cluster continued without its log."""
         self.history.give_up(reason)
 
     def on_handshake(self, handshake: HandshakeRequest, caller: str) -> HandshakeResponse | HandshakeRefusal:
-        """`caller` is gRPC's name for the other end of the connection."""
+        """Accept or refuse the handshake of another node. `caller` is gRPC's name for its end of the connection."""
         source, objection = self.relay.caller(caller) if self.relay else (caller, "")
         cluster_id, history = self._cluster_id(), self.history
         refusal = (
@@ -218,7 +213,7 @@ class GrpcTransport:
     # -- streams
 
     def _adjust(self) -> None:
-        """Make the links fit the peers."""
+        """Start and stop links, and end incoming streams, to match the current peers."""
         from odradek.raft.transport.grpc_link import PeerLink
 
         for peer, link in list(self._links.items()):
@@ -240,7 +235,7 @@ class GrpcTransport:
                 link.start()
 
     def _repeat_handshakes(self) -> None:
-        """All peers, because some may belong to another history than this node does now."""
+        """Reconnect to all peers, because this node has adopted another history, which some may not share."""
         if self._server is not None:
             for peer in self._server.sources:
                 self._server.end_stream(
@@ -255,7 +250,7 @@ class GrpcTransport:
         task.add_done_callback(self._tasks.discard)
 
     def _log_refusal(self, refusal: HandshakeRefusal, node_id: int, source: str) -> None:
-        """One line per node until the reason changes; strangers may come with any number of ids."""
+        """Log a refused handshake once per node and reason. The memory is bounded, because callers may claim any id."""
         if refusal.is_passing or self._refused.get(node_id) == refusal.sentence:
             return
         self._refused[node_id] = refusal.sentence

@@ -1,15 +1,12 @@
-"""Who may send Raft messages to this node: the judgement on a stranger's hello.
+"""The handshake of Raft connections: checks protocol version, cluster id, node id and history.
 
-Decides whether a stream belongs here (cluster, ids, protocol, history), and which of two processes with one node id is
-the real one; does not decide when to dial. Invariants: two nodes that both know their cluster and know different ones
-never exchange a batch, nor do two with logs of different histories; a node that knows none joins only nodes that it
-finds by its own setting; of two living processes with one id, the one that answers at the id's configured address is
-heard, and the other is refused for good.
+Two nodes with different cluster ids never exchange a batch, nor do two whose logs have different histories. A node
+without a cluster id joins only nodes that it reaches by its own setting.
 
-How the last works: a process draws an incarnation when it starts. While our own stream to the address is up, we know
-the incarnation that lives there. A hello with another one comes from a restarted node whose death we have not noticed,
-or from an impostor: it is refused once and the address is dialled again. Who answers then is the node; the other
-incarnation is an impostor.
+Of two running processes with one node id, only the one at the configured address is accepted. Each process draws a
+random incarnation at its start, and this node knows the one behind its own outgoing stream. A handshake with another
+incarnation comes from a restarted node or from an impostor. It is refused once, and the address is dialled again. The
+process that answers there is the node, and the other one is refused for good.
 """
 
 from collections.abc import Callable, Mapping
@@ -22,20 +19,20 @@ from odradek.raft.ports import Address
 PROTOCOL_VERSION: Final = 1
 _ID_CHARACTERS: Final = 16
 _ALONE: Final = "g"
-"""Begins the id of a founding; the others are hexadecimal."""
+"""The prefix of the history id of a cluster that a single node founded. Other ids are hexadecimal."""
 SUSPECTS_MAX: Final = 16
-"""Incarnations remembered per node, of each sort; the oldest is forgotten first."""
+"""How many suspects, and how many impostors, are remembered per node. The oldest is forgotten first."""
 
 
 @dataclass(slots=True)
 class History:
-    """Which history the log of a node belongs to: one cluster id has several after `--force-voters`, and where nodes
-    founded clusters apart.
+    """Identifies the lineage of a node's Raft log. One cluster id has several after `--force-voters`, or if nodes
+    founded clusters separately.
 
-    `ids` has one id if a single node founded the cluster, and one for each time that a node went on without other
-    members, oldest first, one directly after the other; all have the same length. A history gives up the logs of those
-    that it begins with. `store` makes other ids durable. `give_up` ends consensus on this node, for the reason that it
-    is given."""
+    `ids` concatenates ids of equal length, oldest first: one if a single node founded the cluster, and one for each
+    time that a node continued without other members. A history invalidates the logs of those that are its prefix.
+    `store` makes new ids durable, and `give_up` stops Raft on this node with a reason.
+    """
 
     ids: str = ""
     is_blank: Callable[[], bool] = lambda: False
@@ -50,8 +47,8 @@ class History:
 
 @dataclass(frozen=True, slots=True)
 class HandshakeRequest:
-    """Who calls, and the node it expects here. `cluster_id` is empty before the cluster is founded. `host` and `port`:
-    where the caller says that it listens; a node of an earlier release says nothing."""
+    """Opens a Raft connection: identifies the caller, and names the node `to` that it expects. `cluster_id` is empty
+    before the cluster is founded. `host` and `port` are where the caller listens; an earlier release sends neither."""
 
     protocol_version: int
     cluster_id: str
@@ -66,7 +63,7 @@ class HandshakeRequest:
 
 @dataclass(frozen=True, slots=True)
 class HandshakeResponse:
-    """Who answers."""
+    """Accepts a Raft connection, and identifies the node that answers."""
 
     protocol_version: int
     cluster_id: str
@@ -77,9 +74,11 @@ class HandshakeResponse:
 
 @dataclass(frozen=True, slots=True)
 class HandshakeRefusal:
-    """`sentence` is for the operator. `is_passing`: it will be known in a moment whether the caller is welcome.
-    `redial`: for that, end our own stream to the node and connect again, to learn who lives there now.
-    `is_given_up`: the caller's log may never take part again."""
+    """The reason why a Raft connection is refused, as a `sentence` for the operator.
+
+    `is_passing`: the refusal is temporary. `redial`: this node has to reconnect to the caller's address, to learn which
+    process is there. `is_given_up`: the caller's log may never take part again.
+    """
 
     sentence: str
     is_passing: bool = False
@@ -89,7 +88,8 @@ class HandshakeRefusal:
 
 @dataclass(slots=True)
 class _Peer:
-    """`linked` is the incarnation that answered our last dial, while that stream is up. Dicts serve as ordered sets."""
+    """The incarnations seen for one peer's node id. `linked` is the one behind the open outgoing stream, and the dicts
+    serve as ordered sets."""
 
     address: Address
     linked: int | None = None
@@ -98,7 +98,7 @@ class _Peer:
 
 
 class Handshake:
-    """All that a node knows about the identity of its peers."""
+    """Checks the handshakes of incoming Raft connections against what this node knows of its peers."""
 
     def __init__(self, node_id: int, peers: Mapping[int, Address]) -> None:
         self._node_id = node_id
@@ -115,7 +115,7 @@ class Handshake:
         }
 
     def check(self, caller: HandshakeRequest, cluster_id: str, history: History) -> HandshakeRefusal | None:
-        """None: the caller is welcome. `cluster_id` and `history` are those of this node; the id may be empty still."""
+        """Return why the caller is refused, or None. `cluster_id` (perhaps empty) and `history` are this node's."""
         sentence = self._mismatch(caller, cluster_id)
         if sentence is not None:
             return HandshakeRefusal(sentence)
@@ -127,7 +127,7 @@ class Handshake:
         return refusal or self._check_incarnation(caller) or self._check_reachable(caller, cluster_id)
 
     def on_link_up(self, node_id: int, incarnation: int) -> None:
-        """`incarnation` answered at the address of the peer `node_id`."""
+        """Note which incarnation answers at a peer's address. Other incarnations that claimed its id are impostors."""
         peer = self._peers.get(node_id)
         if peer is None:
             return
@@ -139,13 +139,13 @@ class Handshake:
         peer.suspects.clear()
 
     def on_link_down(self, node_id: int) -> None:
-        """Our stream to the peer broke: who lives at its address is open again."""
+        """Forget which incarnation is at a peer's address, because the stream to it broke."""
         if node_id in self._peers:
             self._peers[node_id].linked = None
 
     def is_heard(self, node_id: int, incarnation: int) -> bool:
-        """Whether an open stream of that process may stay. Of another than the one that answers at the address it may
-        not, and that process is not heard again."""
+        """Whether an incoming stream may stay open. If another process answers at the peer's address, it is refused for
+        good."""
         peer = self._peers.get(node_id)
         if peer is None:
             return False
@@ -192,8 +192,8 @@ class Handshake:
         return HandshakeRefusal(sentence, is_passing=True, redial=redial)
 
     def _check_reachable(self, caller: HandshakeRequest, cluster_id: str) -> HandshakeRefusal | None:
-        """A node without a cluster joins nodes that it has found itself. Others may look for a node of their cluster
-        that had this address before."""
+        """Refuse a caller that this node, still without a cluster, has not reached itself. The caller may be looking
+        for a member of its cluster that had this address before."""
         peer = self._peers[caller.node_id]
         if cluster_id or not caller.cluster_id or peer.linked == caller.incarnation:
             return None
@@ -224,17 +224,17 @@ class Handshake:
 
 
 def founded_alone(random: Random) -> str:
-    """The first id of a history that one node founds."""
+    """Return a random history id for a cluster that a single node founds."""
     return f"{_ALONE}{random.randrange(0, 1 << 60):015x}"
 
 
 def _founding(ids: str) -> str:
-    """What tells clusters of one id apart; empty for one that several nodes, or an earlier release, founded."""
+    """Return the founding id of a history; empty if several nodes, or an earlier release, founded the cluster."""
     return ids[:_ID_CHARACTERS] if ids.startswith(_ALONE) else ""
 
 
 def given_up(node_id: int) -> str:
-    """For the operator."""
+    """Return the operator's message for a node without which the cluster has continued."""
     return (
         f"the cluster continued without node {node_id} (`--force-voters`), so the data of that node is outdated: start"
         f" node {node_id} with empty directories, which the other nodes fill"

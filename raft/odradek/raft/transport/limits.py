@@ -1,4 +1,4 @@
-"""Limits and timeouts of the transport between nodes. Each has a unit, and what cannot work is refused here."""
+"""The limits and timeouts of Raft's gRPC transport."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -6,35 +6,34 @@ from typing import Final
 from odradek.raft.core.config import MIB
 
 WANTS_RECEIPTS: Final = ("odradek-receipts", "1")
-"""Metadata of a stream. The callee then sends an empty response after its welcome, and after each BATCHES_PER_RECEIPT
-batches. A callee of an earlier release sends none."""
+"""The gRPC metadata that asks for flow control: an empty response after the handshake, and after every
+BATCHES_PER_RECEIPT batches. A server of an earlier release sends none."""
 BATCHES_PER_RECEIPT: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
 class TransportLimits:
-    """Silent loss of a peer (no packet comes back at all) is noticed after keepalive and timeout together at the
-    latest; a broken connection at once."""
+    """The sizes and timeouts of the connections between Raft peers. Invalid values raise ValueError. A peer that goes
+    silent is noticed within `keepalive_ms` plus `keepalive_timeout_ms`, and a broken connection at once."""
 
     message_bytes_max: int = 16 * MIB
     """The largest message on the wire, in both directions; above `RaftConfig.proposal_bytes_max`, because an entry
     travels whole."""
     write_bytes_max: int = 1 * MIB
-    """What waits is put together up to this size; a single larger message leaves alone."""
+    """Queued messages are combined into writes up to this size. A larger message is sent alone."""
     queue_bytes_max: int = 32 * MIB
-    """Per peer."""
+    """This limit and the next apply to the send queue of each peer."""
     queue_messages_max: int = 8192
-    """Per peer."""
     queue_age_ms_max: int = 500
-    """What waited longer for a connection to come up is lost: an election timeout later nobody needs it."""
+    """A message that waited longer for a connection is dropped: after an election timeout nobody needs it."""
     handshake_timeout_ms: int = 2000
-    """From dialling to the other side's welcome, and from a connection to its hello."""
+    """How long each side of a new connection waits for the other's handshake."""
     retry_first_ms: int = 50
     retry_max_ms: int = 1000
     keepalive_ms: int = 2000
     keepalive_timeout_ms: int = 2000
     calls_max: int = 4096
-    """Incoming streams and requests under way, of friends and strangers."""
+    """The limit for concurrent incoming streams and requests, of peers and of unknown callers."""
 
     def __post_init__(self) -> None:
         for name in self.__slots__:

@@ -1,14 +1,11 @@
-"""Raft messages as protobuf: the codec is derived from the classes of `core.messages` and from the schema.
+"""Encodes and decodes Raft messages as protobuf (`proto/odradek/proto/v1/raft.proto`).
 
-Decides nothing about transport. For each class there is one protobuf message of the same name with the same fields,
-except `sender` and `to`, which belong to the stream and so cannot be forged; a class without its counterpart, or with
-other fields, fails the import. Tuples and sets are repeated fields, structures are nested messages, `None` is absence.
+Each class of `core/messages` has a protobuf message of the same name and fields, or the import fails. `sender` and `to`
+are not sent: they come from the stream, and so cannot be forged. Tuples and sets are repeated fields, structures are
+nested messages, and `None` is an absent field. Two encoded batches of one sender may be concatenated.
 
-What is derived is the text of straight-line functions, compiled once at import: closures over the fields took two to
-five times as long. Measured: 2 to 3 us of CPU to write an entry or a heartbeat, 2 to 5 us to read one.
-
-Two batches of one sender, encoded and put one after the other, are the encoding of both (protobuf merges them).
-Source: `proto/odradek/proto/v1/raft.proto`.
+The functions are generated as text and compiled at import, because closures over the fields took two to five times as
+long. Measured: 2 to 3 us of CPU to write an entry or a heartbeat, 2 to 5 us to read one.
 """
 
 import re
@@ -25,26 +22,26 @@ from odradek.raft.ports import Batch
 from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse
 
 MESSAGE_BYTES_MAX: Final = 128
-"""No message takes more on the wire, beside what `weigh` counts for the values it carries."""
+"""An upper bound for the encoded size of a message, without the variable-length values that `weigh` adds."""
 _ITEM_BYTES_MAX: Final = 48
-"""The same for an item of a repeated field, and for a nested structure."""
+"""An upper bound for the encoded overhead of an item of a repeated field, or of a nested structure."""
 _ENVELOPE: Final = ("sender", "to")
 _PLAIN: Final = (int, bool, str, bytes)
 _T = TypeVar("_T", HandshakeRequest, HandshakeResponse)
 
 
 class MalformedBatchError(ValueError):
-    """The bytes are not what belongs at this place of a stream."""
+    """A peer sent bytes that are not the protobuf message expected at this point of the stream."""
 
 
 class _Kind(NamedTuple):
-    """One class of messages, and its place in the envelope."""
+    """The generated functions for one class of Raft messages, and its `case` in the `oneof` of RaftMessage."""
 
     case: str
     write: Callable[[Message, Any], None]
-    """Into the protobuf message."""
+    """Fills a protobuf message from a Raft message."""
     read: Callable[[int, int, Any], Message]
-    """Sender, receiver and protobuf message."""
+    """Builds a Raft message from the sender, the receiver and a protobuf message."""
     weigh: Callable[[Message], int]
 
 
@@ -81,7 +78,7 @@ def decode_batch(data: bytes, sender: int, to: int) -> list[tuple[int, Message]]
 
 
 def weigh(message: Message) -> int:
-    """A bound for the bytes that `message` takes in a batch."""
+    """Return an upper bound for the bytes that `message` takes in a batch."""
     return MESSAGE_BYTES_MAX + _KINDS[type(message)].weigh(message)
 
 
@@ -91,7 +88,7 @@ def encode_handshake(handshake: HandshakeRequest) -> bytes:
 
 
 def decode_handshake(data: bytes) -> HandshakeRequest:
-    """Raises MalformedBatchError."""
+    """Decode the first ExchangeRequest of a stream. Raises MalformedBatchError."""
     try:
         request = raft_pb2.ExchangeRequest.FromString(data)
     except DecodeError as error:
@@ -107,7 +104,7 @@ def encode_ask(handshake: HandshakeRequest, frame: bytes) -> bytes:
 
 
 def decode_ask(data: bytes) -> tuple[HandshakeRequest, bytes]:
-    """Who asks, and the frame. Raises MalformedBatchError."""
+    """Return the caller's handshake and the Kafka request frame of an AskRequest. Raises MalformedBatchError."""
     try:
         request = raft_pb2.AskRequest.FromString(data)
     except DecodeError as error:
@@ -121,7 +118,7 @@ def encode_answer(frame: bytes) -> bytes:
 
 
 def decode_answer(data: bytes) -> bytes:
-    """The frame. Raises MalformedBatchError."""
+    """Return the Kafka response frame of an AskResponse. Raises MalformedBatchError."""
     try:
         return raft_pb2.AskResponse.FromString(data).frame
     except DecodeError as error:
@@ -137,13 +134,13 @@ def _from_proto(cls: type[_T], message: object) -> _T:
 
 
 def encode_handshake_response(response: HandshakeResponse) -> bytes:
-    """The first and only ExchangeResponse of a stream."""
+    """Encode the first ExchangeResponse of a stream."""
     body = raft_pb2.HandshakeResponse(**asdict(response))
     return raft_pb2.ExchangeResponse(handshake=body).SerializeToString()
 
 
 def decode_handshake_response(data: bytes) -> HandshakeResponse:
-    """Raises MalformedBatchError."""
+    """Decode the first ExchangeResponse of a stream. Raises MalformedBatchError."""
     try:
         response = raft_pb2.ExchangeResponse.FromString(data)
     except DecodeError as error:
@@ -157,7 +154,7 @@ def decode_handshake_response(data: bytes) -> HandshakeResponse:
 
 
 def _derive_kinds(classes: Sequence[type]) -> dict[type, _Kind]:
-    """Raises TypeError when classes and schema disagree."""
+    """Generate the codec of each class. Raises TypeError if the classes and the schema disagree."""
     cases = {field.name for field in raft_pb2.RaftMessage.DESCRIPTOR.oneofs_by_name["kind"].fields}
     kinds = {cls: _derive_kind(cls) for cls in classes}
     if cases != {kind.case for kind in kinds.values()}:
@@ -186,8 +183,7 @@ def _derive_kind(cls: type) -> _Kind:
 
 
 class _CodecSource:
-    """The text of one class's functions. `names` are the classes that the text mentions; every nested loop has a
-    variable of its own."""
+    """Generates the source text of the codec for one message class. `names` are the classes that the text uses."""
 
     def __init__(self) -> None:
         self.names: dict[str, type] = {}
@@ -209,7 +205,7 @@ class _CodecSource:
         return [self._reading_field(kind, body, name) for name, kind in _fields(cls, omit)]
 
     def weighing(self, cls: type, value: str, omit: Sequence[str] = ()) -> list[str]:
-        """Summands, none for what `MESSAGE_BYTES_MAX` and `_ITEM_BYTES_MAX` cover."""
+        """Return the terms of the size bound, except for what `MESSAGE_BYTES_MAX` and `_ITEM_BYTES_MAX` cover."""
         terms = []
         for name, kind in _fields(cls, omit):
             terms += self._weighing_field(kind, f"{value}.{name}")
@@ -276,7 +272,7 @@ def _fields(cls: type, omit: Sequence[str] = ()) -> list[tuple[str, Any]]:
 
 
 def _optional(kind: Any) -> Any:
-    """X of `X | None`, else None."""
+    """Return X for the type `X | None`, otherwise None."""
     if get_origin(kind) not in (Union, UnionType):
         return None
     (inner,) = [option for option in get_args(kind) if option is not NoneType]
@@ -284,7 +280,7 @@ def _optional(kind: Any) -> Any:
 
 
 def _repeated(kind: Any) -> Any:
-    """X of `tuple[X, ...]` and `frozenset[X]`, else None."""
+    """Return X for the types `tuple[X, ...]` and `frozenset[X]`, otherwise None."""
     if (get_origin(kind) is tuple and get_args(kind)[1:] == (Ellipsis,)) or get_origin(kind) is frozenset:
         return get_args(kind)[0]
     return None

@@ -1,9 +1,8 @@
-"""Where a peer may listen: as `controller.quorum.voters` says, as the peer says itself, or as the setting said before.
+"""Chooses the address at which to dial a Raft peer: the configured one, the one that it announces, or its former one.
 
-Decides which address is dialled next. While an address changes, some nodes have the new setting and some the old one,
-so the first address at which the peer answers counts. What a peer says of itself is only tried: the greeting there
-tells who answers. Invariant: after `start_over` the setting's address comes first, because it tells a node from an
-impostor (`greeting`).
+While an address changes, nodes have different `controller.quorum.voters`, so the first address at which the peer
+answers counts. An announced address is only tried: the handshake there shows who answers. After `start_over` the
+configured address comes first, because it tells a node from an impostor (`handshake`).
 """
 
 from ipaddress import ip_address
@@ -12,7 +11,7 @@ from odradek.raft.ports import Address
 
 
 class PeerAddresses:
-    """`configured`: by the setting. `former`: by the setting before it changed."""
+    """Rotates through the possible addresses of one peer. `former` is its address before the setting changed."""
 
     def __init__(self, configured: Address, former: Address | None = None) -> None:
         self.configured = configured
@@ -20,16 +19,15 @@ class PeerAddresses:
         self._told: Address | None = None
         self._is_tried = False
         self.current = configured
-        """Dialled now or next; while the peer is connected, where it answered."""
+        """The address to dial next or, while the peer is connected, the one where it answered."""
         self.answered = configured
         """Where the peer answered last."""
 
     def on_answer(self) -> None:
-        """The peer answers at the current address."""
         self.answered = self.current
 
     def on_failure(self) -> None:
-        """The peer does not answer at the current address."""
+        """Move on to the next address, because the peer does not answer at the current one."""
         known = [one for one in (self.configured, self._told, self.former) if one is not None]
         following = known[known.index(self.current) + 1 :] if self.current in known else known
         self.current = following[0] if following else self.configured
@@ -38,8 +36,8 @@ class PeerAddresses:
         self.current = self.configured
 
     def on_told(self, address: Address, *, is_connected: bool) -> bool:
-        """The peer says that it listens there. True if it is to be dialled there at once: that is tried once after each
-        connection, because what the peer says may be wrong."""
+        """Note the address that the peer announces, and return whether to dial it at once. That is tried only once
+        after each connection, because the address may be wrong."""
         host, port = address
         if address != self._told and port and not is_useless(host, self.configured[0]):
             self._told, self._is_tried = address, False
@@ -53,7 +51,7 @@ class PeerAddresses:
 
 
 def is_useless(host: str, configured: str) -> bool:
-    """It means another machine here than at the peer, or none."""
+    """Whether an announced host cannot reach a peer: it is empty, a wildcard, or loopback on another machine."""
     return not host or _is_unspecified(host) or (_is_loopback(host) and not _is_loopback(configured))
 
 

@@ -1,8 +1,6 @@
-"""What waits to leave for one peer: a queue with a limit in bytes and one in messages.
+"""The bounded queue of Raft messages for one peer, which drops the oldest when the peer does not keep up.
 
-Decides what is lost when the peer does not keep up: the oldest. Raft copes with every loss; the newest messages carry
-the term, the commit index and the position that the leader believes in now, while the oldest have been given up by
-their sender long ago. Order is kept among those that leave. Does not decide when something is sent.
+Raft copes with any loss, and the newest messages have the current term, commit index and log position.
 """
 
 from collections import deque
@@ -13,13 +11,15 @@ T = TypeVar("T")
 
 
 class _QueuedItem(NamedTuple, Generic[T]):
+    """A queued message, with its size in bytes and the time when it was queued."""
+
     weight: int
     since_ms: int
     item: T
 
 
 class SendQueue(Generic[T]):
-    """`bytes_max` and `items_max` bound what waits. `lost` counts what was thrown away since the start."""
+    """A FIFO queue with a limit in bytes and one in items. `lost` counts the items that it has dropped."""
 
     def __init__(self, bytes_max: int, items_max: int) -> None:
         assert bytes_max > 0 and items_max > 0, (bytes_max, items_max)
@@ -37,7 +37,8 @@ class SendQueue(Generic[T]):
         return self._bytes
 
     def put(self, item: T, weight: int, now_ms: int) -> None:
-        """`weight` in bytes. An item heavier than the whole outbox is lost itself."""
+        """Queue an item of `weight` bytes, dropping the oldest if needed. One larger than the whole queue is
+        dropped."""
         if weight > self._bytes_max:
             self.lost += 1
             return
@@ -47,7 +48,7 @@ class SendQueue(Generic[T]):
             self._drop_first()
 
     def take(self, bytes_max: int) -> Sequence[T]:
-        """The oldest items of together at most `bytes_max`, but one at least; nothing if nothing waits."""
+        """Remove and return the oldest items up to `bytes_max`, but at least one unless the queue is empty."""
         taken: list[T] = []
         waiting = self._waiting
         while waiting and (not taken or waiting[0].weight <= bytes_max):
@@ -58,12 +59,11 @@ class SendQueue(Generic[T]):
         return taken
 
     def drop_older(self, since_ms: int) -> None:
-        """Lose what was put before `since_ms`: nobody waits for it any more."""
+        """Drop the items that were queued before `since_ms`."""
         while self._waiting and self._waiting[0].since_ms < since_ms:
             self._drop_first()
 
     def clear(self) -> None:
-        """Lose everything."""
         self.lost += len(self._waiting)
         self._waiting.clear()
         self._bytes = 0
