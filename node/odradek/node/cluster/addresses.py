@@ -1,8 +1,7 @@
-"""Who is in the cluster and where a client reaches them.
+"""Chooses the address of each broker that a client is given, for example in Metadata responses.
 
-Decides: the address of each broker for the client that asks. A broker other than this node is where it
-registered for the listener the client came in on; this node is where its `advertised.listeners` say, and
-without them where this client dialled, which works through port forwards and wildcard listeners alike.
+Another broker has the address that it registered for the client's listener. This node has that of its
+`advertised.listeners`, or else the one that the client dialled, which works with port forwards and wildcard listeners.
 """
 
 from __future__ import annotations
@@ -16,13 +15,15 @@ from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.requests.context import RequestContext
 
 GRPC_LISTENER: Final = listeners.GRPC_LISTENER
-"""Under this name a broker tells clients where it speaks gRPC."""
+"""The listener name under which a broker registers its gRPC address for clients."""
 GRPC_NODES_LISTENER: Final = "GRPC_NODES"
-"""And under this one the other nodes, which may live in another network than clients do."""
+"""The listener name of a broker's gRPC address for other nodes, which may be in another network than clients."""
 
 
 @dataclass(frozen=True, slots=True)
 class BrokerAddress:
+    """The host, port and rack of a broker, as one client is told them."""
+
     broker_id: int
     host: str
     port: int
@@ -31,6 +32,8 @@ class BrokerAddress:
 
 
 class BrokerAddresses:
+    """Lists the brokers with their addresses for the listener on which a client is connected."""
+
     def __init__(
         self, node_id: int, advertised: Mapping[str, ListenerConfig], image: Callable[[], MetadataImage]
     ) -> None:
@@ -40,7 +43,7 @@ class BrokerAddresses:
 
     @property
     def controller_id(self) -> int:
-        """A live broker, which passes on what only the controller may do. -1 while there is none."""
+        """The id that clients are given as the controller: a live broker, which forwards to it; -1 if there is none."""
         image = self._image()
         own = image.brokers.get(self._node_id)
         if own is not None and not own.fenced:

@@ -24,7 +24,7 @@ from odradek.proto.kafka.messages.topics import CreateTopicsRequest
 
 AT_ONCE_MAX: Final = 1000
 INTERNAL_TOPICS: Final = frozenset((*INTERNAL_TOPIC_IDS, "__share_group_state"))
-"""Never created: their state is in the coordinator shards."""
+"""These topics are never created, because their state is in the coordinator shards."""
 _EXPECTED: Final = (
     ErrorCode.NONE,
     ErrorCode.TOPIC_ALREADY_EXISTS,
@@ -36,6 +36,8 @@ log = logging.getLogger(__name__)
 
 
 class AutoTopicCreation:
+    """Sends CreateTopics in the background for unknown topics that clients name, once per name at a time."""
+
     def __init__(self, router: Router, config: Callable[[], NodeConfig]) -> None:
         self._router = router
         self._config = config

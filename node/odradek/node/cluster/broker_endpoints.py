@@ -1,7 +1,7 @@
-"""At which of its endpoints another broker is asked.
+"""Chooses the endpoint at which this broker sends requests to another broker.
 
-Decides: at the one that it advertises for this node's own `inter.broker.listener.name`, as Kafka's brokers do, so that
-the setting can be changed node by node. A broker that has none of that name is asked at another one.
+As in Kafka, that is the one for this node's own `inter.broker.listener.name`, so that the setting can be changed node
+by node. A broker without a listener of that name is reached at another one.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 
 class BrokerEndpoints:
-    """Call it with a node id. `listener`: `inter.broker.listener.name`."""
+    """Maps a node id to that broker's address for `listener`, which is `inter.broker.listener.name`."""
 
     def __init__(self, listener: str, broker: Callable[[int], BrokerImage | None]) -> None:
         self._listener = listener

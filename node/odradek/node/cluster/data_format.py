@@ -31,12 +31,14 @@ _RETRY_S: Final = 1.0
 _TRANSACTIONS: Final = 3
 TABLES_LEVEL: Final = 4
 _FEW_ACLS: Final = 100
-"""To write so many again with each change is no reason to end the way back to the earlier release."""
+"""Rewriting up to so many ACLs at each change is cheap, and no reason to rule out a downgrade."""
 
 log = logging.getLogger(__name__)
 
 
 class DataFormatUpgrade:
+    """Asks the controller to raise the feature `odradek.data.version` when a request first needs a newer format."""
+
     def __init__(self, router: Router, image: Callable[[], MetadataImage]) -> None:
         self._router = router
         self._image = image
@@ -79,7 +81,7 @@ class DataFormatUpgrade:
             self._raising, self._next_attempt_at = None, after(_RETRY_S)
 
     async def _ask(self, level: int) -> str | None:
-        """Why the controller does not raise the level, or None."""
+        """Send UpdateFeatures for this level. Return the controller's reason if it refuses, otherwise None."""
         levels = {DATA_VERSION: level}
         if level == TABLES_LEVEL and not self._image().features.get(TRANSACTION_VERSION):
             levels[TRANSACTION_VERSION] = BOOTSTRAP_LEVELS[TRANSACTION_VERSION]

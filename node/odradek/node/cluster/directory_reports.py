@@ -1,7 +1,6 @@
-"""Telling the controller in which log directory a replica of this node is now (AssignReplicasToDirs, KIP-858).
+"""Tells the controller in which log directory each replica of this broker is (AssignReplicasToDirs, KIP-858).
 
-Decides when a report is repeated: until the controller has taken it, or says that there is no such replica. Of several
-for one replica the last counts. The controller needs it to know what a lost directory takes with it.
+The controller needs that to know which replicas a failed directory takes with it.
 """
 
 from __future__ import annotations
@@ -18,10 +17,10 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.log_dirs import AssignReplicasToDirsRequest
 
 Replica = tuple[bytes, int]
-"""(topic id, partition)."""
+"""A replica of this broker, as (topic id, partition)."""
 
 REPORTS_MAX: Final = 500
-"""Replicas in one request, which is built in one turn."""
+"""The limit for replicas in one request, because it is built in one turn of the event loop."""
 RETRY_MS_MIN: Final = 50
 RETRY_MS_MAX: Final = 5_000
 _TIMEOUT_S: Final = 2
@@ -30,18 +29,20 @@ log = logging.getLogger(__name__)
 
 
 class DirectoryReports:
+    """Sends AssignReplicasToDirs until the controller accepts it, or knows no such replica. The last report wins."""
+
     def __init__(self, broker_id: int, broker_epoch: Callable[[], int], router: Router) -> None:
         self._broker_id = broker_id
         self._broker_epoch = broker_epoch
         self._router = router
         self._waiting: dict[Replica, tuple[bytes, bool]] = {}
-        """Directory ids, and whether the replica is damaged."""
+        """For each replica that is not reported yet: its directory id, and whether it is damaged."""
         self._work: asyncio.Task[None] | None = None
 
     def report(
         self, topic_id: bytes, partition: int, directory_id: bytes, *, is_damaged: bool = False
     ) -> None:
-        """See `log_dirs/directories.Report`."""
+        """Queue the report that a replica is in this log directory, and start to send it."""
         self._waiting.pop((topic_id, partition), None)
         self._waiting[topic_id, partition] = directory_id, is_damaged
         if self._work is None or self._work.done():
@@ -57,7 +58,7 @@ class DirectoryReports:
         )
 
     async def _send(self) -> bool:
-        """One request. False when it has to be sent again."""
+        """Send one request with the oldest reports. Return False if it has to be sent again."""
         _, are_damaged = next(iter(self._waiting.values()))
         oldest = islice(self._waiting.items(), REPORTS_MAX)
         batch = {replica: told for replica, told in oldest if told[1] is are_damaged}
@@ -68,7 +69,7 @@ class DirectoryReports:
             log.debug("AssignReplicasToDirs: %s", ErrorCode(response.error_code).name)
             return False
         for replica, told in batch.items():
-            if self._waiting.get(replica) == told:  # not moved on meanwhile
+            if self._waiting.get(replica) == told:  # unless a newer report replaced it
                 del self._waiting[replica]
         return True
 

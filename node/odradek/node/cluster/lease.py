@@ -1,16 +1,13 @@
-"""Until when this node may take itself for a member of the cluster.
+"""A broker's lease: how long it may accept writes after the controller has confirmed a heartbeat.
 
-A node that was paused or cut off may have been fenced meanwhile without hearing of it, and others lead its
-partitions. So it appends nothing, and acknowledges nothing that only its own disk has, unless a heartbeat that it
-*sent* less than `broker.session.timeout.ms` ago was confirmed. Each heartbeat tells the length of the lease, and the
-controller waits at least that long, from a later moment, before others lead: when that heartbeat arrived. So nodes may
-have different settings (`controller.sessions`). Pure.
+A paused or partitioned broker may be fenced without knowing it, while others lead its partitions. So it appends
+nothing, and acknowledges nothing that only its own disk has, unless a heartbeat that it *sent* less than
+`broker.session.timeout.ms` ago was confirmed. Each heartbeat carries the lease's length, and the controller waits at
+least that long from its arrival before others lead. So nodes may have different settings (`controller/sessions`).
 
-Time that the machine does not see is not counted: with KVM's clock, for example, a virtual machine that its host pauses
-may acknowledge for the rest of its lease once it goes on. That concerns acks=1 alone: with acks=all the other in-sync
-replicas would have to fetch the record, and they follow another leader by then.
-
-Source: the argument of leases (Gray and Cheriton, 1989); only the drift of two clocks over one session matters.
+Time that the machine does not see is not counted: with KVM's clock, a paused virtual machine may acknowledge for the
+rest of its lease when it resumes. That affects only acks=1, because the other in-sync replicas follow another leader by
+then. Source: leases (Gray and Cheriton, 1989); only the drift of two clocks over one session matters.
 """
 
 from __future__ import annotations
@@ -19,12 +16,13 @@ from collections.abc import Callable
 
 
 class Lease:
-    """`now_ms` is monotonic and goes on while the process is stopped or the machine suspended."""
+    """Says whether this broker may still accept writes. `now_ms` is monotonic, and runs on during a pause or
+    suspend."""
 
     __slots__ = ("_held_until_ms", "_now_ms", "is_alone", "length_ms", "on_renewed")
 
     def __init__(self, length_ms: int, now_ms: Callable[[], int], *, is_alone: bool) -> None:
-        """`is_alone`: the only voter, who cannot be replaced, holds it always."""
+        """With `is_alone` the lease is always held, because the only node of a cluster cannot be replaced."""
         self.length_ms = length_ms
         self._now_ms = now_ms
         self.is_alone = is_alone
@@ -32,12 +30,12 @@ class Lease:
         self._held_until_ms = 0
 
     def renew(self, sent_ms: int) -> None:
-        """A heartbeat that left at `sent_ms` was confirmed."""
+        """Extend the lease, because the controller has confirmed a heartbeat that was sent at `sent_ms`."""
         self._held_until_ms = max(self._held_until_ms, sent_ms + self.length_ms)
         self.on_renewed()
 
     def drop(self) -> None:
-        """The controller has said that this node is fenced."""
+        """End the lease at once, because this broker is fenced."""
         self._held_until_ms = 0
 
     def is_held(self) -> bool:

@@ -1,10 +1,7 @@
-"""A broker's life in the cluster: registration, heartbeats, unfencing, controlled shutdown.
+"""A broker's side of its cluster membership: registration, heartbeats, unfencing and controlled shutdown.
 
-Decides when a request to the controller is repeated, and when the node counts as serving. The controller decides the
-rest. A fenced node sends heartbeats often, so that it serves soon. One that serves sends them at its heartbeat
-interval, and often again while no controller answers, because the next one needs them.
-
-Source: KIP-631 (broker registration and heartbeats), Kafka's BrokerLifecycleManager for the idea.
+A fenced broker sends heartbeats often, so that it serves soon. An unfenced one sends them at its interval, and often
+again while no controller answers, because the next one needs them. Source: KIP-631, Kafka's BrokerLifecycleManager.
 """
 
 from __future__ import annotations
@@ -38,12 +35,15 @@ _GONE = (ErrorCode.STALE_BROKER_EPOCH, ErrorCode.BROKER_ID_NOT_REGISTERED)
 
 
 class RegistrationRefusedError(Exception):
-    """The cluster does not take this node; the text is a sentence for the operator."""
+    """The controller refuses to register this broker. The text is a sentence for the operator."""
 
 
 class BrokerHealth(NamedTuple):
-    """Why others should lead: the ids of log directories that failed, and of those that take no writes for now.
-    `is_metadata_stale`: this node does not follow the metadata, and would not hear that it leads no more."""
+    """The problems that a broker reports in its heartbeats, so that other brokers lead its partitions.
+
+    `offline` and `unwritable` are the ids of log directories that failed, or accept no writes for now.
+    `is_metadata_stale`: this node cannot follow the metadata, and would not learn that it lost a leadership.
+    """
 
     offline: list[bytes]
     unwritable: list[bytes]
@@ -51,7 +51,10 @@ class BrokerHealth(NamedTuple):
 
 
 class BrokerLifecycle:
-    """Use: `register`, `begin` once the own registration is in the image, await `serving`; at the end `leave`."""
+    """Registers this broker with the active controller, and sends its heartbeats, which renew the lease.
+
+    Call `register`, then `begin` once the registration is in the local image, await `serving`, and `leave` at the end.
+    """
 
     def __init__(
         self,
@@ -89,16 +92,16 @@ class BrokerLifecycle:
         self._task: asyncio.Task[None] | None = None
         self._refusals = RateLimitedLog(log)
         self._is_cut_off = False
-        """No heartbeat was confirmed for a whole lease."""
+        """Whether no heartbeat was confirmed for a whole lease."""
         self.broker_epoch = -1
 
     @property
     def is_serving(self) -> bool:
-        """Registered and not fenced, according to the last heartbeat."""
+        """Whether this broker is registered and unfenced, according to the last heartbeat."""
         return self._serving.is_set()
 
     async def register(self) -> int:
-        """The broker epoch. Raises RegistrationRefusedError when the cluster does not want this node."""
+        """Register, with retries, and return the broker epoch. Raises RegistrationRefusedError."""
         deadline_ms = self._elapsed_ms() + self._config.initial_broker_registration_timeout_ms
         while True:
             try:
@@ -115,7 +118,7 @@ class BrokerLifecycle:
                         raise RegistrationRefusedError(other_count(ours, theirs))
                     self.broker_epoch = answer.broker_epoch
                     self._registration.previous_broker_epoch = answer.broker_epoch
-                    self._registration.shortened_topics = []  # reported once: complete at the next registration
+                    self._registration.shortened_topics = []  # reported only at the first registration
                     return answer.broker_epoch
                 if error_code is ErrorCode.INCONSISTENT_CLUSTER_ID:
                     raise RegistrationRefusedError(
@@ -134,7 +137,8 @@ class BrokerLifecycle:
         self._task = self._task or asyncio.get_running_loop().create_task(self._beat())
 
     def resume(self, broker_epoch: int) -> None:
-        """Instead of `register` and `begin`, for a broker that serves already."""
+        """Start the heartbeats of a broker that is registered and serves already, in place of `register` and
+        `begin`."""
         self.broker_epoch = self._registration.previous_broker_epoch = broker_epoch
         self._serving.set()
         self.begin()
@@ -144,7 +148,8 @@ class BrokerLifecycle:
         await self._serving.wait()
 
     def heartbeat_now(self) -> None:
-        """Something changed (another controller, a failed or full directory): do not wait for the interval."""
+        """Send a heartbeat without waiting for the interval: the controller changed, or a log directory failed or is
+        full."""
         self._heartbeat_now.set()
 
     async def leave(self, timeout_ms: int) -> bool:
@@ -167,7 +172,7 @@ class BrokerLifecycle:
         while not self._may_shut_down.is_set():
             try:
                 pause_ms = await self._beat_once()
-            except Exception:  # the boundary of this task: without heartbeats the node would stay fenced
+            except Exception:  # without heartbeats the broker would stay fenced
                 log.exception("a heartbeat failed and will be retried")
                 pause_ms = _FAILED_MS
             try:
@@ -178,7 +183,7 @@ class BrokerLifecycle:
             self._heartbeat_now.clear()
 
     async def _beat_once(self) -> int:
-        """One heartbeat; how long to wait for the next, in ms."""
+        """Send one heartbeat, and return the time until the next one in ms."""
         sent_ms = self._elapsed_ms()
         health = self._health()
         if health.is_metadata_stale:
@@ -230,10 +235,11 @@ class BrokerLifecycle:
         return max(0, sent_ms + self._interval_ms - self._elapsed_ms())
 
     def _on_silence(self, reason: str) -> None:
-        """A heartbeat was not confirmed, which matters once the lease is over: elections take less."""
+        """Handle an unconfirmed heartbeat. It matters only after the lease has ended: controller elections are
+        shorter."""
         if not self._lease.is_held():
             self._is_cut_off = True
-            if self._wants_to_leave:  # it takes no writes anyway, and the other voters may have stopped too
+            if self._wants_to_leave:  # it accepts no writes anyway, and the other voters may have stopped too
                 self._has_given_up = True
                 self._may_shut_down.set()
             self._refusals.warn(
@@ -246,7 +252,8 @@ class BrokerLifecycle:
         self._serving.clear()
         self._lease.drop()
         if error_code is ErrorCode.BROKER_ID_NOT_REGISTERED and self._is_in_image():
-            # The controllers may have lost their disks. A registration would get the next start past `joining`'s guard.
+            # The controllers may have lost their disks. Registering again would hide that from the check in
+            # `server/joining` at the next start.
             self._on_silence(_sentence(error_code))
             return _RETRY_MS
         log.warning("this node registers again: %s", _sentence(error_code))

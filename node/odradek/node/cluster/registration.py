@@ -1,4 +1,4 @@
-"""A broker's own description as Kafka's registration request. Decides nothing."""
+"""Builds a broker's BrokerRegistration request."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from odradek.proto.kafka.messages.controller import BrokerRegistrationRequest
 def registration_request(
     cluster_id: str, broker: BrokerImage, shortened_topics: Sequence[bytes] = ()
 ) -> BrokerRegistrationRequest:
-    """`broker.epoch` of an earlier life, or -1, is sent as the previous one. `shortened_topics`: ids of those of which
-    this broker may lack records that it has acknowledged."""
+    """Describe `broker` to the controller. Its `epoch`, or -1, is sent as the previous broker epoch. `shortened_topics`
+    are the ids of the topics of which this broker may have lost acknowledged records."""
     return BrokerRegistrationRequest(
         broker_id=broker.broker_id,
         cluster_id=cluster_id,

@@ -1,11 +1,9 @@
-"""A controller's side of the nodes that are only brokers. `remote_quorum` is their side.
+"""Serves the metadata log from a controller to the nodes that are only brokers. `remote_quorum` is the brokers' side.
 
-Such a broker is no member of a Raft group. It keeps one poll parked on each controller. The response says which groups
-that controller leads, and the active controller adds the committed entries of the metadata log. A broker that is
-further behind than the entries in memory gets a snapshot.
-
-A controller has no login for the listeners of brokers. So its own requests to a broker, such as transaction markers,
-are relayed in that response too.
+Such a broker is in no Raft group. It keeps one long poll open on each controller. The response says which groups that
+controller leads, and the active controller adds the committed metadata entries, or a snapshot if those are no longer in
+memory. A controller has no login for the brokers' listeners, so its own requests to a broker, such as transaction
+markers, travel in that response too.
 """
 
 from __future__ import annotations
@@ -34,26 +32,30 @@ _FORGOTTEN_AFTER_MS: Final = 5 * 60_000
 
 @dataclass(slots=True)
 class _Observer:
+    """A broker that polls this controller: its applied index, and the requests that are relayed to it."""
+
     applied_index: int = 0
     polled_ms: int = 0
     news: asyncio.Event = field(default_factory=asyncio.Event)
     unsent: dict[int, bytes] = field(default_factory=dict)
     answers: dict[int, asyncio.Future[bytes]] = field(default_factory=dict)
-    """By the id of a relayed request."""
+    """The futures for the broker's responses, by the id of the relayed request."""
 
 
 class MetadataFeed:
+    """Answers the brokers' PollController requests with metadata entries, Raft leaders and relayed requests."""
+
     def __init__(self, controller: Controller, wall_ms: Callable[[], int]) -> None:
         self._controller = controller
         self._wall_ms = wall_ms
         self._observers: dict[int, _Observer] = {}
         self._recent: dict[int, PollControllerResponse.Entry] = {}
-        """By the index of the entry before it, the oldest first."""
+        """The latest metadata entries, oldest first, keyed by the index of the preceding entry."""
         self._recent_bytes = 0
         self._request_ids = count(wall_ms() << 20)  # a response to the previous process may still arrive
 
     def observers(self) -> dict[int, tuple[int, int]]:
-        """By broker: its last applied index, and the time of its last poll."""
+        """Return the last applied index and the time of the last poll of each broker."""
         for broker_id, one in list(self._observers.items()):
             if self._wall_ms() - one.polled_ms > _FORGOTTEN_AFTER_MS:
                 del self._observers[broker_id]
@@ -69,7 +71,7 @@ class MetadataFeed:
             self.wake()
 
     def wake(self) -> None:
-        """The leadership of a group has changed, or the metadata."""
+        """Answer all waiting polls, because the metadata or the leader of a Raft group has changed."""
         for observer in self._observers.values():
             observer.news.set()
 
@@ -122,7 +124,7 @@ class MetadataFeed:
         return observer is not None and self._wall_ms() - observer.polled_ms < _GONE_AFTER_MS
 
     async def ask(self, broker_id: int, frame: bytes, timeout_ms: int) -> bytes:
-        """The response of a broker that observes this controller. Raises PeerUnavailableError, TimeoutError."""
+        """Relay a request to a polling broker, and return its response. Raises PeerUnavailableError, TimeoutError."""
         observer = self._observers[broker_id]
         request_id, answer = next(self._request_ids), asyncio.get_running_loop().create_future()
         observer.unsent[request_id], observer.answers[request_id] = frame, answer

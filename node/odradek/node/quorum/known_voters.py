@@ -1,11 +1,9 @@
-"""Which voters a node knew before `controller.quorum.voters` changed: a small file beside its Raft log.
+"""Reads and writes `voters.properties` beside the Raft log, to detect changes of `controller.quorum.voters`.
 
-Decides what a change of the setting asks for. The node compares the setting with the one that was carried out last. So
-an unchanged setting undoes nothing that AddRaftVoter, RemoveRaftVoter or the setting of another node has changed since;
-and a voter that the setting leaves out can be reached until it is removed.
-
-The file also has the addresses that the node has learned from other controllers. With
-`controller.quorum.bootstrap.servers` alone, all addresses are of that kind, and the settings ask for no change.
+The node compares the setting with the last one that was carried out. So an unchanged setting does not undo
+AddRaftVoter, RemoveRaftVoter or the setting of another node, and a voter that the setting drops can be reached until it
+is removed. The file also has the addresses learned from other controllers. With only
+`controller.quorum.bootstrap.servers`, all addresses are learned, and the settings ask for no change.
 """
 
 from __future__ import annotations
@@ -29,10 +27,12 @@ FILE_NAME: Final = "voters.properties"
 
 @dataclass(frozen=True, slots=True)
 class KnownVoters:
-    """`named`: by the setting; without it, this node. `settled`: those of them that were voters once by this setting;
-    None in data of a release without the file. `former`: voters that the setting leaves out and that may not be removed
-    yet. `addresses` are of all that are known; `moved_from` those that the setting had before, of voters that have
-    another one by it. `had_others`: the cluster had other nodes, and they may be registered.
+    """The voters that a controller knows from its settings and from `voters.properties`.
+
+    `named`: the voters in the setting, or this node if it is unset. `settled`: those of them that this setting has
+    already made voters; None for data of a release without the file. `former`: voters that the setting drops, perhaps
+    not removed yet. `addresses` covers all known voters, and `moved_from` has the old addresses of those that the
+    setting has moved. `had_others`: the cluster had other nodes, which may still be registered.
     """
 
     node_id: int
@@ -43,28 +43,28 @@ class KnownVoters:
     had_others: bool
     moved_from: tuple[Voter, ...] = ()
     is_forced: bool = False
-    """This node goes on without the others."""
+    """Whether this node continues without the other voters (`--force-voters`)."""
     given_up: tuple[Voter, ...] = ()
-    """By that, as far as it is known where they listen."""
+    """The voters that `--force-voters` drops, as far as their addresses are known."""
     learned: tuple[Voter, ...] = ()
     """Other controllers, whose addresses come from the metadata or from other nodes."""
     is_dynamic: bool = False
-    """The settings name controllers to ask, and say nothing about who votes."""
+    """Whether only `controller.quorum.bootstrap.servers` is set, which does not say who votes."""
     asks_others: bool = False
-    """Some of those are other nodes."""
+    """Whether those bootstrap servers include other nodes."""
 
     @property
     def is_alone(self) -> bool:
-        """No other node belongs to the cluster, or ever did."""
+        """Whether this node is, and always was, the only node of its cluster."""
         return self.named == {self.node_id} and not (self.former or self.had_others or self.asks_others)
 
     @property
     def added(self) -> frozenset[int]:
-        """Nodes that the setting makes voters."""
+        """The nodes that the setting adds as voters."""
         return self.named - (self.named if self.settled is None else self.settled)
 
     def since(self, members: Collection[int]) -> KnownVoters:
-        """With what the Raft log says where the file says nothing: all voters of the setting were members always."""
+        """Fill in `settled` and `former` from the `members` of the Raft log, if there was no file."""
         if self.settled is not None:
             return self
         had_others = self.had_others or bool(set(members) - {self.node_id})
@@ -76,7 +76,7 @@ class KnownVoters:
         )
 
     def carried_out(self) -> KnownVoters:
-        """The setting is in force."""
+        """Return the state after the changed setting has taken effect."""
         addresses = tuple(voter for voter in self.addresses if voter.node_id in self.named)
         had_others = self.had_others or bool(self.former) or self.named != {self.node_id}
         return replace(
@@ -84,7 +84,7 @@ class KnownVoters:
         )
 
     def forced(self) -> KnownVoters:
-        """For `--force-voters`. Raises ConfigError where the setting names other nodes."""
+        """Return the state for `--force-voters`. Raises ConfigError if the setting names other nodes."""
         if self.named != {self.node_id}:
             raise ConfigError(
                 "--force-voters makes this node the only voter, but controller.quorum.voters names others: name this"
@@ -98,7 +98,7 @@ class KnownVoters:
         )
 
     def apply_to(self, config: NodeConfig) -> NodeConfig:
-        """The settings with all voters that this node has to reach."""
+        """Return a copy of the settings that has all voters that this node has to reach."""
         applied = copy.copy(config)
         applied.quorum_voters = self.addresses
         applied.is_alone = self.is_alone
@@ -106,7 +106,7 @@ class KnownVoters:
 
 
 def read_known_voters(disk: Disk, config: NodeConfig) -> KnownVoters:
-    """What the setting and the file say together. Raises ConfigError for a file that cannot be read."""
+    """Combine `controller.quorum.voters` with the stored file. Raises ConfigError if the file is damaged."""
     node_id = config.node_id
     named = frozenset(voter.node_id for voter in config.quorum_voters) or frozenset({node_id})
     is_dynamic = bool(config.quorum_bootstrap_servers) and not config.quorum_voters
@@ -143,7 +143,7 @@ def read_known_voters(disk: Disk, config: NodeConfig) -> KnownVoters:
 
 
 def write_known_voters(disk: Disk, folder: str, known: KnownVoters) -> None:
-    """Durably, in the folder of the Raft log. Raises DiskError."""
+    """Write `voters.properties` durably into the folder of the Raft log. Raises DiskError."""
     assert known.settled is not None, "the log is looked at first"
     properties = {
         "voters": _formatted(known.addresses),

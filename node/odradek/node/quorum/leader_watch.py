@@ -1,4 +1,4 @@
-"""Whether other voters go on without this node: only their leader sends certain messages of Raft. Decides nothing."""
+"""Detects a running Raft leader, so that `--force-voters` is refused while the other voters still have a quorum."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from odradek.raft.ports import Batch
 
 
 class LeaderWatch:
+    """Watches incoming Raft messages for one that only a leader sends."""
+
     def __init__(self) -> None:
         self._leader_id: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
@@ -18,6 +20,6 @@ class LeaderWatch:
                 self._leader_id.set_result(message.sender)
 
     async def leader(self, timeout_s: float) -> int | None:
-        """The node that leads a group, as soon as it is heard."""
+        """Return the id of the first leader that is heard, or None after `timeout_s`."""
         await asyncio.wait([self._leader_id], timeout=timeout_s)
         return self._leader_id.result() if self._leader_id.done() else None

@@ -1,10 +1,8 @@
-"""Consensus on this node: the host of all Raft groups, its ways to the other voters, and where groups are led.
+"""The Raft groups of a controller node: group 0 for the metadata, and one group for each coordinator shard.
 
-Decides which groups there are (0 is the metadata, then one per coordinator shard), and when this node's metadata is as
-new as the cluster's. The voters may change while the cluster runs; the shards follow the metadata group
-(`quorum/voters`). A changed `controller.quorum.voters` is carried out that way (`quorum/voter_setting`).
-Where the stored voters cannot agree to it, the node does not start. `dynamic_quorum` supplies the controllers that this
-setting does not name.
+The voters may change while the cluster runs, and the shards follow the metadata group (`voters`). A changed
+`controller.quorum.voters` is carried out that way (`voter_setting`); if the stored voters cannot agree to it, the node
+does not start. `server/dynamic_quorum` supplies the controllers that this setting does not name.
 """
 
 from __future__ import annotations
@@ -52,7 +50,8 @@ _REMINDER_S: Final = 30
 _BALANCE_INTERVAL_S: Final = 1.0
 _HEARTBEATS_PER_TIMEOUT: Final = 5
 _INFLIGHT_BYTES: Final = 128 * 1024
-"""For each group and follower. A voter that returns gets so much of every shard in one turn, in small entries."""
+"""The limit per group and follower. A voter that returns gets this much of every shard in one turn, in small
+entries."""
 _SETTLED_S: Final = 20.0
 """How long a voter that was lost must have been back to be given leadership; one that was never lost need not wait."""
 _PATIENCE_S: Final = 30.0
@@ -64,7 +63,7 @@ _FORCE_VOTERS_HINT: Final = (
 
 
 class LocalQuorum:
-    """Use: `await start()`, `open`, `await current()` whenever it matters, `await stop()`."""
+    """Opens and runs this controller's Raft groups, connects them to the other voters, and balances their leaders."""
 
     def __init__(
         self,
@@ -92,11 +91,11 @@ class LocalQuorum:
         self._on_peer_lost = on_peer_lost
         self._on_failure = on_failure
         self.first_voters = frozenset() if self._known.asks_others else self._known.named
-        """Who votes as long as the log does not say it. Empty while that is not known."""
+        """The voters to use until the Raft log has a configuration. Empty while they are unknown."""
         self.directory_id = b""
-        """Of the metadata directory, once it is known."""
+        """The id of the metadata directory, once it is known."""
         self._registered: frozenset[int] = frozenset()
-        """Controllers with a record in the metadata. Each is a member."""
+        """The controllers that are registered in the metadata. Each is a member of the groups."""
         self._host = RaftHost(
             config.node_id,
             disk,
@@ -115,12 +114,12 @@ class LocalQuorum:
         self._balancing: asyncio.TimerHandle | None = None
         self._loading: ShardLoading | None = None
         self._announced_id: int | None = None
-        """The active controller that the log names."""
+        """The active controller that was last logged."""
         self.balance_interval_s = _BALANCE_INTERVAL_S
         self.settled_after_s = _SETTLED_S
         self.patience_s = _PATIENCE_S
         self._setting: VoterSetting | None = None
-        """While a changed controller.quorum.voters is carried out."""
+        """Carries out a changed `controller.quorum.voters`; None if there is no such change."""
         self._on_removed = on_removed
         self._was_current = False
 
@@ -130,12 +129,11 @@ class LocalQuorum:
 
     @property
     def is_alone(self) -> bool:
-        """No other node belongs to the cluster."""
         return self._known.is_alone
 
     @property
     def is_seeking(self) -> bool:
-        """Once started: only other controllers can say who votes."""
+        """Whether this node has no Raft log, and must ask the bootstrap servers who votes. Valid after `start`."""
         return self._known.asks_others and self.history.is_blank() and not self._known.is_forced
 
     @property
@@ -161,7 +159,7 @@ class LocalQuorum:
 
     @property
     def groups(self) -> Sequence[RaftGroup]:
-        """All of them; none before `open`."""
+        """The metadata group and the shards; empty before `open`."""
         return [] if self._metadata is None else [self._metadata, *self._shards]
 
     @property
@@ -172,9 +170,9 @@ class LocalQuorum:
     # -- life
 
     async def start(self, metadata_dir: str | None = None) -> None:
-        """`metadata_dir` has the metadata, if that is not where the settings put it.
+        """Recover the Raft log, from `metadata_dir` if given, and listen for other controllers if there may be any.
 
-        Raises ConfigError where it cannot listen for the other controllers, or for the data of another node, DiskError.
+        Raises ConfigError if it cannot listen or the data is another node's, and DiskError.
         """
         if metadata_dir is not None:
             self._host.path = f"{metadata_dir}/{METADATA_FOLDER}"
@@ -184,7 +182,7 @@ class LocalQuorum:
             raise ConfigError(f"the metadata in {self._host.path} cannot be used: {error}") from None
         if self._host.given_up and not self._known.is_forced:
             raise ConfigError(self._host.given_up)
-        # Nodes that were given up may come back, and must learn that.
+        # Listen even when alone: nodes that `--force-voters` dropped may come back, and must be told.
         is_expected = self._known.had_others and self._config.controller_listeners
         if self.is_seeking or not (is_expected or self.peers.addresses.keys() - {self._config.node_id}):
             return
@@ -197,10 +195,11 @@ class LocalQuorum:
         await self.peers.listen(self.history)
 
     def open(self, metadata: StateMachine, shards: Sequence[StateMachine], *, may_found: bool = True) -> None:
-        """Bring all groups back. Without `may_found` this node only joins a cluster that exists, and waits for it.
+        """Open all Raft groups. Without `may_found` this node only joins an existing cluster, and waits for it.
 
-        Raises ConfigError for a log that lost what only it had, needs a later release or has another number of shards,
-        DiskError, ApplyError."""
+        Raises DiskError, ApplyError, and ConfigError for a log that lost what only it had, needs a later release, or
+        has another number of shards.
+        """
         check_shard_count(self._disk, self._host.path, len(shards))
         machines = [metadata, *shards]
         try:
@@ -245,18 +244,18 @@ class LocalQuorum:
             self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
 
     def has_applied_log(self) -> bool:
-        """Once started: the metadata has all that was committed on this node's disk. `open` applies only the snapshot,
-        and only a node without a log waits before it."""
+        """Whether the metadata image has all entries that were committed on this node's disk; `open` applies only the
+        snapshot. True before `open`, where only a node without a log waits."""
         return self._metadata is None or self._metadata.applied_index >= self._metadata.commit_at_start
 
     def on_joined(self) -> None:
-        """This node belongs to the cluster, which has as many shards. Raises DiskError."""
+        """Store the number of shards and load them, now that this node has joined its cluster. Raises DiskError."""
         note_shard_count(self._disk, self._host.path, len(self._shards))
         if self._loading is not None:
             self._loading.load()
 
     def _compare_voters(self, metadata: RaftGroup) -> None:
-        """The setting with the stored voters. Raises ConfigError where those can never agree to it."""
+        """Compare the setting with the voters in the Raft log. Raises ConfigError if those can never agree to it."""
         stored = metadata.membership
         has_log = metadata.status().last_index > 0
         known = self._known.since(stored.members if has_log else self._known.named)
@@ -313,7 +312,7 @@ class LocalQuorum:
             )
 
     def _what_is_missing(self) -> str:
-        """Why there is no leader, for the operator."""
+        """Explain to the operator why the metadata group has no leader."""
         voters = self.metadata.membership.voters
         away = voters - self.peers.reachable
         who = f"; no answer from node {listed(away)}" if away else ""
@@ -333,11 +332,11 @@ class LocalQuorum:
         return f"the cluster has no leader, which needs a majority of the voters {listed(voters)}{who}"
 
     async def hand_over(self) -> None:
-        """Have other voters lead the groups that are led here, as far as they are there: for a node that will stop."""
+        """Transfer the leadership of this node's Raft groups to other voters that are ready, before a shutdown."""
         await shard_leaders.hand_over(self._config.node_id, self.groups)
 
     async def stop(self) -> None:
-        """Make everything durable, end. Raises DiskError."""
+        """Stop the Raft groups, sync their log, and close the transport. Raises DiskError."""
         if self._balancing is not None:
             self._balancing.cancel()
         if self._loading is not None:
@@ -352,7 +351,7 @@ class LocalQuorum:
     # -- the other nodes
 
     async def ask(self, node_id: int, frame: bytes, timeout_ms: int) -> bytes:
-        """See `RaftTransport.ask`."""
+        """Send a request to another controller over Raft's transport. Raises as `GrpcTransport.ask`."""
         if self.peers.transport is None:
             raise NotAskedError("this node is the only controller")
         return await self.peers.transport.ask(node_id, frame, timeout_ms)
@@ -364,7 +363,7 @@ class LocalQuorum:
         return self.peers.addresses.get(node_id)
 
     def learn(self, addresses: Mapping[int, Address], registered: frozenset[int] | None = None) -> None:
-        """Replaces the addresses that the node has learned, and perhaps the controllers that the metadata has."""
+        """Replace the learned controller addresses and, if given, the set of registered controllers."""
         self._registered = self._registered if registered is None else registered
         if not self.peers.learn(addresses):
             return
@@ -399,7 +398,8 @@ class LocalQuorum:
     # -- leadership
 
     def _balance(self) -> None:
-        """Why by a timer: whether a follower is caught up changes with every entry, and a move is not urgent."""
+        """Advance changes of the voters, and move shard leaders. A timer calls it, because whether a follower is caught
+        up changes with every entry, and a move is not urgent."""
         self._balancing = self._loop.call_later(self.balance_interval_s, self._balance)
         self._follow()
         if self._setting is not None and self._setting.advance():
@@ -418,12 +418,12 @@ class LocalQuorum:
             log.info("node %d is the active controller", leader_id)
 
     def _on_carried_out(self) -> None:
-        """The changed setting is in force: the next start compares with it."""
+        """Store that the changed setting is in force, so that the next start compares with it."""
         former, known = self._known.former, self._known.carried_out()
         try:
             write_known_voters(self._disk, self._host.path, known)
         except DiskFullError:
-            return  # the next look tries again
+            return  # the next `_balance` tries again
         self.peers.known, self._setting = known, None
         log.info(
             "the change of controller.quorum.voters is complete: the voters are %s",

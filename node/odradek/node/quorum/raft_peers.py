@@ -1,7 +1,4 @@
-"""The other controllers: where they listen, which of them answer, and Raft's transport to them.
-
-The transport starts with the first other controller, so a node on its own never loads gRPC.
-"""
+"""Tracks the other controllers' addresses and reachability, and owns Raft's transport to them."""
 
 from __future__ import annotations
 
@@ -23,11 +20,12 @@ from odradek.raft.ports import Address, Batch
 from odradek.raft.transport.handshake import History
 
 _WATCH_S: Final = 3.0
-"""How long a forced node listens for a leader: two election timeouts at least, and the time to connect."""
+"""How long `--force-voters` listens for a leader: at least two election timeouts, plus the time to connect."""
 
 
 class RaftPeers:
-    """`connect` makes the transport from the addresses and the three callables."""
+    """A controller's connections to the other controllers. `connect` creates the transport, which starts only with the
+    first other controller, so that a single node never loads gRPC for Raft."""
 
     def __init__(
         self,
@@ -45,14 +43,14 @@ class RaftPeers:
         self._on_found = on_found
         self._loop = asyncio.get_running_loop()
         self._listener = next(iter(config.controller_listener_names), "")
-        """The one that Raft connects to."""
+        """The name of the controller listener that Raft connects to."""
         self.own_addresses = controller_addresses(config)
         self.relay = RaftRelay()
         self.reachable = {config.node_id}
         self._returned_s: dict[int, float] = {}
-        """When a node that was lost was found again; infinity while it is lost."""
+        """When each lost node became reachable again; infinity while it is lost."""
         self._watch: LeaderWatch | None = None
-        """While a forced node listens for the voters that it would give up."""
+        """Set while `--force-voters` checks that the other voters have no leader."""
         self.listening: asyncio.Task[None] | None = None
         self.transport: RaftTransport | None = None
         if config.controller_listeners or config.quorum_voters:
@@ -61,7 +59,7 @@ class RaftPeers:
 
     @property
     def addresses(self) -> dict[int, Address]:
-        """Of all controllers, this one included. The setting counts before what the node has learned."""
+        """The addresses of all controllers, this one included. The setting takes precedence over learned addresses."""
         own = {self._config.node_id: self.own_addresses[self._listener]} if self.known.is_dynamic else {}
         return self.learned | _by_id(self._config.quorum_voters) | own
 
@@ -70,7 +68,7 @@ class RaftPeers:
         return _by_id(self.known.learned)
 
     def addresses_at(self, listener: str, registered: Mapping[int, ControllerRecord]) -> dict[int, Address]:
-        """For somebody who connects to the controller listeners of this name, as far as they are known."""
+        """Return the known addresses of all controllers for the controller listener of this name."""
         if listener == self._listener or listener not in self.own_addresses:
             return self.addresses
         others = {
@@ -79,7 +77,7 @@ class RaftPeers:
         return others | {self._config.node_id: self.own_addresses[listener]}
 
     def learn(self, addresses: Mapping[int, Address]) -> bool:
-        """Replaces the learned addresses. Whether the transport has to do something about it."""
+        """Replace the learned addresses. Return whether the transport has to connect to other peers now."""
         others = sorted(addresses.keys() - {self._config.node_id})
         learned = tuple(Voter(node_id, *addresses[node_id]) for node_id in others)
         if self.transport is None or (learned == self.known.learned and (self.listening or not learned)):
@@ -89,7 +87,7 @@ class RaftPeers:
         return True
 
     def back_for_s(self, node_id: int) -> float:
-        """How long a node has answered since it was lost; infinity if it never was."""
+        """Return how long a node has been reachable since it was last lost; infinity if it never was."""
         return self._loop.time() - self._returned_s.get(node_id, -math.inf)
 
     def listen(self, history: History) -> asyncio.Task[None]:
@@ -107,7 +105,7 @@ class RaftPeers:
     async def _listen(self, history: History) -> None:
         transport, known = self.transport, self.known
         assert transport is not None
-        # A forced node starts even if the others have given it up, and takes no history over.
+        # With `--force-voters` the node starts even if the others dropped it, and adopts no other history.
         transport.history = History(history.ids, history.is_blank) if known.given_up else history
         transport.former_peers = _by_id(known.moved_from)
         transport.relay = self.relay
@@ -122,7 +120,8 @@ class RaftPeers:
             transport.history = history
 
     async def _refuse_to_give_up_a_quorum(self) -> None:
-        """Raises ConfigError where the voters that `--force-voters` gives up are not lost: they would have to stop."""
+        """Raise ConfigError if the voters that `--force-voters` would drop still have a leader: they would have to
+        stop."""
         self._watch = LeaderWatch()
         leader_id = await self._watch.leader(_WATCH_S)
         self._watch = None

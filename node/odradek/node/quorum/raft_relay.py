@@ -34,7 +34,7 @@ _CONNECT_TIMEOUT_MS: Final = 2_000
 
 
 class RelaySocket(asyncio.BufferedProtocol):
-    """One of two sockets. Until they are joined, it keeps what arrives and calls `on_early`."""
+    """One of two sockets between which a relay copies bytes. Until `join` it buffers its input and calls `on_early`."""
 
     def __init__(
         self, buffer: memoryview, on_early: Callable[[RelaySocket], None] = lambda end: None
@@ -86,14 +86,14 @@ class RelaySocket(asyncio.BufferedProtocol):
 
 
 class RaftRelay:
-    """See `odradek.raft.ports.Relay`. It also sends single requests to the controller listeners of other nodes."""
+    """Connects Raft's gRPC to controller listeners (`odradek.raft.ports.Relay`), and sends single requests to them."""
 
     def __init__(self) -> None:
         self.port = 0
-        """Of the gRPC server; 0 while that does not run."""
+        """The loopback port of Raft's gRPC server; 0 while that does not run."""
         self.dialer: Dialer | None = None
         self.is_secured = False
-        """Other controllers take Raft's connections only after TLS or a login."""
+        """Whether other controllers accept Raft's connections only after TLS or a login."""
         self._buffer = memoryview(bytearray(_BUFFER_BYTES))
         self._callers: dict[str, tuple[str, str]] = {}
         self._connecting: dict[RelaySocket, asyncio.Task[None]] = {}
@@ -101,9 +101,10 @@ class RaftRelay:
     # -- from other nodes
 
     def accept(self, source: str, refusal: str = "", first_bytes: bytes = b"") -> asyncio.BufferedProtocol:
-        """The protocol for a connection from the address `source`. With a `refusal` the gRPC server rejects its calls.
+        """Return the protocol that relays a connection from `source` to Raft. With a `refusal`, Raft rejects its calls.
 
-        That server speaks first, so it is dialled only when the other node has sent something, and thus expects it."""
+        The gRPC server speaks first, so it is dialled only after the other node has sent something, and so expects it.
+        """
 
         def begin(end: RelaySocket) -> None:
             timer.cancel()
@@ -140,13 +141,13 @@ class RaftRelay:
     # -- to other nodes
 
     async def request(self, address: Address, message: Message, version: int, timeout_ms: int) -> Any:
-        """Raises OSError."""
+        """Send one request to a controller listener on a new connection, and return the response. Raises OSError."""
         with closing(PeerConnection(self._buffer)) as connection:
             await self._dial(connection, address)
             return await connection.request(message, version, timeout_ms)
 
     async def find_quorum(self, address: Address) -> FindQuorumResponse:
-        """Raises OSError."""
+        """Ask the controller at `address` for its cluster, voters and leader. Raises OSError."""
         answer = await self.request(address, FindQuorumRequest(), 0, _CONNECT_TIMEOUT_MS)
         assert isinstance(answer, FindQuorumResponse), answer
         if answer.error_code == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:

@@ -1,8 +1,7 @@
-"""The controllers as a node sees them that is only a broker. `feed` is their side.
+"""A broker-only node's client of the controller quorum: polls for metadata and leaders. `feed` is the other side.
 
-The broker keeps the metadata in memory alone, and loads it from the active controller at each start. It takes the
-controller with the highest term for the leader of a Raft group. So a frozen controller is replaced as soon as its
-successor answers.
+The broker keeps the metadata only in memory, and loads it from the active controller at each start. The controller with
+the highest term counts as a Raft group's leader, so a frozen one is replaced as soon as its successor answers.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ _TIMEOUT_MS: Final = 4_000
 _SNAPSHOT_TIMEOUT_MS: Final = 120_000
 _PAUSE_S_MIN, _PAUSE_S_MAX = 0.05, 0.5
 _SILENT_FAILURES: Final = 8
-"""Nodes that start together, and a controller that restarts, need a moment."""
+"""So many failed polls are not logged: nodes that start together, and a controller that restarts, need a moment."""
 _FAILURES: Final = (ConnectionError, TimeoutError)
 _REFUSALS: Final = {
     ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "the principal of this node needs ClusterAction on the cluster, or a place"
@@ -48,7 +47,8 @@ log = logging.getLogger(__name__)
 
 
 class RemoteQuorum:
-    """`addresses` are those of `peers`. Ids below 0 stand for `controller.quorum.bootstrap.servers`."""
+    """Polls every controller, applies the metadata, tracks the Raft leaders, and serves relayed requests. `addresses`
+    is shared with `peers`; its ids below 0 stand for `controller.quorum.bootstrap.servers`."""
 
     def __init__(
         self,
@@ -70,7 +70,7 @@ class RemoteQuorum:
         coordinators.reported_leaders = [None] * config.coordinator_shards
         self._on_new_controller = on_new_controller
         self._leads: dict[int, dict[int, int]] = {}
-        """By controller that answers: the terms of the groups that it leads."""
+        """For each controller that answers, the terms of the Raft groups that it leads."""
         self._terms = [0] * (1 + config.coordinator_shards)
         self._polling: set[int] = set()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -79,7 +79,7 @@ class RemoteQuorum:
         self._failures = RateLimitedLog(log)
 
     def start(self, answer: OnAsk, on_failure: Callable[[BaseException], None]) -> None:
-        """`answer` serves the requests that controllers relay."""
+        """Start to poll the controllers. `answer` serves the requests that they relay."""
         self._answer, self._on_failure = answer, on_failure
         self._poll_all()
 
@@ -144,7 +144,7 @@ class RemoteQuorum:
         self._note_leads(node_id, {})
 
     async def _poll(self, node_id: int, working_on: set[int], wants_snapshot: bool) -> PollControllerResponse:
-        """Raises ConnectionError, TimeoutError; ConfigError where this node cannot go on."""
+        """Poll one controller once. Raises ConnectionError, TimeoutError, and ConfigError if this node cannot go on."""
         request = PollControllerRequest(
             broker_id=self._node_id if node_id >= 0 else -1,
             applied_index=self._controller.image.applied_index,
@@ -171,11 +171,12 @@ class RemoteQuorum:
 
     @property
     def voters(self) -> frozenset[int]:
-        """The voters, as the settings name them and as the controllers last did."""
+        """The ids of the voters, from the settings and from the controllers' last responses."""
         return frozenset(node_id for node_id in self._addresses if node_id >= 0)
 
     def _note_voters(self, response: PollControllerResponse, dialled: Address) -> None:
-        """The settings count before what a controller says, and the active one says who has left."""
+        """Update the voters' addresses from a response. The settings win, and only the active controller removes
+        one."""
         told = {one.node_id: (one.host, one.port) for one in response.voters}
         is_active = any(one.group == 0 for one in response.leads)
         for node_id in (self._addresses.keys() | told.keys()) - self._configured:
@@ -184,7 +185,7 @@ class RemoteQuorum:
             elif is_active:
                 del self._addresses[node_id]
         if response.node_id not in self._configured and (not is_active or response.node_id in told):
-            self._addresses[response.node_id] = dialled  # it works, and the advertised one may not
+            self._addresses[response.node_id] = dialled  # this address works; the advertised one may not
         self._poll_all()
 
     def _note_leads(self, node_id: int, terms: dict[int, int]) -> None:

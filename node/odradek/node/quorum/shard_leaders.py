@@ -1,7 +1,7 @@
-"""Where the Raft groups are led.
+"""Spreads the leaders of the coordinator shards over the voters, and hands leadership over at a shutdown.
 
-Shard i belongs at voter i modulo their number. It moves there when that voter is caught up and has been back for a
-while, because clients notice a move.
+The preferred leader of shard i is voter i modulo their number. A shard moves there only when that voter is caught up
+and has been back for a while, because clients notice a move.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 
 def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int], bool]) -> None:
-    """Begin to move the shards that are led here and belong elsewhere."""
+    """Start to transfer each shard that this node leads to its preferred leader, if that one is ready."""
     moves: list[str] = []
     for number, group in enumerate(shards):
         voters = sorted(group.membership.incoming)
@@ -29,7 +29,7 @@ def balance(node_id: int, shards: Sequence[RaftGroup], is_settled: Callable[[int
 
 
 async def hand_over(node_id: int, groups: Sequence[RaftGroup]) -> None:
-    """Have other voters lead the groups that are led here, as far as they are there."""
+    """Transfer every Raft group that this node leads to another voter that is ready, if there is one."""
     transfers = [
         group.transfer_leadership(to)
         for group in groups
@@ -46,7 +46,7 @@ def _successor(node_id: int, group: RaftGroup) -> int | None:
 
 
 def _is_ready(group: RaftGroup, node_id: int) -> bool:
-    """A follower has all that this leader has, and answered lately."""
+    """Whether a follower has the leader's whole log, and has responded lately."""
     status = group.status()
     return any(
         member.node_id == node_id and member.answers and member.match_index >= status.last_index
@@ -55,6 +55,6 @@ def _is_ready(group: RaftGroup, node_id: int) -> bool:
 
 
 def _log_failed_transfer(transfer: asyncio.Future[None]) -> None:
-    """A transfer that failed is tried again at the next look."""
+    """Log a failed transfer. The next `balance` tries again."""
     if not transfer.cancelled() and (error := transfer.exception()) is not None:
         log.debug("a coordinator was not moved: %s", error)

@@ -1,10 +1,9 @@
-"""Carrying out a changed `controller.quorum.voters`: new voters come, those that it leaves out go.
+"""Carries out a changed `controller.quorum.voters`: chooses when to add and remove voters, and which node does it.
 
-Decides when to begin, and which node does it. New voters join once all of them can be reached. Until then those that
-run learn, and may serve as brokers. The node that leads the quorum adds voters, if its own setting names them, because
-only then it knows their addresses. A node whose setting leaves voters out takes the lead for it, because the leader's
-setting need not say so. A new leader has time to do it first, as several nodes may have that setting. How a change
-proceeds is decided in `voters`.
+New voters join once all of them are reachable. Until then those that run are learners, and may serve as brokers. The
+active controller adds voters if its own setting names them, because only then it knows their addresses. A node whose
+setting drops voters takes the leadership to remove them, because the leader's setting may not say so. It first gives a
+new leader time, as several nodes may have that setting. `voters` has the steps of a change.
 """
 
 from __future__ import annotations
@@ -24,8 +23,8 @@ _LEADER_TIME_S: Final = 2
 
 
 class VoterSetting:
-    """`added` and `removed` is what the setting asks for; `groups` are those of Raft, the metadata first; `reachable`
-    are the nodes that answer now."""
+    """Moves the quorum towards a changed `controller.quorum.voters`, which asks for `added` and `removed` voters.
+    `groups` has the metadata group first, and `reachable` is the live set of nodes that answer."""
 
     def __init__(
         self,
@@ -49,7 +48,7 @@ class VoterSetting:
         self._led_since_s = now_s()
 
     def advance(self) -> bool:
-        """Do what can be done now; True once the setting is in force in all groups."""
+        """Take the next possible step of the change. Return True once the setting is in force in all groups."""
         metadata = self._groups[0]
         membership = metadata.membership
         missing, leaving = self._added - membership.incoming, self._removed & membership.voters

@@ -1,14 +1,10 @@
-"""Changing the voters while the cluster runs: one change of the metadata group, which the other groups follow.
+"""Changes the voters of a running cluster: first in the metadata group, then in every coordinator shard.
 
-Decides the steps of a change, and when a new voter has caught up. A new voter receives the log first: a
-voter that is behind is as bad as one that is down. A former voter still receives the log, because it may be a
-broker and needs the metadata. A change begins only when most of the voters after it answer: otherwise
-nothing could be agreed on from then on, not even the way back. How a step is agreed on is Raft's (joint consensus).
-
-The coordinator shards have the members of the metadata group: the node that leads a shard sees to that (`follow`). A
-change is complete when all of them have followed, so that a voter that was removed can be switched off.
-
-Source: KIP-853 for the answers to administrators; Ongaro's thesis 4.2.1 (catching up new servers), 4.3.
+A new voter gets the log as a learner first, because a voter that is behind is as bad as one that is down. A former
+voter stays a learner, because it may be a broker and needs the metadata. A change begins only when most of the new
+voters answer: otherwise nothing could be committed afterwards, not even the way back. Each shard's leader copies the
+members of the metadata group (`follow`). A change is complete when all shards have, so that a removed voter can be
+switched off. Source: KIP-853 for the responses to administrators; Ongaro's thesis 4.2.1, 4.3.
 """
 
 from __future__ import annotations
@@ -36,8 +32,8 @@ log = logging.getLogger(__name__)
 
 
 class VoterChanges:
-    """`known` are the nodes that the others can reach: each of them is a member, whether it votes or not. `shards` are
-    the groups that follow."""
+    """Adds and removes the voters and learners of the metadata group, on the active controller. Each `known` node,
+    whose address the others have, stays a member even if it does not vote."""
 
     def __init__(self, metadata: RaftGroup, known: frozenset[int], shards: Sequence[RaftGroup] = ()) -> None:
         self._metadata = metadata
@@ -63,7 +59,7 @@ class VoterChanges:
             await asyncio.shield(work)
 
     def begin(self, voters: frozenset[int]) -> asyncio.Task[None]:
-        """The same without waiting; not while `is_busy`."""
+        """Start a change of the voters and return its task. No other change may be running."""
         self._work = asyncio.get_running_loop().create_task(self._carry_out(voters))
         self._work.add_done_callback(self._log_failure)  # also when its client is gone
         return self._work
@@ -74,7 +70,7 @@ class VoterChanges:
             self._work.cancel()
 
     def add_learners(self, nodes: frozenset[int]) -> None:
-        """Have these nodes learn, where this node leads the metadata group."""
+        """Add these nodes as learners, unless a change is in progress. This node must lead the metadata group."""
         membership = self._metadata.membership
         if not nodes <= membership.members and not membership.is_joint and not self.is_busy:
             learners = membership.learners | (nodes - membership.incoming)
@@ -83,7 +79,7 @@ class VoterChanges:
             )
 
     def remove_former_learners(self, kept: frozenset[int]) -> None:
-        """Send nothing more to nodes that only learn and that a node which is left alone cannot reach."""
+        """Remove the learners outside `kept` if this is the only known controller, which cannot reach them."""
         membership = self._metadata.membership
         if membership.learners - kept and membership.incoming == self._known and len(self._known) == 1:
             learners = membership.learners & kept
@@ -92,7 +88,7 @@ class VoterChanges:
             )
 
     async def remove_learner(self, node_id: int) -> None:
-        """Send nothing more to a node that only learns. Raises ControllerError."""
+        """Remove a learner (an observer) from the metadata group, and wait for the commit. Raises ControllerError."""
 
         def is_forgotten() -> bool:
             membership = self._metadata.membership
@@ -162,7 +158,7 @@ class VoterChanges:
             raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, message)
 
     def _heard_since(self, time_ms: int) -> frozenset[int]:
-        """This node is one of them: it hears itself at any time."""
+        """Return the members that have responded since `time_ms`. The leader is always one of them."""
         return frozenset(
             member.node_id
             for member in self._members()
@@ -179,7 +175,7 @@ class VoterChanges:
 
 
 def has_followed(metadata: RaftGroup, group: RaftGroup) -> bool:
-    """The group has the voters of the metadata group, for good."""
+    """Whether a group has committed the same voters as the metadata group."""
     present = group.membership
     return (
         not present.is_joint
@@ -189,7 +185,7 @@ def has_followed(metadata: RaftGroup, group: RaftGroup) -> bool:
 
 
 def follow(metadata: RaftGroup, group: RaftGroup) -> None:
-    """Give a group that is led here the members of the metadata group, one step at a time; called now and then."""
+    """Give a shard that this node leads the members of the metadata group. It is called periodically."""
     wanted, present = metadata.membership, group.membership
     if not group.is_leader or wanted.is_joint or present.is_joint or wanted == present:
         return
@@ -197,7 +193,7 @@ def follow(metadata: RaftGroup, group: RaftGroup) -> None:
 
 
 async def _until(is_so: Callable[[], bool], timeout_ms: int) -> bool:
-    """Polls, because how far a member is changes with every message, without a notification."""
+    """Poll a condition until it holds or times out. A member's progress changes without a notification."""
     deadline = after(timeout_ms / 1000)
     while not is_so():
         if after(0) >= deadline:
@@ -211,6 +207,6 @@ def listed(nodes: Iterable[int]) -> str:
 
 
 def _log_failed_step(step: asyncio.Future[None]) -> None:
-    """A step that failed is tried again at the next look."""
+    """Log a failed membership change. The periodic caller tries again."""
     if not step.cancelled() and (error := step.exception()) is not None:
         log.debug("a Raft group does not have the new voters yet: %s", error)

@@ -1,1 +1,4 @@
-"""Starts and stops a node: its listeners, and joining a cluster. Start with `server`."""
+"""Starts and stops a node: opens its listeners, finds the controller quorum, and registers the broker.
+
+Start with `server`.
+"""

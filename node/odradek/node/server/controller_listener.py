@@ -31,14 +31,14 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamResponse
 
 _HTTP2_FIRST_BYTE: Final = b"P"
-"""A Kafka frame that begins so would have more than a gigabyte."""
+"""The first byte of HTTP/2's preface. A Kafka frame that begins with it would exceed a gigabyte."""
 _FIRST_BYTE_S: Final = 2
 
 log = logging.getLogger(__name__)
 
 
 class ControllerListeners:
-    """Use: `await open(routes)` before the quorum starts, `close()` after it has stopped."""
+    """Serves a node's controller listeners. They open before the quorum starts, and close after it has stopped."""
 
     def __init__(self, node: Node, relay: RaftRelay) -> None:
         self._node = node
@@ -47,7 +47,7 @@ class ControllerListeners:
         self.listeners: list[Listener] = []
 
     async def open(self, routes: Mapping[int, Route]) -> None:
-        """`routes`: all that the node has. Raises ConfigError."""
+        """Bind the controller listeners, and serve those of `routes` that controllers answer. Raises ConfigError."""
         node, config = self._node, self._node.config
         served = {key: route for key, route in routes.items() if is_served_by_controllers(route.api)}
         row = Api(ApiKey.OPEN_RAFT_STREAM, 0, 0, _refuse, Owner.ANY, fast_path=self._fast_path)
@@ -85,7 +85,7 @@ class ControllerListeners:
         return self._relay.accept(_source(connection), refusal, _HTTP2_FIRST_BYTE)
 
     def _fast_path(self, node: Node, route: SessionRoute) -> FastPath:
-        """A lane, because a handler does not get the connection."""
+        """Serve OpenRaftStream as a fast path, because it needs the connection, which a handler does not get."""
         return partial(self._open_stream, route)
 
     def _open_stream(self, route: SessionRoute, frame: memoryview, correlation_id: int) -> Reply:
@@ -119,7 +119,7 @@ class ControllerListeners:
 
 
 class _FirstByte(asyncio.BufferedProtocol):
-    """Gives an accepted socket to Raft or to its Kafka connection. The latter also gets one that stays silent."""
+    """Hands an accepted socket to Raft if its first byte begins HTTP/2, and otherwise, or after a silence, to Kafka."""
 
     def __init__(self, for_raft: Callable[[Connection], asyncio.BaseProtocol], kafka: Connection) -> None:
         self._for_raft = for_raft
@@ -158,5 +158,5 @@ def _source(connection: Connection) -> str:
 
 
 def _refuse(*_: object) -> OpenRaftStreamResponse:
-    """For a request whose header is too long for a lane."""
+    """Reject an OpenRaftStream request whose header is too long for the fast path."""
     return OpenRaftStreamResponse(error_code=ErrorCode.INVALID_REQUEST)

@@ -39,7 +39,7 @@ from odradek.raft.transport.peer_addresses import is_useless
 _ASK_AGAIN_S: Final = 0.2
 _CHECK_INTERVAL_S: Final = 1.0
 _QUIET_S: Final = 2.0
-"""Nodes that start together need a moment."""
+"""No warning is logged for so long, because nodes that start together need a moment."""
 _REQUEST_TIMEOUT_MS: Final = 15_000
 
 Answers = dict[Address, FindQuorumResponse]
@@ -48,7 +48,8 @@ log = logging.getLogger(__name__)
 
 
 class DynamicQuorum:
-    """Use: `await find_quorum(identity)` before `LocalQuorum.open`, then `start()`, `stop()`."""
+    """Finds or founds the controller quorum through the bootstrap servers, and keeps this controller registered in it.
+    Call `find_quorum` between `LocalQuorum.start` and `LocalQuorum.open`, and then `start`."""
 
     def __init__(self, node: Node) -> None:
         config = self._config = node.config
@@ -60,7 +61,7 @@ class DynamicQuorum:
         self._silent: dict[Address, str] = {}
         """Addresses that did not answer last time, with the reason."""
         self._registered: Mapping[int, ControllerRecord] | None = None
-        """None until the metadata here is that of the cluster."""
+        """The registered controllers; None until the first metadata image of the cluster has arrived."""
         self._has_news = asyncio.Event()
         self._wants_to_vote = bool(config.value("controller.quorum.auto.join.enable"))
         self._users = node.authenticator.users
@@ -70,9 +71,10 @@ class DynamicQuorum:
     # -- before the groups are open
 
     async def find_quorum(self, identity: Identity) -> bool:
-        """Gives the quorum its first voters, if it needs any. Whether this node may take part in a founding.
+        """Find the first voters of a node without a Raft log, and return whether it may take part in founding a group.
 
-        Raises ConfigError for the controllers of another cluster."""
+        Raises ConfigError if the bootstrap servers belong to another cluster.
+        """
         self._quorum.directory_id = identity.metadata_directory_id
         may_found = not identity.lost_metadata
         if not self._quorum.is_seeking:
@@ -101,7 +103,7 @@ class DynamicQuorum:
             await asyncio.sleep(_ASK_AGAIN_S)
 
     def _check_founders(self, answers: Answers) -> str | None:
-        """Why the nodes that answered cannot found a cluster yet."""
+        """Return why the controllers that answered cannot found a cluster yet, or None if they can."""
         if self._silent:
             silent = "; ".join(f"{format_address(*at)}: {why}" for at, why in self._silent.items())
             return f"a new cluster needs all of them, and a running one needs one ({silent})"
@@ -126,7 +128,7 @@ class DynamicQuorum:
     async def _join_running_quorum(
         self, found: FindQuorumResponse, answers: Answers, cluster_id: str
     ) -> str | None:
-        """Registers with a running quorum. Returns why that failed."""
+        """Register with the leader of a running quorum. Return why that failed, or None."""
         if cluster_id and found.cluster_id not in ("", cluster_id):
             raise ConfigError(
                 f"controller.quorum.bootstrap.servers names controllers of cluster {found.cluster_id}, but this node"
@@ -152,7 +154,7 @@ class DynamicQuorum:
             task.cancel()
 
     async def _learn_users(self) -> None:
-        """With which the other controllers log in to this node while it starts
+        """Fetch the SCRAM users with which the other controllers log in to this node while it starts
         (`security/authentication/scram_users`)."""
 
         async def ask(address: Address) -> None:
@@ -216,7 +218,7 @@ class DynamicQuorum:
         return await self._become_voter()
 
     async def _become_voter(self) -> str | None:
-        """Only once after a start, so that a voter which an operator removes stays out."""
+        """Send AddRaftVoter if auto-join is on. It succeeds only once per start, so that a removed voter stays out."""
         self._wants_to_vote &= self._node_id not in self._quorum.voters
         if not self._wants_to_vote:
             return None
@@ -241,7 +243,8 @@ class DynamicQuorum:
                 )
 
     def _is_ours(self, answer: FindQuorumResponse) -> bool:
-        """Clusters that were founded apart may have the same id, but not the same history."""
+        """Whether a controller belongs to this cluster. Clusters founded separately may share an id, but not a
+        history."""
         cluster_id, history = self._controller.image.cluster_id, self._quorum.history
         is_same_id = not cluster_id or answer.cluster_id in ("", cluster_id)
         return answer.has_log and is_same_id and (history.is_blank() or answer.history == history.ids)
@@ -262,7 +265,8 @@ class DynamicQuorum:
         return answers
 
     def _addresses(self, answers: Answers) -> dict[int, Address]:
-        """Of other controllers. What a node says of itself counts, unless only its own machine can use that."""
+        """Return the other controllers' addresses. A node's own word counts, unless that address is only locally
+        valid."""
         addresses = {
             one.node_id: (one.host, one.port) for answer in answers.values() for one in answer.controllers
         }
@@ -273,7 +277,8 @@ class DynamicQuorum:
         return addresses
 
     async def _register(self, leader: Address | None) -> str | None:
-        """Why it failed. `leader`: where to send it while Raft has no connection there."""
+        """Register this controller's addresses (UpdateRaftVoter), and return why that failed, or None. `leader` is the
+        address to send it to while Raft has no connection to the active controller."""
         request = UpdateRaftVoterRequest(
             cluster_id=self._controller.image.cluster_id or None,
             voter_id=self._node_id,

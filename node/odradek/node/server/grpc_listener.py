@@ -1,4 +1,4 @@
-"""Constructs the gRPC server of this node. Wiring only.
+"""Creates and binds a node's gRPC server, and computes the addresses that it advertises.
 
 gRPC is imported only when the settings name a listener: it costs a tenth of a second and 15 MB.
 """
@@ -28,11 +28,9 @@ def bind_grpc_listener(
     node: Node,
     interceptor: Callable[[Servicer], Servicer] | None = None,
 ) -> GrpcServer | None:
-    """The server, bound to its port but not started; None without `odradek.grpc.listener` or the broker role.
+    """Return the gRPC server, bound but not started; None without `odradek.grpc.listener` or the broker role.
 
-    `interceptor` gives the servicer to call in the place of one.
-
-    Raises ConfigError where it cannot listen, or cannot be secured as the settings say.
+    `interceptor` may replace each servicer. Raises ConfigError if it cannot listen, or cannot be secured as configured.
     """
     if config.grpc_listener is None or not config.is_broker:
         return None
@@ -59,8 +57,9 @@ def bind_grpc_listener(
 
 
 def grpc_endpoints(config: NodeConfig, server: GrpcServer) -> dict[str, ListenerEndpoint]:
-    """As the node registers them, by listener name. Nodes of an earlier release forward calls to GRPC_NODES."""
-    # Why that host: what `advertised.listeners` names may be for clients alone.
+    """Return the gRPC endpoints to register, by listener name. Nodes of an earlier release forward calls to
+    GRPC_NODES."""
+    # Other nodes get the voter's host, because the one in `advertised.listeners` may be only for clients.
     hosts = {voter.node_id: voter.host for voter in config.quorum_voters}
     nodes = _reachable(config, server, hosts.get(config.node_id, "")), server.port
     protocol = config.security_of(GRPC_LISTENER).protocol
@@ -74,7 +73,7 @@ def _advertised(config: NodeConfig, server: GrpcServer) -> tuple[str, int]:
     if config.grpc_advertised is not None:
         host, port = config.grpc_advertised
         return host, port or server.port
-    # A secured listener has the certificate and the users of the one that it takes after, so it needs that host.
+    # A secured gRPC listener uses the certificate and users of a Kafka listener, so it needs that one's host.
     security = config.security_of(GRPC_LISTENER)
     is_copy = security.protocol != "PLAINTEXT" and security.names[-1] != GRPC_LISTENER
     like = config.advertised_listeners.get(security.names[-1] if is_copy else config.client_listeners[0].name)
@@ -82,5 +81,5 @@ def _advertised(config: NodeConfig, server: GrpcServer) -> tuple[str, int]:
 
 
 def _reachable(config: NodeConfig, server: GrpcServer, host: str) -> str:
-    """The host under which others reach gRPC. `host`: that of a node that listens everywhere; may be empty."""
+    """Return the host at which others reach gRPC. `host`, if not empty, replaces a wildcard address."""
     return server.host if server.host not in EVERYWHERE else host or own_host(config)

@@ -35,7 +35,8 @@ log = logging.getLogger(__name__)
 
 
 async def find_cluster(node: Node, disk: Disk, identity: Identity) -> Identity:
-    """With the id of the cluster, which the first active controller gives it. Raises ConfigError for another one's."""
+    """Wait for the cluster id, which the first active controller sets, and store it in the log directories. Raises
+    ConfigError if they belong to another cluster."""
     controller = node.controller
     founded = identity.cluster_id or format_uuid(random_uuid(node.random.randbytes))
     while not controller.image.cluster_id:
@@ -75,7 +76,8 @@ async def register_broker(
     endpoints: Mapping[str, ListenerEndpoint],
     lost_directories: Collection[str],
 ) -> None:
-    """Afterwards the replicas follow the metadata, and `node.lifecycle` may begin. Raises ConfigError."""
+    """Register this broker, after which its replicas follow the metadata and heartbeats may begin. Raises
+    ConfigError."""
     config, topics = node.config, node.image.topics_by_id
     if not config.is_controller:
         _refuse_new_controllers(node)
@@ -131,7 +133,8 @@ async def register_broker(
 
 
 async def give_up_broker_role(node: Node) -> None:
-    """For a node that is only a controller. Clients would look for its coordinators at its former listeners."""
+    """Unregister a former broker that is now only a controller. Clients would look for coordinators at its old
+    listeners."""
     while node.node_id in node.image.brokers:
         log.warning(
             "this node was a broker and is unregistered: its replicas stay offline until they are reassigned"
@@ -142,7 +145,7 @@ async def give_up_broker_role(node: Node) -> None:
 
 
 def warn_of_stranded_partitions(image: MetadataImage, former: frozenset[int]) -> None:
-    """Say what is lost from view when the nodes that the setting leaves out are switched off."""
+    """Warn of partitions whose only replicas are on the nodes that `controller.quorum.voters` has dropped."""
     only_there = [
         f"{topic.name}-{number}"
         for topic in image.topics_by_name.values()
@@ -165,7 +168,7 @@ def _has_others(node: Node) -> bool:
 
 
 def _with_folder_for_notes(disk: Disk, identity: Identity) -> Identity:
-    """A broker without Raft logs keeps the notes of `log_dirs/missing_logs` in their folder, wherever that is."""
+    """Find or create the metadata folder, in which a broker without Raft logs keeps the files of `missing_logs`."""
     holders = (path for path in identity.directory_ids if disk.exists(f"{path}/{METADATA_FOLDER}"))
     holder = next(holders, identity.metadata_dir)
     make_directory(disk, f"{holder}/{METADATA_FOLDER}")
@@ -173,9 +176,10 @@ def _with_folder_for_notes(disk: Disk, identity: Identity) -> Identity:
 
 
 def _refuse_new_controllers(node: Node) -> None:
-    """Controllers that have lost their disks found the cluster again, with the same id if a setting names it.
+    """Raise ConfigError if the controllers know neither this broker nor any topic on its disks.
 
-    The broker would take all its partitions for those of deleted topics.
+    Controllers that lost their disks found the cluster again, with the same id if a setting names it. The broker would
+    then delete all its partitions as those of deleted topics.
     """
     names = sorted({topic for topic, _ in node.log_dirs.on_disk()})
     if names and node.node_id not in node.image.brokers and not any(map(node.image.topic, names)):

@@ -1,4 +1,4 @@
-"""Constructs a Kafka listener of this node: TLS, then the login, then the session. Wiring only."""
+"""Builds a Kafka listener of this node, whose connections pass through TLS, the SASL login and the request session."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from odradek.node.security.tls import transport as tls
 
 
 def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Listener:
-    """Not bound yet. Raises ConfigError."""
+    """Return the listener of this name, not bound yet. Raises ConfigError."""
     security = node.config.security_of(name)
 
     def open_session(connection: Connection) -> FrameHandler:

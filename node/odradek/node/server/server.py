@@ -1,9 +1,8 @@
-"""The node: the only place that constructs and wires, and the order in which things live and die.
+"""Constructs a node, and starts and stops its parts in the right order.
 
-Start: claim the directories, open the logs and the Raft groups, wait until the metadata here is that of the cluster,
-register, accept connections, and wait until the controller unfences this node: a client that reads the announcement
-finds a node that works. Stop: have other nodes lead the partitions of this one, close connections, sync the groups and
-logs, leave the mark of a clean end.
+Start: claim the directories, open the logs and the Raft groups, catch up with the cluster's metadata, register, accept
+connections, and wait to be unfenced, so that the node works when it says that it is ready. Stop: have other brokers
+lead its partitions, close connections, sync the Raft groups and the logs, and write the clean-shutdown mark.
 
 A node that is only a controller opens no logs and no listeners for clients. One that is only a broker has no Raft
 groups, and polls the controllers instead.
@@ -58,17 +57,17 @@ log = logging.getLogger(__name__)
 
 
 class Interceptor(Protocol):
-    """Replaces routes and servicers of a node, for the faults of `odradek.testing`. Called once for each."""
+    """Wraps a node's Kafka routes and gRPC servicers, once each, so that `odradek.testing` can inject faults."""
 
     def route(self, route: Route) -> Route:
-        """The route to take in the place of this one."""
+        """Return the route to use in place of this one."""
 
     def servicer(self, servicer: Servicer) -> Servicer:
-        """The servicer to call in the place of this one."""
+        """Return the servicer to use in place of this one."""
 
 
 class Server:
-    """One node in this process. `start`, then `addresses`; `failed` returns when the node cannot go on."""
+    """Runs one node, a broker, a controller or both, in this process. `failed` returns when it cannot go on."""
 
     def __init__(
         self,
@@ -79,8 +78,8 @@ class Server:
         force_voters: bool = False,
         lost_directories: Collection[str] = (),
     ) -> None:
-        """`force_voters`: go on without the stored voters that `config` leaves out, where it names this node alone.
-        `lost_directories`: ids of log directories whose only replicas may begin anew."""
+        """With `force_voters` this node continues as the only voter, if `config` names it alone. `lost_directories` are
+        the ids of log directories whose partitions may start empty if they have no other replica."""
         if force_voters and not config.is_controller:
             raise ConfigError("--force-voters is for a node with the role controller")
         self._loop = asyncio.get_running_loop()
@@ -264,7 +263,7 @@ class Server:
             await self._grpc.start()
 
     async def stop(self) -> None:
-        """Hand over, accept nothing, answer what waits, make everything durable, close."""
+        """Shut down in order: controlled shutdown, stop accepting, answer pending requests, sync, and close."""
         self._is_joined = False
         lifecycle = self._node.lifecycle
         if (
@@ -306,7 +305,7 @@ class Server:
             self._log_dirs.close()
         self._close_http_listener()
         for timer in self._timers:
-            timer.cancel()  # an event loop that lives on would keep the node until the last of them rings
+            timer.cancel()  # otherwise an event loop that lives on keeps the node until the last one fires
 
     async def _stop_quorum(self) -> None:
         if self._dynamic_quorum is not None:
@@ -319,7 +318,7 @@ class Server:
                 self._controller_listeners.close()
 
     def abort_connections(self) -> None:
-        """After `stop`, in a process that goes on: do not wait for peers that do not read their answers."""
+        """Abort the connections that remain after `stop`, whose peers do not read their responses."""
         for listener in self._listeners:
             listener.abort_connections()
 
@@ -329,7 +328,7 @@ class Server:
 
     @property
     def addresses(self) -> list[str]:
-        """For clients; those of the controller listeners on a node that is only a controller."""
+        """The addresses of the client listeners, or of the controller listeners on a node that is only a controller."""
         controllers = [] if self._controller_listeners is None else self._controller_listeners.listeners
         return [listener.address for listener in self._listeners or controllers]
 
@@ -360,7 +359,7 @@ class Server:
             await self._grpc.stop()
 
     def _on_image(self, *_: object) -> None:
-        """Limits of connections may change while the node runs; those that are open stay."""
+        """Apply changed dynamic configs to the cleaner, certificates and connection limits. Open connections stay."""
         config = self._node.node_config
         if config is not self._limited_by:
             self._limited_by = config
@@ -382,7 +381,7 @@ class Server:
         return bound
 
     async def _on_ask(self, frame: bytes) -> bytes:
-        """Another node asks on the controller listener."""
+        """Serve a request that another node sent over Raft's transport or relayed in a poll."""
         return await answer_node(self._node, frame)
 
     def _cluster_id(self) -> str:

@@ -1,8 +1,7 @@
-"""The APIs of the Kafka protocol: keys, version ranges, and the message class of each side.
+"""The APIs of the Kafka protocol: their keys, version ranges, and request and response classes.
 
-The families of messages are imported when one of their classes is first asked for: a broker pays for what it
-serves. Decides nothing; what is served, and which range is advertised, is the business of a node's registry.
-Source: `messages/index.py`, derived from the message definitions of Kafka.
+A module of messages is imported at the first use of one of its classes, so a broker loads only what it serves. The
+facts come from the generated `messages/index`. The node's `api/kafka/table` says which APIs and versions are served.
 """
 
 from __future__ import annotations
@@ -18,9 +17,10 @@ __all__ = ["APIS", "Api", "ApiKey", "api", "is_flexible", "request_class", "resp
 
 
 class Api(NamedTuple):
-    """One API. Versions are inclusive; `flexible_from` is `schema.NO_VERSION` when none is flexible.
+    """The key, name and version range (inclusive) of one Kafka API.
 
-    `latest_unstable`: the last version may still change and is not advertised (`last_stable` excludes it).
+    `flexible_from` is `schema.NO_VERSION` if no version is flexible. `latest_unstable`: the last version may still
+    change, and is not advertised.
     """
 
     key: ApiKey
@@ -37,34 +37,32 @@ class Api(NamedTuple):
 
 
 APIS: Final[dict[int, Api]] = {key: Api(ApiKey(key), *facts) for key, facts in INDEX.items()}
-"""Every live API by key. Keys 4 to 7 are not live: no version of them is valid any more."""
+"""All APIs by key, except for the keys 4 to 7, of which no version is valid any more."""
 
 
 def api(key: int) -> Api:
-    """Raises KeyError for a key that is not live."""
+    """Look up an API. Like the functions below, it raises KeyError for an unknown key."""
     return APIS[key]
 
 
 def versions(key: int) -> tuple[int, int]:
-    """First and last version of an API, the unstable one included. Raises KeyError for an unknown key."""
+    """Return the first and last version of an API, an unstable one included."""
     found = APIS[key]
     return found.first, found.last
 
 
 def is_flexible(key: int, version: int) -> bool:
-    """Whether a version uses compact types and tagged fields. Raises KeyError for an unknown key."""
+    """Whether a version of an API uses compact types and tagged fields."""
     return version >= APIS[key].flexible_from
 
 
 @cache
 def request_class(key: int) -> type[Message]:
-    """Raises KeyError for an unknown key."""
     return _message_class(key, "Request")
 
 
 @cache
 def response_class(key: int) -> type[Message]:
-    """Raises KeyError for an unknown key."""
     return _message_class(key, "Response")
 
 

@@ -1,12 +1,8 @@
-"""Messages to bytes and back.
+"""Encodes and decodes Kafka messages, and any other message declared with `schema`. `headers` adds the headers.
 
-`decode` and `encode` look up the function compiled for a class and a version; the first use of a pair
-compiles it (about a millisecond). Anything declared with the notation of `schema` can be coded, also
-messages of ours that have no API key.
-
-Decoded records are memoryviews of the input (writable if it is), so the input must outlive them; everything
-else is copied. Encoded records are the caller's own buffers. Decides: nothing about headers and frames
-(`headers`). Source: Kafka protocol guide, KIP-482.
+The first use of a class and version compiles its function (about a millisecond). Decoded records are memoryviews of the
+input (writable if it is), so the input must outlive them; everything else is copied. Encoded records are the caller's
+own buffers. Source: Kafka protocol guide, KIP-482.
 """
 
 from __future__ import annotations
@@ -51,7 +47,7 @@ def decode(cls: type[M], version: int, data: Buffer, offset: int = 0) -> M:
 
 
 def decode_from(cls: type[M], version: int, data: Buffer, offset: int = 0) -> tuple[M, int]:
-    """As `decode`, and the position after the message."""
+    """Decode the message at `offset`, and return it with the position after it."""
     try:
         decoder = cls.DECODERS[version]
     except KeyError:
@@ -61,7 +57,7 @@ def decode_from(cls: type[M], version: int, data: Buffer, offset: int = 0) -> tu
 
 
 def decode_exactly(cls: type[M], version: int, data: Buffer, offset: int = 0) -> M:
-    """As `decode`, but bytes after the message are a DecodeError too: for data that we wrote ourselves."""
+    """Decode a message that must fill `data`, such as a stored record: bytes after it are a DecodeError too."""
     message, end = decode_from(cls, version, data, offset)
     if end != len(data):
         raise DecodeError(f"{cls.__name__} v{version}: {len(data) - end} bytes left over")
@@ -77,8 +73,7 @@ def encode(message: Message, version: int) -> list[Buffer]:
 
 
 def encode_onto(message: Message, version: int, prefix: bytearray) -> list[Buffer]:
-    """As `encode`, appending to `prefix`, which becomes the first buffer (unless message and prefix are
-    empty)."""
+    """Encode a message after `prefix`, which becomes the first buffer unless both are empty."""
     try:
         encoder = message.ENCODERS[version]
     except KeyError:
@@ -88,12 +83,11 @@ def encode_onto(message: Message, version: int, prefix: bytearray) -> list[Buffe
 
 
 def encode_to_bytes(message: Message, version: int) -> bytes:
-    """As `encode`, joined."""
     return b"".join(encode(message, version))
 
 
 def decode_steps(cls: type[M], version: int, data: Buffer, offset: int = 0) -> Generator[None, None, M]:
-    """`decode` as long work for `slices`. A message of few elements never yields."""
+    """Decode a message in steps, so that a large one does not block the event loop. A small one never yields."""
     message: M = (yield from _decoder(cls, version, True)(data, offset))[0]
     return message
 
@@ -101,7 +95,7 @@ def decode_steps(cls: type[M], version: int, data: Buffer, offset: int = 0) -> G
 def encode_steps(
     message: Message, version: int, prefix: bytearray | None = None
 ) -> Generator[None, None, list[Buffer]]:
-    """`encode_onto` as long work for `slices`. The message must not change meanwhile."""
+    """Encode a message in steps, so that a large one does not block the event loop. It must not change meanwhile."""
     encoder = _encoder(type(message), version, True)
     buffers: list[Buffer] = yield from encoder(message, bytearray() if prefix is None else prefix)
     return buffers

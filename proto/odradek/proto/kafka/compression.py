@@ -1,18 +1,12 @@
-"""The five codecs a record batch may carry, with bounded decompression.
+"""Compresses and decompresses the records of a batch with gzip, snappy, lz4 or zstd, with a limit on the output.
 
-Decides: how bytes are framed for each codec, and how far decompression may go. Does not decide: which codec
-a topic uses, or what is inside (`record_batch`).
+Decompression never produces more than its limit plus one codec block, whatever sizes the input claims, so a bomb is
+found while it inflates (as in CVE-2026-111073). Codec libraries are imported at first use. Calls are thread-safe.
 
-Invariants: decompression never produces more than its limit plus one codec block, whatever sizes the
-compressed bytes claim; a bomb is found while it inflates, not afterwards (the shape of CVE-2026-111073).
-Codec libraries are imported at first use. Safe to call from several threads.
-
-Framing found in the wild: gzip is RFC 1952; snappy is either one raw block (librdkafka) or the xerial
-stream (Java, kafka-python), of which we write the second because the Java reader takes nothing else; lz4 is
-the standard frame with independent blocks (the Java reader refuses linked ones); zstd is the standard
-frame, often without a content size. One limit of the zstd library shows: a frame without content size that
-is cut off yields what it held without an error, so a caller must notice missing records itself (the record
-readers do).
+Framing: gzip is RFC 1952. Snappy is one raw block (librdkafka) or the xerial stream (Java, kafka-python); this module
+writes the second, because the Java reader takes nothing else. lz4 is the standard frame with independent blocks, as
+Java requires. zstd is the standard frame, often without a content size. The zstd library reports no error if such a
+frame is cut off, so a caller must notice missing records itself, as the record readers do.
 """
 
 from __future__ import annotations
@@ -40,15 +34,12 @@ CODEC_NAMES: Final = ("none", "gzip", "snappy", "lz4", "zstd")
 """Kafka's name of each codec number. The topic setting says `uncompressed` where a batch has 0."""
 
 LZ4_DEFAULT_LEVEL: Final = 9
-"""Kafka's `compression.lz4.level` default.
-
-Its meaning there is the fast compressor, not level 9 of the slow one.
-"""
+"""Kafka's default of `compression.lz4.level`. It selects the fast compressor, not level 9 of the slow one."""
 
 _CHUNK: Final = 256 * 1024
-"""Decompressed in one step."""
+"""The bytes that are decompressed in one step."""
 INPUT_CHUNK: Final = 32 * 1024
-"""Given to a codec in one step. gzip compresses it in about a millisecond."""
+"""The bytes that a codec is given in one step. gzip compresses them in about a millisecond."""
 _LARGE_SNAPPY_BLOCK: Final = 4 << 20
 _STEP_S: Final = 0.0005
 _MAX_GZIP_MEMBERS: Final = 16
@@ -62,13 +53,11 @@ _XERIAL_HEADER: Final = _XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"
 _XERIAL_BLOCK: Final = 32 * 1024
 _MIN_SNAPPY_BLOCKS: Final = 64
 _MIN_SNAPPY_BLOCK: Final = 256
-"""So many blocks may be of any size; beyond them the average must be this many bytes, or the walk costs too
-much.
-"""
+"""Beyond `_MIN_SNAPPY_BLOCKS` blocks, their average must be this many bytes, or reading them costs too much."""
 
 
 class CompressionError(ValueError):
-    """The bytes are not what the codec says, or the codec is unknown."""
+    """Compressed records are malformed, or their codec is unknown."""
 
 
 class DecompressionLimitError(CompressionError):
@@ -76,17 +65,14 @@ class DecompressionLimitError(CompressionError):
 
 
 def decompress(codec: int, data: Buffer, limit: int) -> bytes:
-    """All of `data` decompressed, at most `limit` bytes.
-
-    CompressionError; DecompressionLimitError when it is more.
-    """
+    """Decompress all of `data`. Raises CompressionError, and DecompressionLimitError beyond `limit` bytes."""
     if codec == NONE and len(data) <= limit:
         return bytes(data)
     return finish(decompress_steps(codec, data, limit))
 
 
 def decompress_steps(codec: int, data: Buffer, limit: int) -> Steps[bytes]:
-    """`decompress` in steps."""
+    """Decompress all of `data` in steps, between which the event loop may run."""
     out = yield from decompress_prefix(codec, data, limit + 1, limit)
     if len(out) > limit:
         raise DecompressionLimitError(f"{_name(codec)} data decompresses to more than {limit} bytes")
@@ -114,12 +100,12 @@ def decompress_prefix(codec: int, data: Buffer, size: int, limit: int) -> Steps[
 
 
 def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:
-    """`data` framed as `codec` wants it. `level` is the value of Kafka's `compression.<codec>.level`."""
+    """Compress `data` in the framing that Kafka uses for `codec`. `level` is that of `compression.<codec>.level`."""
     return b"".join(compressed_pieces(codec, data, level))
 
 
 def compressed_pieces(codec: int, data: Buffer, level: int | None = None) -> Iterator[Buffer]:
-    """`compress`, lazily: each piece is one step of work, and may be empty."""
+    """Compress `data` lazily. Each piece is one step of work, and may be empty."""
     deflater: Any
     if codec in (NONE, SNAPPY):
         yield from pieces(data) if codec == NONE else _compress_xerial(data)

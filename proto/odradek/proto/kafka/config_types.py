@@ -1,23 +1,17 @@
-"""The values a configuration can have: types, what is allowed, and how text becomes a value.
+"""Parses, validates and formats config values as Kafka's ConfigDef does: numbers as in Java, booleans, comma lists.
 
-Decides: how one configured text is read (numbers as Java reads them, booleans, comma lists) and whether it is
-allowed; how a value is written back. Does not decide which names exist: the topic table is in `storage.log_config`,
-the broker table in `odradek.node.config`.
+The topic configs are defined in `storage/log_config`, and the broker's in `node/config`. The allowed values of a config
+are written in a small notation:
 
-A table is rows of plain strings, so importing one costs nothing; a `ConfigDefinition` is made when it is
-first asked for. The allowed values are written in a small notation:
-
-    ""            anything of the type
-    ">=1"         at least 1
-    "1..9"        between 1 and 9, both included
-    "-1 1..9"     -1, or between 1 and 9
-    "a|b|c"       one of these words (for a list: each element)
-    "i:a|b"       the same, in any case
-    "n:a|b"       a list of these words that is not empty
-    "nonempty"    text or list that is not empty
-    "replicas"    "*", or a list of partition:broker pairs
-
-Source: the behaviour of Kafka's ConfigDef, observed.
+* `""`: anything of the type
+* `">=1"`: at least 1
+* `"1..9"`: between 1 and 9, both included
+* `"-1 1..9"`: -1, or between 1 and 9
+* `"a|b|c"`: one of these words (for a list: each element)
+* `"i:a|b"`: one of these words, in upper or lower case
+* `"n:a|b"`: a list of these words that is not empty
+* `"nonempty"`: text or a list that is not empty
+* `"replicas"`: `*`, or a list of partition:broker pairs
 """
 
 from __future__ import annotations
@@ -54,7 +48,7 @@ class Secret(str):
 
 
 class ConfigType(IntEnum):
-    """Types with the numbers that DescribeConfigs uses for them."""
+    """The type of a config, with the number that DescribeConfigs uses for it."""
 
     BOOLEAN = 1
     STRING = 2
@@ -72,7 +66,7 @@ class ConfigError(ValueError):
 
 
 class InvalidValueError(ConfigError):
-    """One value that is not allowed: `name`, `value` as given (a password hidden), `allowed` in words."""
+    """A config has a value that is not allowed. `value` has passwords hidden, and `allowed` says what is expected."""
 
     def __init__(self, name: str, value: str, allowed: str) -> None:
         self.name = name
@@ -82,7 +76,7 @@ class InvalidValueError(ConfigError):
 
 
 class ConfigDefinition(NamedTuple):
-    """One known name. `default` is text as it would stand in a file, None where there is no value."""
+    """The name, type, default and allowed values of one config. `default` is text as in a file, or None."""
 
     name: str
     type: ConfigType
@@ -92,7 +86,7 @@ class ConfigDefinition(NamedTuple):
     documentation: str = ""
 
     def parse(self, text: str) -> ConfigValue:
-        """The value of `text`. Raises `InvalidValueError`."""
+        """Parse and validate a value of this config. Raises `InvalidValueError`."""
         value = _read(self.type, text, trim if self.name.endswith(OF_NAMES) else str.strip)
         if value is None or not _is_allowed(self.allowed, value):
             shown = HIDDEN if self.type is ConfigType.PASSWORD or isinstance(text, Secret) else text.strip()
@@ -127,7 +121,7 @@ def split_list(text: str, strip: Callable[[str], str] = str.strip) -> tuple[str,
 
 
 def describe_allowed(kind: ConfigType, allowed: str) -> str:
-    """What is allowed, in words: the end of an error message."""
+    """Describe the allowed values in words, for the end of an error message."""
     noun = _NOUNS[kind]
     if allowed == "":
         return f"expected {noun}"

@@ -38,12 +38,13 @@ _FEW_TAGS = 4
 
 
 def compile_decoder(cls: type[Message], version: int, in_steps: bool = False) -> Decoder:
-    """The function for a version that the message has."""
     writer = _DecoderWriter(cls, version, in_steps)
     return writer.source.build("decode", f"decode {cls.__name__} v{version}")
 
 
 class _DecoderWriter:
+    """Generates the Python source of the decoding function for one message class and version."""
+
     def __init__(self, cls: type[Message], version: int, in_steps: bool) -> None:
         self.version = version
         self.flexible = version >= cls.INFO.flexible_from

@@ -26,16 +26,17 @@ from odradek.proto.kafka.source import Source
 Encoder = Callable[[Any, bytearray], Any]
 
 _NEXT_BUFFER: Final = "if len(out) > 262144: buffers.append(out); out = bytearray()"
-"""At the end of a step. A buffer that grew to many megabytes would be copied whole."""
+"""The code that starts a new buffer at the end of a step. One that grew to many megabytes would be copied whole."""
 
 
 def compile_encoder(cls: type[Message], version: int, in_steps: bool = False) -> Encoder:
-    """The function for a version that the message has."""
     writer = _EncoderWriter(cls, version, in_steps)
     return writer.source.build("encode", f"encode {cls.__name__} v{version}")
 
 
 class _EncoderWriter:
+    """Generates the Python source of the encoding function for one message class and version."""
+
     def __init__(self, cls: type[Message], version: int, in_steps: bool) -> None:
         self.version = version
         self.flexible = version >= cls.INFO.flexible_from

@@ -1,8 +1,8 @@
-"""The response to a request that failed as a whole, for any API: its error wherever a client looks for one. Pure.
+"""Builds the error response to a request that failed as a whole, for any API, like Kafka's `getErrorResponse`.
 
 A response without an `error_code` of its own mirrors the request. Each topic, partition, group or resource gets an
 element with the error, because clients look each of them up, and librdkafka aborts if one is missing. The shape follows
-from the declarations of the messages. Source: `getErrorResponse` of Kafka's requests.
+from the declarations of the messages.
 """
 
 from __future__ import annotations
@@ -56,16 +56,16 @@ _UNKNOWN: Final = {
     "producer_epoch": -1,
     "records": b"",
 }
-"""Values beside an error, where the default of the field would look like a result."""
+"""The values of fields in an error response whose defaults would look like a result."""
 
 
 def error_response(request: Message, error: ErrorCode, message: str | None = None) -> Any:
-    """`error_response_steps` for a request that is small."""
+    """Build the error response to a small request at once."""
     return finish(error_response_steps(request, error, message))
 
 
 def error_response_steps(request: Message, error: ErrorCode, message: str | None = None) -> Steps[Any]:
-    """An instance of the response class of `request`, which can be encoded in every version."""
+    """Build the error response to `request` in steps. It can be encoded in every version."""
     key = request.INFO.key
     assert key is not None, request
     cls = response_class(key)
@@ -107,7 +107,7 @@ def with_errors(response: Any, errors: Container[int]) -> Steps[list[Any]]:
 
 @cache
 def error_field(cls: type) -> str:
-    """AddPartitionsToTxn has its own name for the error of a partition."""
+    """Return the name of a structure's error field. AddPartitionsToTxn has its own for the error of a partition."""
     return "partition_error_code" if hasattr(cls, "partition_error_code") else "error_code"
 
 
@@ -143,7 +143,7 @@ def _elements(asked: Any, name: str) -> list[Any]:
 
 @cache
 def _arrays_with_errors(cls: type[Struct]) -> dict[str, type[Struct]]:
-    """Cached, so that the configs of ten thousand topics in a response are never visited."""
+    """Return the array fields that can contain an error, so that others, such as topic configs, are never visited."""
     return {
         field.name: element
         for field in cls.FIELDS

@@ -1,13 +1,12 @@
-"""Cutting a byte stream into Kafka frames (int32 length, then that many bytes), without copying what is whole.
+"""Cuts a connection's byte stream into Kafka frames (an int32 size, then the bytes), without copying whole frames.
 
-Pure: the shell asks for a buffer, fills it, says how much arrived, and takes the frames out. All connections of a
-loop share one receive buffer, because a reader is filled and drained in one turn: an idle connection therefore
-owns no buffer at all. What is left of a small frame at the end of a turn is stashed; a frame that does not fit is
-received into a buffer of its own, which grows with the bytes that really came, so a claimed length allocates
-nothing (CVE-2022-34917). After its first megabyte the buffer gets its full size.
+All connections of an event loop share one receive buffer, which is filled and drained in one turn, so an idle
+connection owns none. The rest of a small frame is stashed at the end of a turn. A large frame gets its own buffer,
+which grows with the bytes that really arrive, so a claimed size allocates nothing (CVE-2022-34917). After the first
+megabyte it gets its full size.
 
-Invariant: a frame returned by `next_frame` is valid until the next bytes arrive for any reader on that buffer.
-`keep` makes it last. Frames are writable views, so that offsets can be stamped in place.
+A frame from `next_frame` is valid until the next bytes arrive for any reader on that buffer; `keep` makes it last.
+Frames are writable views, so that offsets can be set in place.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ class FrameError(ValueError):
 
 
 def keep(frame: memoryview) -> memoryview:
-    """The frame for use in a later turn. One that has a buffer of its own is not copied."""
+    """Return a frame that stays valid after this turn. One that has a buffer of its own is not copied."""
     return frame if len(memoryview(frame.obj)) == len(frame) else memoryview(bytearray(frame))
 
 
@@ -45,7 +44,7 @@ def allocate(size: int) -> memoryview:
 
 
 class FrameReader:
-    """One connection's position in its byte stream."""
+    """Reads the frames of one connection: the caller fills `get_buffer`, reports the count, and takes the frames."""
 
     __slots__ = ("_end", "_have", "_large", "_shared", "_size", "_start", "_window", "frame_bytes_max")
 
@@ -63,7 +62,7 @@ class FrameReader:
         self._have = 0
 
     def get_buffer(self) -> memoryview:
-        """Where the next bytes belong; never empty. Changes nothing; to be called after `settle`."""
+        """Return the buffer to receive into, which is never empty. `settle` must have been called."""
         if self._large is not None:
             if self._have == len(self._large):
                 self._grow(self._large)
@@ -130,7 +129,7 @@ class FrameReader:
         return None
 
     def settle(self) -> None:
-        """End of a turn: the shared buffer is about to serve others, so keep what was not consumed."""
+        """Copy the unconsumed bytes out of the shared buffer, which serves other connections after this turn."""
         window, kept = self._window, self._end - self._start
         if window is not None and (window is self._shared or 2 * kept < len(window)):
             self._window = memoryview(bytearray(window[self._start : self._end])) if kept else None
@@ -143,11 +142,11 @@ class FrameReader:
 
     @property
     def kept_bytes(self) -> int:
-        """The memory that the reader has, after `settle`."""
+        """The memory that the reader holds between turns."""
         return len(self._window or b"") if self._large is None else min(len(self._large), 2 * self._have)
 
     def partial_frame(self) -> tuple[memoryview, int]:
-        """What has arrived of a frame with a buffer of its own, and its size. No bytes if there is none."""
+        """Return the bytes received so far of a large frame, and its size. Both are empty if there is none."""
         return (self._shared[:0], 0) if self._large is None else (self._large[: self._have], self._size)
 
     def _grow(self, received: memoryview) -> None:

@@ -1,9 +1,8 @@
-"""Frames: the int32 size, the request or response header, and the body, in both directions.
+"""Encodes and decodes the headers of Kafka requests and responses, and builds whole frames with their size.
 
-A frame here is what follows the size. Which header a version uses follows from its API alone: flexible
-versions have headers with tagged fields, except that an ApiVersions response never has them, so that a
-client which guessed a version too high can still read the answer. The client id keeps its int16 length in
-every version. Source: KIP-482, KIP-511; `RequestHeader.json`, `ResponseHeader.json`.
+Flexible versions have headers with tagged fields. An ApiVersions response never has them, so that a client which
+guessed too high a version can still read it. The client id keeps its int16 length in every version. Source: KIP-482,
+KIP-511; `RequestHeader.json`, `ResponseHeader.json`.
 """
 
 from __future__ import annotations
@@ -25,6 +24,8 @@ _TAGGED_RESPONSE_FROM = {**_FLEXIBLE_FROM, ApiKey.API_VERSIONS.value: NO_VERSION
 
 
 class RequestHeader(NamedTuple):
+    """The header of a Kafka request, without its tagged fields."""
+
     api_key: int
     api_version: int
     correlation_id: int
@@ -86,8 +87,7 @@ def encode_response_frame(correlation_id: int, key: int, version: int, message: 
 def response_frame_steps(
     correlation_id: int, key: int, version: int, message: Message
 ) -> Steps[list[Buffer]]:
-    """The size, the header and the body of a response; the size is in the first buffer. Raises
-    EncodeError."""
+    """Encode the size, header and body of a response; the size is in the first buffer. Raises EncodeError."""
     prefix = bytearray(9 if version >= _TAGGED_RESPONSE_FROM[key] else 8)
     buffers = yield from encode_steps(message, version, prefix)
     size = len(prefix) if len(buffers) == 1 else sum(map(len, buffers))

@@ -1,6 +1,4 @@
-"""A structure as one version sees it: which fields are on the wire, in which form, and how small and how
-large an element of it can be. The schema gives ranges of versions; everything behind this module works with
-one.
+"""Resolves a message structure for one version: which fields are on the wire, in which form, and their sizes.
 
 Source: KIP-482 (compact forms and tagged fields), KIP-893 (nullable structures).
 """
@@ -31,7 +29,8 @@ _LIST_BYTES: Final = 56
 
 
 class Item(NamedTuple):
-    """A field on the wire of one version. `element` is the element type of an array, the type of a struct."""
+    """One field of a message as a version encodes it. `element` is the type of a structure, or of an array's
+    elements."""
 
     name: str
     kind: str
@@ -42,7 +41,7 @@ class Item(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """`tagged` is in ascending order of tags; `absent` are the fields that this version does not have."""
+    """The fields of a structure in one version: regular `items`, `tagged` ones by ascending tag, and `absent` ones."""
 
     cls: type[Struct]
     flexible: bool
@@ -108,7 +107,7 @@ def least_bytes(element: str | type[Struct], version: int, flexible: bool) -> in
 
 
 def object_bytes(element: str | type[Struct], version: int) -> int:
-    """About the memory that a decoded element takes, its list entry included, the text of strings not."""
+    """Estimate the memory of one decoded array element, with its list slot but without the text of its strings."""
     if isinstance(element, str):
         return 16 + _OBJECT_BYTES.get(element, _NUMBER_BYTES)
     layout = layout_of(element, version, True)

@@ -1,7 +1,7 @@
-"""Which partition a key belongs to, as Apache Kafka's own clients choose it.
+"""Maps a record key to a partition with murmur2, as Apache Kafka's Java client does.
 
-Records with one key have to meet in one partition whoever writes them, so this is part of the format as much as the
-record batch is. Pure. Source: `Utils.murmur2` and `BuiltInPartitioner.partitionForKey` of kafka-clients.
+Records with one key must reach one partition whichever client writes them. Source: `Utils.murmur2` and
+`BuiltInPartitioner.partitionForKey` of kafka-clients.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from functools import cache, lru_cache
 from typing import Final, TypeAlias
 
 Partitioner: TypeAlias = Callable[[bytes, int], int]
-"""Key and number of partitions -> partition."""
+"""A function from a key and the number of partitions to a partition."""
 
 CACHED_KEY_SIZE: Final = 64
-"""Bytes: longer keys are hashed each time, so that the cache of hashes stays small."""
+"""Keys with more bytes than this are hashed each time, so that the cache of hashes stays small."""
 _SEED: Final = 0x9747B28C
 _M: Final = 0x5BD1E995
 _MASK: Final = 0xFFFFFFFF

@@ -1,15 +1,11 @@
-"""What compiled codecs call at run time: varints, packed runs, tagged fields, and the limits on hostile
-input.
+"""The run-time support of the generated codecs: varints, tagged fields, errors, and the limits on hostile input.
 
-Compiled code does the common case inline and comes here for the rest: a varint of more than one byte, a
-section of tagged fields that is not empty, anything wrong. Nothing here allocates in proportion to a number
-read from the wire.
+Generated code handles the common case inline, and calls this module for long varints, tagged fields and errors.
 
-Limits, and why they suffice: lengths and counts are compared with the bytes that remain before anything is
-made; a tag section holds at most `MAX_TAGS` entries in ascending order; and every array is charged to a
-memory budget that grows with the frame, because an element of one byte becomes an object of a hundred.
-Nesting needs no limit here: the schema fixes it, and the bytes cannot add a level.
-Source: KIP-482; CVE-2026-111115, CVE-2026-111108, CVE-2022-34917.
+Lengths and counts are compared with the remaining bytes before anything is allocated. A tag section holds at most
+`MAX_TAGS` entries in ascending order. Every array is charged to a memory budget that grows with the frame, because an
+element of one byte becomes an object of a hundred. Nesting needs no limit, because the schema fixes it. Source:
+KIP-482; CVE-2026-111115, CVE-2026-111108, CVE-2022-34917.
 """
 
 from __future__ import annotations
@@ -28,7 +24,7 @@ MAX_ELEMENTS: Final = 1_000_000
 """Most elements of an array in a request. Kafka's MAX_ARRAY_LENGTH. Responses and stored records may have more."""
 
 MAX_STRING_BYTES: Final = 32_767
-"""Of a string in a request. The compact form could say more, but Java clients could not read it back."""
+"""The longest string in a request. The compact form allows more, but Java clients could not read it back."""
 
 MAX_EMPTY_ELEMENTS: Final = 1024
 """Most elements of an array whose elements take no bytes at all."""
@@ -40,12 +36,11 @@ MEMORY_CEILING: Final = 512 << 20
 
 
 class DecodeError(ValueError):
-    """Bytes that are not a message of the expected type and version. The connection they came from is
-    closed."""
+    """The bytes are not a message of the expected type and version. The connection they came from is closed."""
 
 
 class EncodeError(ValueError):
-    """A message that its version cannot express: a bug of ours, or a value the caller did not check."""
+    """A message cannot be encoded in the requested version, because of a bug or a value that was not checked."""
 
 
 LENGTHS: Final = tuple([bytes((value,)) for value in range(128)])
@@ -54,14 +49,13 @@ LENGTHS: Final = tuple([bytes((value,)) for value in range(128)])
 
 @cache
 def packer(layout: str) -> Callable[..., bytes]:
-    """`pack` of a big-endian layout. Only for layouts that come from schemas: the cache is not bounded."""
+    """Return `pack` for a big-endian layout, which must come from a schema: the cache is not bounded."""
     return Packed(">" + layout).pack
 
 
 @cache
 def unpacker(layout: str) -> Callable[[Buffer, int], tuple[Any, ...]]:
-    """`unpack_from` of a big-endian layout. Only for layouts that come from schemas: the cache is not
-    bounded."""
+    """Return `unpack_from` for a big-endian layout, which must come from a schema: the cache is not bounded."""
     return Packed(">" + layout).unpack_from
 
 
@@ -84,7 +78,7 @@ def pack_array(code: str, values: list[Any]) -> bytes:
 
 
 def unpack_array(code: str, count: int, data: Buffer, position: int) -> tuple[Any, ...]:
-    """The caller has compared `count` with what remains."""
+    """Read an array of numbers. The caller has checked `count` against the remaining bytes."""
     return Packed(f">{count}{code}").unpack_from(data, position)
 
 

@@ -1,11 +1,9 @@
-"""Record batches, the format in which Kafka stores and sends records (magic 2, KIP-98).
+"""Reads and builds record batches, the format in which Kafka stores and sends records (magic 2, KIP-98).
 
-A batch is a header of 61 bytes and the records, which may be compressed. This module reads and builds both. Whether a
-broker accepts a batch is decided in `storage.batch_validator`.
-
-A header is read with one `struct` call, without a copy. The CRC-32C covers everything from the attributes (byte 21)
-on. The base offset and the leader epoch lie before that, so a broker sets them in place (`stamp`) and keeps the
-producer's CRC. Records are decompressed only when asked for, and never past a limit.
+A batch is a header of 61 bytes and the records, which may be compressed. The CRC-32C covers everything from the
+attributes (byte 21) on. The base offset and the leader epoch lie before that, so a broker sets them in place (`stamp`)
+and keeps the producer's CRC. A header is read with one `struct` call, without a copy. Records are decompressed only
+when asked for, and never past a limit. `storage/validation` checks the batches of producers.
 """
 
 from __future__ import annotations
@@ -61,7 +59,7 @@ CONTROL_ABORT: Final = 0
 CONTROL_COMMIT: Final = 1
 
 DEFAULT_DECOMPRESSION_LIMIT: Final = 64 * 1024 * 1024
-"""Bytes: how large the records of a batch may be after decompression."""
+"""The limit in bytes for the records of one batch after decompression."""
 
 _HEADER: Final = struct.Struct(">qiibIhiqqqhii")
 _OFFSET_OF_LEADER_EPOCH: Final = 12
@@ -83,10 +81,7 @@ class InvalidBatchError(ValueError):
 
 
 class BatchHeader(NamedTuple):
-    """The fixed part of a batch, in wire order.
-
-    Timestamps in ms; `batch_length` counts the bytes after it.
-    """
+    """The header of a record batch, in wire order. Timestamps are in ms; `batch_length` counts the bytes after it."""
 
     base_offset: int
     batch_length: int
@@ -136,7 +131,7 @@ class BatchHeader(NamedTuple):
 
     @property
     def has_delete_horizon(self) -> bool:
-        """`base_timestamp` then holds the time from which tombstones of this batch may be removed (KIP-534)."""
+        """Whether `base_timestamp` holds the time from which this batch's tombstones may be removed (KIP-534)."""
         return self.attributes & DELETE_HORIZON != 0
 
     @property
@@ -160,10 +155,7 @@ def parse_header(buf: Buffer, pos: int = 0) -> BatchHeader:
 
 
 def peek_size(buf: Buffer, pos: int = 0) -> int:
-    """Size in bytes of the batch at `pos`, for which 12 bytes must be there.
-
-    InvalidBatchError for an impossible one.
-    """
+    """Return the size of the batch at `pos` from its first 12 bytes. Raises InvalidBatchError if it is impossible."""
     if pos + LOG_OVERHEAD > len(buf):
         raise InvalidBatchError(f"{len(buf) - pos} bytes at {pos} hold no batch size")
     (length,) = _EPOCH.unpack_from(buf, pos + 8)
@@ -209,7 +201,7 @@ def compute_crc(buf: Buffer, pos: int, size: int) -> int:
 
 
 def crc_steps(batch: Buffer) -> Steps[int]:
-    """`compute_crc` of one batch, in steps."""
+    """Compute the CRC-32C of one batch in steps."""
     crc: int = 0
     for piece in pieces(memoryview(batch)[OFFSET_OF_ATTRIBUTES:], _CRC_CHUNK):
         crc = google_crc32c.extend(crc, piece.tobytes())
@@ -233,10 +225,7 @@ def rewrite_times(
 
 
 def records_area(buf: Buffer, pos: int, header: BatchHeader) -> memoryview:
-    """The bytes after the header, compressed or not.
-
-    InvalidBatchError when the batch runs past the buffer.
-    """
+    """Return the bytes after the header, compressed or not. Raises InvalidBatchError if the batch is cut off."""
     if header.magic != MAGIC or header.batch_length < MIN_BATCH_LENGTH or header.size > len(buf) - pos:
         raise InvalidBatchError(
             f"batch length {header.batch_length}, magic {header.magic} with {len(buf) - pos} bytes at {pos}"
@@ -266,7 +255,7 @@ def iter_records(buf: Buffer, pos: int = 0, limit: int = DEFAULT_DECOMPRESSION_L
 
 
 def record_runs(buf: Buffer, pos: int = 0) -> Iterator[list[Record]]:
-    """`iter_records`, lazily. Each list is one step of work, and is empty while the batch is decompressed."""
+    """Yield the records of a batch lazily. Each list is one step of work, and is empty during decompression."""
     header = parse_header(buf, pos)
     steps = decompress_steps(header.codec, records_area(buf, pos, header), DEFAULT_DECOMPRESSION_LIMIT)
     fixed_timestamp = header.max_timestamp if header.is_log_append_time else None
@@ -369,7 +358,7 @@ def new_batch_steps(
     producer_epoch: int = NO_PRODUCER_EPOCH,
     base_sequence: int = NO_SEQUENCE,
 ) -> Steps[bytearray]:
-    """`build_new_batch` in steps."""
+    """Build a producer's batch, with offsets from 0 on, in steps."""
     area = bytearray()
     base = newest = _base_timestamp(entries)
     for first in range(0, len(entries), RUN_RECORDS):
@@ -411,7 +400,7 @@ def assemble(header: BatchHeader, area: Buffer) -> bytearray:
 
 
 def assemble_steps(header: BatchHeader, area: Iterable[Buffer]) -> Steps[bytearray]:
-    """`assemble`, with a step for each piece of the area."""
+    """Build a batch from a header and the pieces of its records, one step for each piece."""
     out = bytearray(HEADER_SIZE)
     for piece in area:
         out += piece

@@ -1,20 +1,14 @@
-"""The records inside a batch: decode, encode, and check them one by one.
+"""Decodes, encodes and checks the records inside a record batch (magic 2, KIP-98).
 
-Decides: the layout of magic-2 records (KIP-98). Does not decide: anything about the batch around them; that
-is `record_batch`.
+All per-record work of a request is here, as plain loops with typed locals, so that mypyc can compile this one file.
+`COMPILED` says whether it did; `storage/validation` chooses by that how much of a batch to check.
 
-Everything that costs a request time per record is here: plain loops over `bytes` with typed locals, so
-that mypyc can compile this one file. The pure Python file is the fall-back and behaves the same; `COMPILED`
-says which of the two runs, because callers (`storage.batch_validator`) pick how much of a batch they look
-at by it.
+Every length is compared with the remaining bytes, and nothing is allocated from a declared count. Varints have at most
+5 bytes and varlongs 10. A header count is at most half of the remaining bytes, since a header takes at least 2.
 
-Bounds: no length is believed before it is compared with the bytes that remain, varints are at most 5 bytes
-and varlongs at most 10, and a header count is at most half of the bytes that remain (a header takes 2 bytes
-or more). Nothing is allocated from a declared count.
-
-A record: length varint | attributes i8 | timestamp delta varlong | offset delta varint | key length varint,
-key | value length varint, value | header count varint | (key length varint, key, value length varint,
-value)*. All varints are zigzag; length -1 is null.
+A record: length varint | attributes i8 | timestamp delta varlong | offset delta varint | key length varint, key | value
+length varint, value | header count varint | (key length varint, key, value length varint, value)*. All varints are
+zigzag; length -1 is null.
 """
 
 from __future__ import annotations
@@ -36,13 +30,11 @@ MIN_RECORD_SIZE: Final = 7
 """Bytes of the smallest record: one byte for its length and six for its fields."""
 
 Header = tuple[str, bytes | None]
-"""A header key that is not UTF-8 keeps its bytes as surrogate escapes, so that it is written as it was
-read.
-"""
+"""A record header. A key that is not UTF-8 keeps its bytes as surrogate escapes, so it is written as it was read."""
 
 
 Entry = tuple[int, bytes | None, bytes | None, Sequence[Header]]
-"""A record that has no place yet: timestamp in ms, key, value, headers."""
+"""A record without an offset, as a producer has it: timestamp in ms, key, value, headers."""
 
 
 class RecordError(ValueError):
@@ -69,7 +61,7 @@ def read_varint(data: bytes, pos: int, end: int) -> tuple[int, int]:
 
 
 def read_varlong(data: bytes, pos: int, end: int) -> tuple[int, int]:
-    """`read_varint` for an int64."""
+    """Read the zigzag int64 at `pos`, and return it with the position after it."""
     return _read_long_form(data, pos, end, 10)
 
 
@@ -141,7 +133,7 @@ def read_runs(
     fixed_timestamp: int | None = None,
     most: int = RUN_RECORDS,
 ) -> Iterator[list[Record]]:
-    """`read_records`, lazily, in lists of up to `most`."""
+    """Yield the records of an uncompressed batch lazily, in lists of up to `most`."""
     pos = 0
     for first in range(0, max(count, 1), most):
         records, pos = _read_run(data, pos, min(most, count - first), base_offset, base_timestamp)
@@ -259,12 +251,12 @@ def skip_records(data: bytes, count: int, end: int, most: int, pos: int = 0) -> 
 
 
 class Scan(NamedTuple):
-    """What a walk over every field of every record found. The timestamp deltas are 0 for no records."""
+    """The summary of a check of all records of a batch. The timestamp deltas are 0 if it has no records."""
 
     min_timestamp_delta: int
     max_timestamp_delta: int
     is_sequential: bool
-    """Offset deltas are 0, 1, 2, ..."""
+    """Whether the offset deltas are 0, 1, 2 and so on."""
     has_null_key: bool
 
 
@@ -279,7 +271,7 @@ def scan_records(data: bytes, count: int) -> Scan:
 
 
 def scan_steps(data: bytes, count: int) -> Steps[Scan]:
-    """`scan_records` in steps."""
+    """Check every field of all `count` records in steps. Raises RecordError."""
     scan, pos = _NO_RECORDS, 0
     for first in range(0, count, RUN_RECORDS):
         scan, pos = _scan_run(data, pos, first, min(count, first + RUN_RECORDS), scan)
@@ -364,9 +356,7 @@ def _scan_run(data: bytes, pos: int, first: int, until: int, before: Scan) -> tu
 
 
 def _read_raw(data: bytes, low: int, pos: int, end: int, most: int) -> tuple[int, int]:
-    """The rest of a varint whose first byte, `low`, has been read: its raw value (before zigzag), and the
-    position.
-    """
+    """Finish a varint whose first byte is `low`. Return its value before zigzag decoding, and the next position."""
     byte = data[pos]
     if byte < 0x80:
         return (low & 0x7F) | (byte << 7), pos + 1
@@ -399,7 +389,7 @@ def _varint(value: int) -> bytes:
 
 @cache
 def _small_varints() -> tuple[bytes, ...]:
-    """Those of 0 to 8191, of one or two bytes: nearly all that records have. Made when first needed (6 ms)."""
+    """Return the encoded varints of 0 to 8191, which are nearly all that records have. Built at first use (6 ms)."""
     return tuple(map(_varint, range(_SMALL)))
 
 

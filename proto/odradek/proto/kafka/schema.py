@@ -1,18 +1,13 @@
 """The notation in which Kafka's messages are declared: one class per message, for all its versions.
 
-A message is a class deriving from `Message`; every structure inside it is a `Struct` nested directly in
-that class. A field is a class attribute with a type annotation, for mypy and the reader, and a specifier,
-for the codec: `acks: int = int16("0+")`. The specifier says in which versions the field exists, in which it
-may be null, whether it is tagged, and its default. Nothing is compiled here: `codec` reads `FIELDS` and
-`INFO` when a version is first used.
+A message derives from `Message`, and each of its structures is a `Struct` nested directly in it. A field has a type
+annotation, and a specifier for `codec`: `acks: int = int16("0+")`. The specifier says in which versions the field
+exists, in which it may be null, whether it is tagged, and its default.
 
-Invariants: constructors take keyword arguments only and every argument is optional; instances have slots and
-no dictionary; a default that is itself a structure of plain values is one shared object that refuses
-assignment, so that structures nobody fills in cost nothing. Creating a class costs a few tens of microseconds
-(there are about five hundred), which is why constructors are compiled when first called.
-
-Does not decide: how bytes look (`codec`), which classes exist (`messages`). Source: the format of Apache
-Kafka's message definitions, KIP-482 (tagged fields), KIP-893 (nullable structures).
+Constructors take only keywords, all optional, and instances have slots. A default that is a structure of plain values
+is one shared, immutable object, so unused structures cost nothing. There are about five hundred classes, so
+constructors and codecs are compiled at first use, and a class costs only tens of microseconds at import. Source: the
+format of Kafka's message definitions, KIP-482 (tagged fields), KIP-893 (nullable structures).
 """
 
 from __future__ import annotations
@@ -26,7 +21,7 @@ Buffer: TypeAlias = bytes | bytearray | memoryview
 
 ZERO_UUID: Final = bytes(16)
 NO_VERSION: Final = 1 << 15
-"""Larger than any version: the first version of something that never happens."""
+"""A number above any version, used as the first version of something that no version has."""
 
 _MISSING: Final[Any] = object()
 _SECRET_FIELDS: Final = frozenset(
@@ -41,7 +36,7 @@ _SECRET_FIELDS: Final = frozenset(
         "response_data",
     )
 )
-"""No repr shows them. A `value` is that of a setting, and the last two are whole messages in an Envelope."""
+"""The fields that a repr hides. `value` may be a config's password, and the last two are messages in an Envelope."""
 
 
 class VersionRange(NamedTuple):
@@ -68,11 +63,10 @@ def parse_versions(text: str | None) -> VersionRange:
 
 
 class Field:
-    """One declared field. `name` is filled in when its class is created.
+    """The declaration of one message field: its type, versions and default. `name` is set when its class is created.
 
-    `kind` is a scalar type name, `array` or `struct`. For arrays `element` is the type of an element, for
-    structs the type itself: a scalar type name, a `Struct` class, or the name of a structure nested in the
-    same message. Version texts stay text until the codec asks.
+    `kind` is a scalar type name, `array` or `struct`. `element` is the type of a structure or of an array's elements: a
+    scalar type name, a `Struct` class, or the name of a structure in the same message. Versions stay text until used.
     """
 
     __slots__ = ("default", "element", "flexible", "kind", "name", "nullable", "tag", "tagged", "versions")
@@ -102,7 +96,7 @@ class Field:
 
 
 class MessageInfo(NamedTuple):
-    """What is known of a message as a whole. `flexible_from` is `NO_VERSION` if no version is flexible."""
+    """The name, API key and versions of a message class. `flexible_from` is `NO_VERSION` if none is flexible."""
 
     name: str
     key: int | None
@@ -145,7 +139,7 @@ def boolean(versions: str, *, default: bool = False, tag: int | None = None) -> 
 
 
 def uuid(versions: str, *, default: bytes = ZERO_UUID, tag: int | None = None) -> bytes:
-    """Sixteen raw bytes."""
+    """Declare a UUID field, held as sixteen bytes."""
     return cast(bytes, Field("uuid", versions, default, tag=tag))
 
 
@@ -183,13 +177,12 @@ def octets(
 def octets(
     versions: str, *, nullable: str | None = None, default: bytes | None = b"", tag: int | None = None
 ) -> bytes | None:
-    """The guide's BYTES: copied on decode."""
+    """Declare a field of Kafka's type BYTES, which decoding copies."""
     return cast(bytes, Field("octets", versions, default, nullable=nullable, tag=tag))
 
 
 def record_batches(versions: str, *, nullable: str | None = None) -> Buffer | None:
-    """The guide's RECORDS, never copied: decoded as a memoryview of the input, encoded as a buffer by
-    itself."""
+    """Declare a field of Kafka's type RECORDS. It is decoded as a view of the input, and encoded as its own buffer."""
     return cast(bytes, Field("records", versions, None, nullable=nullable))
 
 
@@ -219,8 +212,7 @@ def struct(
     default: tuple[()] | None = (),
     tag: int | None = None,
 ) -> Any:
-    """One structure. `default=None` makes null the default; otherwise it is the structure with its
-    defaults."""
+    """Declare a field with one structure. Its default is null with `default=None`, else a structure of defaults."""
     return Field("struct", versions, default, nullable=nullable, tag=tag, element=element)
 
 
@@ -238,7 +230,7 @@ def _element(element: Element) -> str | type[Struct]:
 
 @dataclass_transform(kw_only_default=True, eq_default=True)
 class StructType(type):
-    """Collects the fields of a class body into `FIELDS` and gives the class one slot per field."""
+    """The metaclass of message structures: collects their fields into `FIELDS`, and gives each a slot."""
 
     def __new__(
         mcls,
@@ -282,7 +274,7 @@ class StructType(type):
 
 
 class Struct(metaclass=StructType):
-    """A structure. Compares by value and type; not hashable."""
+    """The base class of the structures in a Kafka message. They compare by type and value, and are not hashable."""
 
     FIELDS: ClassVar[tuple[Field, ...]] = ()
     OWNER: ClassVar[type[Struct]]
@@ -307,17 +299,17 @@ class Struct(metaclass=StructType):
 
 
 class Message(Struct):
-    """A structure that travels alone: an API's request or response, or a record of a log of ours.
+    """The base class of Kafka requests and responses, and of the records in Raft logs.
 
-    Class arguments: `versions` ("3-13"), `flexible` ("9+", default none), `key` (the API key, for messages of
-    Kafka's protocol), `latest_unstable` (the newest version may still change and is not advertised).
+    Class arguments: `versions` ("3-13"), `flexible` ("9+", default none), `key` (the API key, for messages of Kafka's
+    protocol), `latest_unstable` (the newest version may still change and is not advertised).
     """
 
     INFO: ClassVar[MessageInfo]
 
 
 class _FrozenDefault:
-    """Mixed into a structure to make its shared default refuse assignment."""
+    """A mixin that makes the shared default object of a structure refuse assignment."""
 
     __slots__ = ()
 

@@ -1,4 +1,4 @@
-"""The text of a generated decoder or encoder, and the file in which profilers, debuggers and readers find it.
+"""Builds and compiles the source text of a generated decoder or encoder, and saves a copy for profilers and readers.
 
 The function is always compiled from the text in memory. The file is a copy that nothing executes. Its name has a
 checksum of the text, so a function never points to the file of another release.
@@ -20,9 +20,9 @@ LONG_COPY_BYTES: Final = 8192
 
 
 class Source:
-    """One function being written. `scope` holds the objects that its text refers to by name.
+    """Collects the lines of one generated function. `scope` holds the objects that its text refers to by name.
 
-    With `in_steps` it is a generator for `slices`, and `y` counts the elements that are left of a step.
+    With `in_steps` the function is a generator for `slices`, and its `y` counts the elements that are left of a step.
     """
 
     def __init__(self, scope: dict[str, Any], in_steps: bool = False) -> None:
@@ -59,7 +59,7 @@ class Source:
                 self._pause(before_pause)
 
     def count_copy(self, length: str, before_pause: str | None = None) -> None:
-        """Bytes were copied. Many end the step, such as a subscription to thousands of topics."""
+        """Emit a pause after a long copy of bytes, such as a subscription to thousands of topics."""
         self.pause_if(f"{length} > {LONG_COPY_BYTES}", before_pause)
 
     def pause_if(self, condition: str, before_pause: str | None = None) -> None:

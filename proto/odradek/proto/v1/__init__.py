@@ -1,2 +1,1 @@
-"""The public gRPC API and the services between nodes: *.proto, and beside each the module that
-proto/tools/compile_protos.py makes of it."""
+"""The protobuf schema of Raft between nodes, and the modules that `proto/tools/compile_protos.py` generates from it."""

@@ -1,4 +1,4 @@
-"""Requests that only Odradek's nodes send, to a controller listener. Their keys are far above Kafka's."""
+"""The requests that only Odradek's nodes send, to a controller listener. Their API keys are far above Kafka's."""
 
 from __future__ import annotations
 
