@@ -29,17 +29,15 @@ public class PrintErrors {
 }
 """
 
-TEXT = '''"""The error codes of the Kafka protocol. Derived from {source} by `proto/tools/derive_errors.py`.
-
-An expected outcome is one of these values in the result slot, never an exception. `retriable` says whether a
-client may simply try again: whether Kafka's own client treats the error as transient.
-"""
+TEXT = '''"""The error codes of the Kafka protocol. Derived from {source} by `proto/tools/derive_errors.py`."""
 
 from enum import IntEnum
 from typing import Final
 
 
 class ErrorCode(IntEnum):
+    """An error code in a Kafka response. `retriable` says whether Kafka's own client treats it as transient."""
+
 {members}
 
     @property

@@ -15,6 +15,7 @@ import json
 import re
 import subprocess
 import sys
+import textwrap
 import zipfile
 from pathlib import Path
 from typing import Any
@@ -269,14 +270,19 @@ def write_message(definition: Facts) -> str:
     return "\n".join(lines) + "\n"
 
 
-def write_family(family: str, members: list[Facts], source: str) -> str:
+def write_docstring(messages: list[str], source: str) -> str:
+    names = ", ".join(dict.fromkeys(re.sub("(Request|Response)$", "", name) for name in messages))
+    first = textwrap.fill(f'"""Derived from {source}: the Kafka messages for {names}.', 120)
+    return f'{first}\n\nWritten by `proto/tools/derive_messages.py` in the notation of `schema`. Do not edit.\n"""'
+
+
+def write_family(members: list[Facts], source: str) -> str:
     body = "\n\n".join(write_message(definition) for definition in members)
     used = set(re.findall(r"\b([a-z_0-9]+)\(", body)) | set(re.findall(r"array\(([a-z0-9]+),", body))
     used |= set(re.findall(r"\b(Buffer|Message|Struct)\b", body))
     names = "\n".join(f"    {name}," for name in sorted(used))
     return (
-        f'"""Derived from {source} by `proto/tools/derive_messages.py`: {family}.\n\n'
-        'Do not edit. The notation is explained in `odradek.proto.kafka.schema`.\n"""\n\n'
+        f"{write_docstring([definition['name'] for definition in members], source)}\n\n"
         "from __future__ import annotations\n\n"
         f"from odradek.proto.kafka.schema import (\n{names}\n)\n\n\n{body}"
     )
@@ -299,8 +305,8 @@ def write_index(definitions: dict[str, Facts], family_of: dict[int, str], source
         members.append(f"    {snake(name).upper()} = {key}")
         rows.append(f'    {key}: ("{name}", "between_nodes", 0, 0, 0, False),')
     return (
-        f'"""Derived from {source} by `proto/tools/derive_messages.py`: the index.\n\n'
-        "What `odradek.proto.kafka.api` must know of a message without importing its module. Do not edit.\n"
+        f'"""Derived from {source}: the key, name and version range of every Kafka API.\n\n'
+        "`api` needs these without importing the messages. Written by `proto/tools/derive_messages.py`. Do not edit.\n"
         '"""\n\nfrom enum import IntEnum\n\nfrom odradek.proto.kafka.schema import NO_VERSION\n\n\n'
         "class ApiKey(IntEnum):\n" + "\n".join(members) + "\n\n\n"
         "# key: name, family module, first version, last version, first flexible version, last one unstable\n"
@@ -327,7 +333,7 @@ def derive(jar: Path, target: Path) -> list[Path]:
             else:
                 chosen.append(definitions[member])
         written.append(target / f"{family}.py")
-        written[-1].write_text(write_family(family, chosen, source))
+        written[-1].write_text(write_family(chosen, source))
     missing = set(by_key) - set(family_of)
     if missing:
         raise SystemExit(f"no family for the API keys {sorted(missing)}")

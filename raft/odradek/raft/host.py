@@ -61,7 +61,7 @@ class HostSettings:
     trailing_log_bytes: int = 1 * MIB
     """How much log before a snapshot stays in memory for slow followers. A group with one member keeps none."""
     threaded: bool = True
-    """False for a disk in memory, which no other thread may use: a `SteppedFlusher` replaces the given flusher."""
+    """Whether syncs run in threads. Without, as an in-memory disk needs, a `SteppedFlusher` replaces the flusher."""
 
 
 def has_history(disk: Disk, path: str) -> bool:

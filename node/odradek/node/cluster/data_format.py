@@ -47,7 +47,8 @@ class DataFormatUpgrade:
         self._refusals = RateLimitedLog(log)
 
     def require(self) -> bool:
-        """Whether transactions and compacted logs may be written. If not, the controller is asked: call again later."""
+        """Return whether transactions and compacted logs may be written. If not, ask for the upgrade: call again
+        later."""
         if self._level < _TRANSACTIONS:
             self._start_raising(TABLES_LEVEL, "transactions and compaction wait")
         return self._level >= _TRANSACTIONS
@@ -59,7 +60,7 @@ class DataFormatUpgrade:
             raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, message)
 
     def on_acls_changed(self, patterns: Iterable[AclPattern]) -> None:
-        """Asks for the level at which a change costs less, if one of these patterns has many ACLs."""
+        """Ask for the format with incremental ACL changes, if one of these resource patterns has many ACLs."""
         if self._level < ACL_CHANGES_LEVEL:
             rows = filter(None, map(self._image().acls.get, set(patterns)))
             if any(sum(map(len, row.values())) > _FEW_ACLS for row in rows):

@@ -67,7 +67,6 @@ class BrokerLifecycle:
         elapsed_ms: Callable[[], int],
         is_in_image: Callable[[], bool],
     ) -> None:
-        """`is_in_image`: whether this node's own metadata has this broker."""
         self._config = config
         self._interval_ms = heartbeat_interval_ms(config)
         if self._interval_ms < config.broker_heartbeat_interval_ms:
@@ -153,7 +152,7 @@ class BrokerLifecycle:
         self._heartbeat_now.set()
 
     async def leave(self, timeout_ms: int) -> bool:
-        """Have others lead what this node leads (controlled shutdown). False when that was not confirmed in time."""
+        """Ask for a controlled shutdown, so that other brokers lead. Return False if it is not confirmed in time."""
         self._wants_to_leave = True
         self.heartbeat_now()
         try:

@@ -77,8 +77,8 @@ class LocalQuorum:
         known: KnownVoters | None = None,
         on_removed: Callable[[frozenset[int]], None] = lambda former: None,
     ) -> None:
-        """`on_ask` answers requests of other nodes. `known`: the voters that the settings and the last start name.
-        `on_removed` is called when the voters that the setting leaves out are removed."""
+        """`on_ask` serves other nodes' requests, and `on_removed` is called once the voters that the setting drops are
+        gone."""
         self._config = config
         self._disk = disk
         connect: Callable[..., RaftTransport] = partial(ports.raft_transport, config.node_id, cluster_id)

@@ -47,10 +47,10 @@ class VoterChanges:
         return self._work is not None and not self._work.done()
 
     async def change(self, voters: frozenset[int], *, until_committed: bool) -> None:
-        """Have exactly these voters. Raises ControllerError; without `until_committed` only if it cannot begin.
+        """Change the quorum to exactly these voters. Without `until_committed`, only start the change.
 
-        NOT_CONTROLLER where this node does not lead the metadata group, or lost it meanwhile; REQUEST_TIMED_OUT while
-        another change is under way, or for a new voter that does not catch up in time.
+        Raises ControllerError: NOT_CONTROLLER if this node is not, or no longer, the active controller;
+        REQUEST_TIMED_OUT during another change, or if a new voter does not catch up in time.
         """
         if self.is_busy:
             raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, "another change of the voters is in progress")

@@ -99,7 +99,7 @@ class _DecoderWriter:
         self._run.append((code, target))
 
     def _flush(self) -> None:
-        """Emits the pending run: one unpack, or less for a single byte."""
+        """Emits one unpack for the pending fields of fixed size, or an index for a single byte."""
         run, self._run = self._run, []
         if not run:
             return
@@ -159,7 +159,7 @@ class _DecoderWriter:
             self._text(item.kind, item.compact, item.nullable, target, label)
 
     def _text(self, kind: str, compact: bool, nullable: bool, target: str, label: str) -> None:
-        """A string, bytes or records: a length and that many bytes."""
+        """Emits the code that reads a string, bytes or records: a length and that many bytes."""
         self._length(compact, "h" if kind == "string" else "i", label)
         slice_ = "v[p:e]" if kind == "records" else "b[p:e]"
         if kind == "string":

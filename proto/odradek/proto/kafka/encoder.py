@@ -76,11 +76,11 @@ class _EncoderWriter:
     # Runs of fixed size.
 
     def _fixed(self, code: str, expression: str) -> None:
-        """Adds to the pending run; `x` is a zero byte."""
+        """Adds a field of fixed size to those that the next `pack` writes together. The code `x` is a zero byte."""
         self._run.append((code, expression))
 
     def _flush(self, compact_length: bool = False) -> None:
-        """Emits the pending run; with `compact_length` followed by the varint in `k`."""
+        """Emits one `pack` for the pending fields of fixed size, followed by the varint in `k` if `compact_length`."""
         run, self._run = self._run, []
         codes = "".join(code for code, _ in run)
         if codes.count("x") == len(codes):
@@ -103,7 +103,7 @@ class _EncoderWriter:
         return self.source.constant("p", packer(codes))
 
     def _length(self, compact: bool, classic_code: str) -> None:
-        """Emits the run and the length in `k`, which is already in the form of the version."""
+        """Emits the pending fields and then the length in `k`, which is already in the form of the version."""
         if compact:
             self._flush(compact_length=True)
         else:
@@ -141,7 +141,7 @@ class _EncoderWriter:
             self._text(item.kind, item.compact, item.nullable, value)
 
     def _text(self, kind: str, compact: bool, nullable: bool, value: str) -> None:
-        """A string, bytes or records: a length and that many bytes."""
+        """Emits the code that writes a string, bytes or records: a length and that many bytes."""
         emit = self.source.emit
         content = f"{value}.encode()" if kind == "string" else value
         if nullable:

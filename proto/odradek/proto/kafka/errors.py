@@ -1,14 +1,12 @@
-"""The error codes of the Kafka protocol. Derived from kafka-clients-4.4.0 by `proto/tools/derive_errors.py`.
-
-An expected outcome is one of these values in the result slot, never an exception. `retriable` says whether a
-client may simply try again: whether Kafka's own client treats the error as transient.
-"""
+"""The error codes of the Kafka protocol. Derived from kafka-clients-4.4.0 by `proto/tools/derive_errors.py`."""
 
 from enum import IntEnum
 from typing import Final
 
 
 class ErrorCode(IntEnum):
+    """An error code in a Kafka response. `retriable` says whether Kafka's own client treats it as transient."""
+
     UNKNOWN_SERVER_ERROR = -1
     NONE = 0
     OFFSET_OUT_OF_RANGE = 1

@@ -84,7 +84,7 @@ class FrameReader:
         return None
 
     def buffer_updated(self, count: int) -> None:
-        """`count` bytes were written to what `get_buffer` returned."""
+        """Note that `count` bytes were received into the buffer from `get_buffer`."""
         if self._large is not None:
             self._have += count
             return

@@ -164,7 +164,7 @@ def string(
     tag: int | None = None,
     flexible: str | None = None,
 ) -> str | None:
-    """`flexible="none"` keeps the int16 length in flexible versions too (client id of the request header)."""
+    """Declare a string field. `flexible="none"` keeps its int16 length in flexible versions, as for the client id."""
     return cast(str, Field("string", versions, default, nullable=nullable, tag=tag, flexible=flexible))
 
 

@@ -32,7 +32,7 @@ class RaftConfig:
     """The limit for reads that wait at the leader. The reads of one node in one turn of the loop count as one."""
     snapshot_chunk_bytes: int = 512 * KIB
     snapshot_bytes_max: int = 1024 * MIB
-    """A larger snapshot is stored and sent as well, with a warning: a follower that installs it holds it in memory."""
+    """A snapshot above this size causes a warning, because a follower that installs it holds it in memory."""
     may_found: bool = True
     """Whether this node takes part in founding a group. Otherwise it only joins an existing one."""
 

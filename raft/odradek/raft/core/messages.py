@@ -1,8 +1,7 @@
-"""The messages between the members of a Raft group: one frozen class for each, and every field always has a meaning.
+"""The messages between the members of a Raft group.
 
-`term` is the sender's term, with two exceptions: a `PreVoteRequest` and a granted `PreVoteResponse` have the term in
-which the candidate would campaign. Source: Raft figures 3.1 and 5.3, thesis 9.6 (pre-vote), 3.10 (transfer), 6.4
-(reads).
+`term` is the sender's term, except in a `PreVoteRequest` and a granted `PreVoteResponse`, which have the term in which
+the candidate would campaign. Source: Raft figures 3.1 and 5.3, thesis 9.6 (pre-vote), 3.10 (transfer), 6.4 (reads).
 """
 
 from dataclasses import dataclass

@@ -56,7 +56,7 @@ class Ready(NamedTuple):
     number: int
     snapshot: InstalledSnapshot | None
     hard_state: HardState | None
-    """None when neither term, vote nor damage changed; the commit index alone is no reason to write."""
+    """The hard state to write; None if only the commit index changed, which is no reason for a write."""
     commit: int
     """The commit index to note beside `entries`."""
     first_index: int

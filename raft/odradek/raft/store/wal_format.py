@@ -29,7 +29,7 @@ _HEADER_CRC: Final = struct.Struct("<I")
 HEADER_SIZE: Final = HEADER.size + _HEADER_CRC.size
 _HEADER_WITH_CRC: Final = struct.Struct(f"{HEADER.format}I")
 _new: Final = tuple.__new__
-"""Twice as fast as the constructor of a NamedTuple. A start decodes about 100,000 frames."""
+"""Builds a NamedTuple twice as fast as its constructor. A start decodes about 100,000 frames."""
 PAYLOAD_BYTES_MAX: Final = 1 << 30
 
 _SEGMENT: Final = struct.Struct("<8sqQ")

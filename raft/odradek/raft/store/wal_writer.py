@@ -46,7 +46,7 @@ class WalWriter:
         self._look: asyncio.TimerHandle | None = None
 
     def close(self) -> None:
-        """Leave no timer behind, which would keep the host in memory until it fires."""
+        """Cancel the timers, which would keep the host in memory until they fire."""
         for timer in (self._attempt, self._look):
             if timer is not None:
                 timer.cancel()

@@ -1,6 +1,7 @@
-"""Derived from kafka-clients-4.4.0 by `proto/tools/derive_messages.py`: classic_group.
+"""Derived from kafka-clients-4.4.0: the Kafka messages for JoinGroup, Heartbeat, LeaveGroup, SyncGroup, DescribeGroups,
+ListGroups, DeleteGroups.
 
-Do not edit. The notation is explained in `odradek.proto.kafka.schema`.
+Written by `proto/tools/derive_messages.py` in the notation of `schema`. Do not edit.
 """
 
 from __future__ import annotations

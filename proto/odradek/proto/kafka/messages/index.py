@@ -1,6 +1,6 @@
-"""Derived from kafka-clients-4.4.0 by `proto/tools/derive_messages.py`: the index.
+"""Derived from kafka-clients-4.4.0: the key, name and version range of every Kafka API.
 
-What `odradek.proto.kafka.api` must know of a message without importing its module. Do not edit.
+`api` needs these without importing the messages. Written by `proto/tools/derive_messages.py`. Do not edit.
 """
 
 from enum import IntEnum

@@ -1,6 +1,6 @@
-"""Derived from kafka-clients-4.4.0 by `proto/tools/derive_messages.py`: produce.
+"""Derived from kafka-clients-4.4.0: the Kafka messages for Produce.
 
-Do not edit. The notation is explained in `odradek.proto.kafka.schema`.
+Written by `proto/tools/derive_messages.py` in the notation of `schema`. Do not edit.
 """
 
 from __future__ import annotations
