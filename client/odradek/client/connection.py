@@ -21,7 +21,6 @@ import grpc.aio
 from odradek.client.errors import (
     AuthenticationError,
     ClosedError,
-    FailedCall,
     NodeUnavailableError,
     OdradekError,
     from_rpc,
@@ -185,7 +184,7 @@ class ClusterConnection:
         self._answered.add(address)
         self._unreachable.pop(address, None)
 
-    async def on_failure(self, address: str, failed: FailedCall) -> OdradekError:
+    async def on_failure(self, address: str, failed: grpc.aio.AioRpcError) -> OdradekError:
         """Convert the status of a failed call or stream to an error. Diagnoses TLS, and logs unreachable nodes."""
         error = from_rpc(failed)
         is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(failed.details() or "")

@@ -11,9 +11,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from grpc.aio import AioRpcError
+
     from odradek.client.records import ConsumerRecord, TopicPartition
     from odradek.v1.error_pb2 import Error
 
@@ -253,15 +255,7 @@ def from_proto(error: Error) -> OdradekError:
     return from_reason(error.reason, error.message, error.code, error.retriable)
 
 
-class FailedCall(Protocol):
-    """The part of `grpc.aio.AioRpcError` that `from_rpc` reads, so that this module need not import gRPC."""
-
-    def code(self) -> Any: ...
-    def details(self) -> str | None: ...
-    def trailing_metadata(self) -> Any: ...
-
-
-def from_rpc(failed: FailedCall) -> OdradekError:
+def from_rpc(failed: AioRpcError) -> OdradekError:
     """Convert the status of a failed gRPC call to an exception, whose class follows the reason, else the status."""
     from odradek.proto.kafka.errors import ErrorCode
 

@@ -24,7 +24,7 @@ _is_grpc_inherited = False
 
 
 def steady_ms() -> int:
-    """A steady clock in ms."""
+    """Return the time of the monotonic clock in ms."""
     return time.monotonic_ns() // 1_000_000
 
 

@@ -194,7 +194,7 @@ class Broker:
     async def wait_for_records(
         self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = False
     ) -> list[ConsumerRecord]:
-        """`records`, as soon as the topic exists and has at least `n`. Raises TimeoutError with what it has."""
+        """Wait until the topic exists and has at least `n` records, and return all. Raises TimeoutError."""
         return await awaited_records(
             self._running_interceptor().ask, topic, n, timeout_ms, committed=committed
         )
@@ -291,7 +291,7 @@ _CONTEXT: Final = RequestContext(
 
 
 def settings_as_text(settings: Settings) -> dict[str, str]:
-    """Settings as a file would have them: True is "true"."""
+    """Convert the values of settings to text as in a properties file: True becomes "true"."""
     return {
         name: str(value).lower() if isinstance(value, bool) else str(value)
         for name, value in settings.items()

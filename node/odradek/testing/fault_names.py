@@ -91,7 +91,7 @@ def _names_topics(descriptor: Any, seen: set[str]) -> bool:
 
 
 def _meant(name: str, known: Iterable[str]) -> str:
-    """A hint with similar names, of Kafka APIs and gRPC calls."""
+    """Build the "did you mean" part of an error message from the known names that resemble `name`."""
     lower = {one.lower(): one for one in known}
     method = {one.rpartition("/")[2]: one for one in lower}
     near = get_close_matches(name.lower(), lower, n=3, cutoff=0.6)

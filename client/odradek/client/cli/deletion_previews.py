@@ -23,7 +23,7 @@ _READ_S: Final = 5.0
 
 
 async def topics_lost(admin: Admin, names: Iterable[str]) -> Table:
-    """Topics with the number of their records, which is None while a leader does not answer."""
+    """List topics with their number of records, which is None if a leader does not answer."""
     from odradek.client.errors import OdradekError, UnknownTopicError
     from odradek.client.records import TopicPartition
 
@@ -100,7 +100,7 @@ async def _times(
 
 
 async def groups_lost(admin: Admin, group_ids: Iterable[str]) -> Table:
-    """Groups with the number of their committed offsets."""
+    """List groups with their state, and their numbers of members and committed offsets."""
     from odradek.client.errors import UnknownGroupError
 
     rows: list[dict[str, Any]] = []

@@ -350,7 +350,7 @@ def _partitions(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _replication(facts: Facts) -> Iterator[DoctorFinding]:
-    """Topics that cannot lose a node although all their replicas may be in sync. A single broker has no remedy."""
+    """Find topics with too few replicas to survive the loss of a node. A single broker is not checked."""
     if len(facts.nodes) < 2:
         return
     single = sorted({one.topic for one in facts.partitions if len(one.replicas) == 1})
@@ -386,8 +386,8 @@ def _count(partitions: Sequence[PartitionFact]) -> str:
 
 
 def _by_missing(partitions: Iterable[PartitionFact]) -> Iterator[tuple[str, list[PartitionFact]]]:
-    """Partitions by the nodes whose replicas are not in sync: one cause is one finding. A partition without a leader
-    names its last in-sync replicas: only they may lead."""
+    """Group partitions by their out-of-sync nodes, so that one cause gives one finding. A leaderless partition is
+    grouped by its last ISR, whose members alone may lead."""
     grouped: dict[tuple[int, ...], list[PartitionFact]] = defaultdict(list)
     for one in partitions:
         out = tuple(node for node in one.replicas if node not in one.in_sync_replicas)

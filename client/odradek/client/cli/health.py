@@ -115,7 +115,7 @@ def _voters_of(probe: QuorumProbe) -> _Voters:
 
 
 async def _partitions(admin: Admin, cluster: Cluster) -> tuple[PartitionFact, ...]:
-    """All partitions. Raises AccessDeniedError if some are hidden: a node may stop only if no topic needs it."""
+    """Look up all partitions. Raises AccessDeniedError if some are hidden, since they too may need a node."""
     found = await partition_facts(admin)
     # Topics may have been deleted since the count.
     if len(found) < cluster.partition_count and len(found) < (await admin.get_cluster()).partition_count:

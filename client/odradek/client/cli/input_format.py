@@ -133,8 +133,8 @@ class InputFormat:
 def lines_with_keys(
     read: Read, delimiter: bytes | None, *, needs_keys: bool = False
 ) -> Iterator[InputRecord]:
-    """Lines; what is before the first delimiter is the key, and a line without one has none, as kcat does it. With a
-    delimiter, blank lines are skipped, as by kcat too. Raises ValueError for a line without a key if `needs_keys`."""
+    """Parse each line as a record, whose key is the text before the first delimiter, if there is one (as in kcat). With
+    a delimiter, blank lines are skipped. Raises ValueError for a line without a key if `needs_keys`."""
     source = _Buffered(read, lines=delimiter is None or b"\r" not in delimiter)
     number = 0
     while not source.at_end():

@@ -25,7 +25,7 @@ _BATCHES_WAITING = 4
 async def feed(
     files: Sequence[str], cut: Splitter, on_read: Callable[[int], None]
 ) -> AsyncIterator[list[InputRecord]]:
-    """Records of the files in order, of stdin without any (or for `-`). `on_read` gets the size of each read.
+    """Yield lists of records from the files in order, or from stdin (also `-`). `on_read` gets each read's size.
 
     Raises OSError for a file that cannot be read, before any record comes; ValueError for an input that is not as it
     should be."""

@@ -9,7 +9,7 @@ _NUMBERS: Final = re.compile(r"\d+(-\d+)?(,\d+(-\d+)?)*")
 
 
 def parse_numbers(text: str) -> list[int]:
-    """`0,2,5-7` as numbers, each once, in order."""
+    """Parse `0,2,5-7` into sorted partition numbers without duplicates."""
     if _NUMBERS.fullmatch(text) is None:
         raise ValueError(f"{text!r} is not a list of partitions: write numbers and ranges, such as 0,2,5-7")
     numbers: set[int] = set()
@@ -22,7 +22,7 @@ def parse_numbers(text: str) -> list[int]:
 
 
 def parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
-    """`TOPIC/0,2` as the topic and its partitions; `TOPIC` alone is all of them: None."""
+    """Parse `TOPIC/0,2` into the topic and its partitions. `TOPIC` alone gives None, for all partitions."""
     topic, found, numbers = text.partition("/")
     if not topic or (found and not numbers):
         raise ValueError(f"{text!r} names no partitions: write TOPIC, TOPIC/0 or TOPIC/0,2-4")
@@ -30,7 +30,7 @@ def parse_topic_partitions(text: str) -> tuple[str, list[int] | None]:
 
 
 def parse_move(text: str) -> tuple[str, list[int] | None, list[int]]:
-    """`TOPIC/0:1,2,3`: partitions, and the nodes they move to, the preferred leader first."""
+    """Parse `TOPIC/0:1,2,3` into the topic, its partitions, and their new replicas, the preferred leader first."""
     where, found, nodes = text.rpartition(":")
     numbers = nodes.split(",")
     if not found or not all(number.isdecimal() for number in numbers):

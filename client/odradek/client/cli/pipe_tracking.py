@@ -71,11 +71,11 @@ class TrackedOutput(Generic[Record]):
         return self._until(self._written - self._unread())
 
     def begun(self) -> list[Record]:
-        """After the pipe was closed: the one record that its reader has seen for certain, if there is one."""
+        """After the pipe was closed, return the first untaken record if it left the pipe: the reader has seen it."""
         return self._until(self._written - self._unread())[:1]
 
     async def rest(self) -> AsyncIterator[list[Record]]:
-        """After the last `write`: records as they are taken, until none are left."""
+        """After the last `write`, yield the remaining records as the reader takes them."""
         unread, moved_at = self._unread(), time.monotonic()
         while self._pipe is not None and self._open:
             yield self.taken()

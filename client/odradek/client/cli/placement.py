@@ -51,7 +51,7 @@ async def min_in_sync_of(admin: Admin, topics: Iterable[str]) -> dict[str, int]:
 
 
 async def partition_facts(admin: Admin) -> tuple[PartitionFact, ...]:
-    """All partitions. As in Produce, min.insync.replicas asks for no more replicas than a partition has."""
+    """Look up all partitions. As in Produce, min.insync.replicas is capped at the number of replicas."""
     from odradek.client.cli.diagnosis import PartitionFact
 
     partitions = [one async for one in admin.list_partitions()]

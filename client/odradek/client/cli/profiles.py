@@ -94,7 +94,7 @@ def profiles_path(environ: Mapping[str, str]) -> str:
 
 
 def parse_servers(text: str) -> tuple[str, ...]:
-    """`host:port,host:port`; a host without a port has 50051. Raises ProfileError."""
+    """Parse `host:port,host:port`. The default port is 50051. Raises ProfileError."""
     servers = []
     for one in (part.strip() for part in text.split(",")):
         with_port = one if ":" in one and not one.endswith("]") else f"{one}:50051"

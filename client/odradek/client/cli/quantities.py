@@ -18,7 +18,7 @@ _SIZE_UNITS: Final = {
 
 
 def parse_duration_ms(text: str) -> int:
-    """Milliseconds of `250ms`, `90s`, `1h30m`, `7d`; a bare number is milliseconds."""
+    """Parse a duration such as `250ms`, `90s`, `1h30m` or `7d` into ms. A bare number is ms."""
     if text.isdecimal():
         return int(text)
     parts = _DURATION_PART.findall(text)
@@ -31,7 +31,7 @@ def parse_duration_ms(text: str) -> int:
 
 
 def parse_size_bytes(text: str) -> int:
-    """Bytes of `512`, `64KiB`, `64k` (the same) or `10MB` (decimal)."""
+    """Parse a size such as `512`, `64KiB`, `64k` (also binary) or `10MB` (decimal) into bytes."""
     found = _SIZE.fullmatch(text.strip())
     if found is None or found[2].lower() not in _SIZE_UNITS:
         raise ValueError(

@@ -19,8 +19,6 @@ from odradek.client.cli.header_text import headers_text
 from odradek.client.cli.times import format_time_ms
 from odradek.client.records import ConsumerRecord
 
-LETTERS: Final = "%t %p %o %T %h %k %s %K %S %R %%"
-
 _ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", "0": "\0", "a": "\a", "e": "\x1b"}
 _ESCAPE: Final = re.compile(r"\\(x[0-9A-Fa-f]{2}|.)|\\$", re.DOTALL)
 _TOKEN: Final = re.compile(r"%(.)|%$", re.DOTALL)
@@ -83,7 +81,7 @@ def split_template(template: str, letters: str) -> list[tuple[str, bytes]]:
 
 
 def compile_format(template: str) -> RecordPrinter:
-    """A function from a record to the bytes to print. Raises ValueError for a template that cannot be understood."""
+    """Compile a -f template to a function that formats a record. Raises ValueError for an invalid template."""
     printers = [
         _PRINTERS[letter] if letter else _constant(literal)
         for letter, literal in split_template(template, "".join(_PRINTERS))

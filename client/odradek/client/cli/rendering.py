@@ -6,9 +6,7 @@ Tables are plain aligned text, never cut or wrapped, so that `cut`, `awk` and `g
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, NamedTuple
-
-FORMATS: Final = ("table", "json", "yaml")
+from typing import Any, NamedTuple
 
 Row = Mapping[str, Any]
 
@@ -58,7 +56,7 @@ def _is_number(value: Any) -> bool:
 
 
 def cell(value: Any) -> str:
-    """A value in a table: `-` for none, lists with commas, yes and no."""
+    """Format a value for a table: `-` if it is empty, lists with commas, booleans as yes and no."""
     if value is None or value in ("", [], ()):
         return "-"
     if isinstance(value, bool):

@@ -29,7 +29,7 @@ class StopImpact(NamedTuple):
 def impact_of_stopping(
     node: int, down: Collection[int], groups: Iterable[RaftGroupFact], partitions: Iterable[PartitionFact]
 ) -> StopImpact:
-    """What stops working without the node. Partitions without a replica on it do not count, whatever their state.
+    """Find what stops working without the node. Partitions without a replica on it do not count, whatever their state.
     A replica or a voter that is catching up does not count as a substitute."""
     gone = {node, *down}
     impact = StopImpact(

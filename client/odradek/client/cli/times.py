@@ -36,8 +36,8 @@ _DATE_AND_SIGN: Final = re.compile(r"(\d{4}-\d\d-\d\d|\d{8})[+-]")
 
 
 def parse_time_ms(text: str, now_ms: int, *, small_is_ms: bool = False) -> int:
-    """Milliseconds since 1970-01-01 UTC. `small_is_ms`: numbers of up to nine digits that are no date are
-    milliseconds, for an argument that is documented in them."""
+    """Parse a time into ms since 1970-01-01 UTC. With `small_is_ms`, numbers of up to nine digits that are no date are
+    ms, for an argument that is documented in ms."""
     text = text.strip()
     if text.isdecimal():
         time_ms = _number_ms(text, now_ms, small_is_ms)
@@ -71,7 +71,7 @@ def parse_timestamp_ms(text: str, now_ms: int) -> int:
 
 
 def format_time_ms(time_ms: int) -> str:
-    """`2026-01-31T08:00:00.000Z`, or the number itself where the calendar ends before it."""
+    """Format a time as `2026-01-31T08:00:00.000Z`, or as a number if it is beyond the year 9999."""
     from datetime import UTC, datetime, timedelta
 
     try:

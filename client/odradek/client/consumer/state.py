@@ -75,18 +75,11 @@ class ConsumerState:
     def assignment(self) -> frozenset[TopicPartition]:
         return frozenset(self._partitions)
 
-    @property
-    def buffered(self) -> int:
-        """The number of buffered records."""
-        return len(self._buffer)
-
     def progress(self, tp: TopicPartition) -> TopicPartitionState:
         """Return the state of a partition. Raises InvalidRequestError if it is not assigned to this consumer."""
         found = self._partitions.get(TopicPartition(*tp))
         if found is None:
-            raise InvalidRequestError(
-                "INVALID_REQUEST", f"{tp[0]}-{tp[1]} is not assigned to this consumer", 42
-            )
+            raise _not_assigned(tp)
         return found
 
     def peek(self) -> ConsumerRecord | None:
@@ -270,7 +263,7 @@ class ConsumerState:
                 self._buffer.move(moved, response.reset.offset)
 
     def _on_skipped(self, skipped: pb.Skipped) -> None:
-        """A partition in which all records are done is acknowledged to its new position, so that its lag is 0."""
+        """Advance over offsets without records. If all records are done, acknowledge the gap, so that the lag is 0."""
         progress = self._partitions.get(TopicPartition(skipped.topic, skipped.partition))
         if progress is not None:
             self._buffer.skip(progress, skipped)

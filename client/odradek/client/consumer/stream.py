@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import grpc.aio
 
@@ -165,9 +165,8 @@ class ReconnectingStream:
             return await self._connection.on_failure(address, failed)
         except (asyncio.InvalidStateError, grpc.aio.UsageError):
             # gRPC raises these for a stream that failed before anything could be written to it.
-            ended = _StreamStatus(
-                await stream.code(), await stream.details(), await stream.trailing_metadata()
-            )
+            trailing, details = await stream.trailing_metadata(), await stream.details()
+            ended = grpc.aio.AioRpcError(await stream.code(), grpc.aio.Metadata(), trailing, details, None)
             return await self._connection.on_failure(address, ended)
         finally:
             self._is_answered = False
@@ -217,19 +216,3 @@ class ReconnectingStream:
         found = await self._connection.call(METADATA, request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
         self._connection.learn(f"{node.host}:{node.port}" for node in found.nodes)
         return [one.name for one in found.topics if one.error.reason == "UNKNOWN_TOPIC_OR_PARTITION"]
-
-
-class _StreamStatus:
-    """The status of a stream, in the shape of an exception."""
-
-    def __init__(self, code: Any, details: str | None, trailing: Any) -> None:
-        self._values = code, details, trailing
-
-    def code(self) -> Any:
-        return self._values[0]
-
-    def details(self) -> str | None:
-        return self._values[1]
-
-    def trailing_metadata(self) -> Any:
-        return self._values[2]

@@ -85,7 +85,7 @@ class ProducerMetadata:
         return None
 
     def led_partitions(self, topic: str) -> list[int]:
-        """Partitions that have a leader; all, if none has one."""
+        """Return the partitions of a topic that have a leader, or all of them if none has one."""
         known = self._topics[topic]
         led = [p for p, leader in known.leaders.items() if leader in self._addresses]
         return led or list(known.leaders)

@@ -133,7 +133,7 @@ class Sender:
         self.wake()
 
     def _crash(self, error: BaseException) -> None:
-        """A bug in this client: fail all records, so that no caller waits forever."""
+        """Stop after a bug in this client, and fail all records, so that no caller waits forever."""
         self._is_closed = True
         self.failure = OdradekError("CLIENT_ERROR", repr(error))
         self.failure.__cause__ = error

@@ -3,7 +3,7 @@ from contextlib import asynccontextmanager
 
 import grpc
 import pytest
-from tests.unit.client.fake_node import FakeLog, FakeNode
+from tests.unit.client.fake_node import FakeLog, FakeNode, refuse
 from tests.unit.client.fake_stream import Streams
 from tests.unit.client.responses import assigned, records
 
@@ -166,3 +166,20 @@ async def test_a_bug_of_ours_is_told(monkeypatch):
             monkeypatch.setattr(one.state, "on_response", None)
             await (await streams.opened()).say(assigned((0, 0)))
             assert "CLIENT_ERROR" in str(await one.failed())
+
+
+async def test_a_stream_that_fails_before_its_first_write_ends_with_the_status_of_the_node(monkeypatch):
+    async def late_write(stream, request):
+        await stream.code()
+        await write(stream, request)
+
+    async def deny(context):
+        await refuse(context, grpc.StatusCode.PERMISSION_DENIED, "TOPIC_AUTHORIZATION_FAILED")
+
+    write = grpc.aio._call.StreamStreamCall.write
+    monkeypatch.setattr(grpc.aio._call.StreamStreamCall, "write", late_write)
+    async with FakeNode() as node:
+        node.stream = deny
+        async with keeping(node) as one:
+            failure = await one.failed()
+    assert (failure.status, failure.reason) == ("PERMISSION_DENIED", "TOPIC_AUTHORIZATION_FAILED")

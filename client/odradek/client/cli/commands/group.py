@@ -240,7 +240,7 @@ async def _seek(options: argparse.Namespace) -> int:
 
 
 async def _check_held(admin: Admin, offsets: dict[TopicPartition, int]) -> None:
-    """Raises CommandError for an offset that the node would refuse."""
+    """Raise CommandError for an offset outside its partition's range, which the node would refuse."""
     from odradek.client.cli.resolving import offset_bounds
 
     start, end = await offset_bounds(admin, list(offsets))

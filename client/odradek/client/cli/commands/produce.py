@@ -252,7 +252,7 @@ class _PartitionChecker:
 
 
 async def _partition_count(options: argparse.Namespace, topic: str) -> int:
-    """How many partitions a topic has. One that would be created by being written to is created first."""
+    """Return the partition count of a topic, after creating the topic if a write would create it."""
     from odradek.client.errors import TopicExistsError, UnknownTopicError
 
     await _check_topic(options, topic, None)
@@ -330,7 +330,7 @@ async def _send_all(
 
 
 def _size_of(files: list[str]) -> int | None:
-    """How many bytes there are to read, if that is known."""
+    """Return the total size of the input files in bytes; None if it is not known."""
     try:
         return sum(os.stat(name).st_size for name in files) or None
     except OSError:

@@ -249,7 +249,7 @@ async def _describe(options: argparse.Namespace) -> int:
 
 
 async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[str, Any]:
-    """A topic with its partitions; where a leader cannot be asked the offsets are None."""
+    """Describe a topic and its partitions. The offsets are None if a leader cannot be asked."""
     from base64 import urlsafe_b64encode
 
     from odradek.client.cli.resolving import offset_bounds
