@@ -12,13 +12,7 @@ from odradek.client.cli.diagnosis import VOTER_SILENT_MS, PartitionFact, few
 from odradek.client.cli.main import complain, open_admin, show
 from odradek.client.cli.placement import cluster_counts, partition_facts
 from odradek.client.cli.rendering import properties
-from odradek.client.cli.stop_impact import (
-    METADATA,
-    RaftGroupFact,
-    StopImpact,
-    impact_of_stopping,
-    lagging_voters,
-)
+from odradek.client.cli.stop_impact import METADATA, RaftGroupFact, StopImpact, impact_of, lagging_voters
 from odradek.client.descriptions import Cluster, QuorumProbe
 from odradek.client.errors import AccessDeniedError, CallTimeoutError, NodeUnavailableError
 
@@ -54,7 +48,7 @@ async def health(options: argparse.Namespace) -> int:
     lagging, leaderless = lagging_voters(groups, down), [one.name for one in groups if not one.current]
     counts = cluster_counts(cluster)
     troubles = [down, lagging, leaderless, *(counts[name] for name in counts if name.endswith("_partitions"))]
-    impacts = {node: impact_of_stopping(node, down, groups, partitions or ()) for node in nodes}
+    impacts = {node: impact_of(node, down, groups, partitions or ()) for node in nodes}
     may_stop = [node for node in nodes if node not in down and not any(impacts[node])]
     data: dict[str, Any] = {
         "healthy": cluster.controller_id >= 0 and not any(troubles),
@@ -74,7 +68,7 @@ async def health(options: argparse.Namespace) -> int:
         raise exits.CommandError(
             f"there is no node {options.without}: the nodes are {known}", exits.NOT_FOUND
         )
-    return _show_impact(options, data, impact_of_stopping(options.without, down, groups, partitions or ()))
+    return _show_impact(options, data, impact_of(options.without, down, groups, partitions or ()))
 
 
 def _show_impact(options: argparse.Namespace, data: dict[str, Any], impact: StopImpact) -> int:

@@ -26,7 +26,7 @@ class StopImpact(NamedTuple):
     under_min_in_sync_partitions: list[str]
 
 
-def impact_of_stopping(
+def impact_of(
     node: int, down: Collection[int], groups: Iterable[RaftGroupFact], partitions: Iterable[PartitionFact]
 ) -> StopImpact:
     """Find what stops working without the node. Partitions without a replica on it do not count, whatever their state.

@@ -58,37 +58,23 @@ __all__ = [
     "running",
 ]
 
-_MODULES = {
-    "Aggregate": "event_fold",
-    "Cluster": "log_access",
-    "ConflictError": "event_fold",
-    "Event": "event_fold",
-    "EventStore": "event_sourcing",
-    "IdempotentHandler": "idempotent",
-    "MemorySeenStore": "idempotent",
-    "MemorySnapshots": "snapshots",
-    "Participant": "choreography",
-    "Reaction": "choreography",
-    "ReadModel": "read_model",
-    "Reject": "retry_policy",
-    "RemoteError": "request_reply",
-    "Requester": "request_reply",
-    "Responder": "request_reply",
-    "RetryPolicy": "retry_policy",
-    "Saga": "saga",
-    "SagaEvent": "choreography",
-    "SagaRunner": "saga",
-    "SnapshotTopic": "snapshots",
-    "Step": "saga",
-    "StepContext": "saga",
-    "StoredEvent": "event_fold",
-    "Subscriber": "pubsub",
-    "TopicSeenStore": "idempotent",
-    "WorkQueue": "work_queue",
-    "emit": "choreography",
-    "redrive": "redriving",
-    "running": "service",
+_NAMES = {
+    "choreography": "Participant Reaction SagaEvent emit",
+    "event_fold": "Aggregate ConflictError Event StoredEvent",
+    "event_sourcing": "EventStore",
+    "idempotent": "IdempotentHandler MemorySeenStore TopicSeenStore",
+    "log_access": "Cluster",
+    "pubsub": "Subscriber",
+    "read_model": "ReadModel",
+    "redriving": "redrive",
+    "request_reply": "RemoteError Requester Responder",
+    "retry_policy": "Reject RetryPolicy",
+    "saga": "Saga SagaRunner Step StepContext",
+    "service": "running",
+    "snapshots": "MemorySnapshots SnapshotTopic",
+    "work_queue": "WorkQueue",
 }
+_MODULES = {name: module for module, names in _NAMES.items() for name in names.split()}
 
 
 def __getattr__(name: str) -> Any:

@@ -1,7 +1,7 @@
 import pytest
 
 from odradek.client.cli.diagnosis import PartitionFact
-from odradek.client.cli.stop_impact import RaftGroupFact, StopImpact, impact_of_stopping, lagging_voters
+from odradek.client.cli.stop_impact import RaftGroupFact, StopImpact, impact_of, lagging_voters
 
 ALL = {1, 2, 3}
 WELL = RaftGroupFact("metadata", ALL, ALL)
@@ -9,7 +9,7 @@ WELL = RaftGroupFact("metadata", ALL, ALL)
 
 def test_a_voter_that_lags_in_one_shard_is_no_substitute():
     groups = [WELL, RaftGroupFact("shard 4", ALL, {1, 2})]
-    lost = [impact_of_stopping(node, [], groups, []).without_majority for node in (1, 2, 3, 4)]
+    lost = [impact_of(node, [], groups, []).without_majority for node in (1, 2, 3, 4)]
     assert lost == [["shard 4"], ["shard 4"], [], []]
     assert (lagging_voters(groups, []), lagging_voters(groups, [3])) == ([3], [])
 
@@ -20,7 +20,7 @@ def test_a_voter_that_lags_in_one_shard_is_no_substitute():
 )
 def test_a_majority_must_be_left(voters, down, may_stop):
     nodes = range(1, voters + 1)
-    assert (not any(impact_of_stopping(1, down, [RaftGroupFact("metadata", nodes, nodes)], []))) == may_stop
+    assert (not any(impact_of(1, down, [RaftGroupFact("metadata", nodes, nodes)], []))) == may_stop
 
 
 def test_the_partitions_that_need_a_node():
@@ -31,6 +31,6 @@ def test_the_partitions_that_need_a_node():
         PartitionFact("not-fenced-yet", 0, 4, (4, 5, 7), (4, 5, 7), 2),
         PartitionFact("elsewhere", 0, -1, (7,), (), 1),
     ]
-    assert impact_of_stopping(4, [7], [WELL], partitions) == StopImpact(
+    assert impact_of(4, [7], [WELL], partitions) == StopImpact(
         [], ["single/0"], ["catching-up/0", "not-fenced-yet/0"]
     )

@@ -94,7 +94,7 @@ def _script(options: argparse.Namespace) -> int:
 
 def _words(options: argparse.Namespace) -> int:
     words = options.words[1:] if options.words[:1] == ["--"] else options.words
-    wanted = candidates_for(options.root, words)
+    wanted = completions_for(options.root, words)
     typed = words[-1] if words else ""
     possible = words_of(wanted, os.environ)
     # The shell itself compares the names of files with what is typed.
@@ -105,7 +105,7 @@ def _words(options: argparse.Namespace) -> int:
     return exits.OK
 
 
-class Candidates:
+class Completions:
     """The completions of one word: fixed words, and the kind of name to look up in the cluster or in files."""
 
     def __init__(
@@ -119,12 +119,12 @@ class Candidates:
         self.kind = kind
         #: The flags -s and --profile among the words so far.
         self.options = options or {}
-        #: The text before each candidate in the same word, such as `--group=`.
+        #: The text before each completion in the same word, such as `--group=`.
         self.prefix = prefix
 
 
-def candidates_for(parser: CommandParser, words: Sequence[str]) -> Candidates:
-    """Walk the parsers along `words`, and return the candidates for the last word."""
+def completions_for(parser: CommandParser, words: Sequence[str]) -> Completions:
+    """Walk the parsers along `words`, and return the completions for the last word."""
     *before, last = words or [""]
     flags: dict[str, str] = {}
     waiting: argparse.Action | None = None
@@ -154,28 +154,28 @@ def candidates_for(parser: CommandParser, words: Sequence[str]) -> Candidates:
     if found and name in parser._option_string_actions:
         return _wanted(parser._option_string_actions[name], flags, f"{name}=")
     if last.startswith("-"):
-        return Candidates(
+        return Completions(
             [name for name in parser._option_string_actions if name.startswith("--")], "", flags
         )
     below = _subparsers(parser)
     if below is not None:
-        return Candidates([name for name in below if name != "words"], "", flags)
+        return Completions([name for name in below if name != "words"], "", flags)
     return _positional(parser, taken, flags)
 
 
-def _positional(parser: CommandParser, taken: int, flags: dict[str, str]) -> Candidates:
-    """Return the candidates for the next positional argument, after `taken` of them."""
+def _positional(parser: CommandParser, taken: int, flags: dict[str, str]) -> Completions:
+    """Return the completions for the next positional argument, after `taken` of them."""
     for action in parser._get_positional_actions():
         if action.nargs in ("*", "+", argparse.REMAINDER) or taken == 0:
             return _wanted(action, flags)
         taken -= 1
-    return Candidates(options=flags)
+    return Completions(options=flags)
 
 
-def _wanted(action: argparse.Action, flags: dict[str, str], prefix: str = "") -> Candidates:
-    """Return the candidates for the value of an argument."""
+def _wanted(action: argparse.Action, flags: dict[str, str], prefix: str = "") -> Completions:
+    """Return the completions for the value of an argument."""
     is_file = action.metavar in ("FILE", "DIR")
-    return Candidates(
+    return Completions(
         action.choices or (), "file" if is_file else getattr(action, "completes", ""), flags, prefix
     )
 
@@ -192,8 +192,8 @@ def _note(flags: dict[str, str], action: argparse.Action, value: str) -> None:
         flags[action.dest] = value
 
 
-def words_of(wanted: Candidates, environ: Any) -> list[str]:
-    """Expand candidates to words. A cluster that does not answer adds none."""
+def words_of(wanted: Completions, environ: Any) -> list[str]:
+    """Expand completions to words. A cluster that does not answer adds none."""
     words = wanted.words
     if wanted.kind == "file":
         return [FILES]
@@ -212,7 +212,7 @@ def words_of(wanted: Candidates, environ: Any) -> list[str]:
 _LOOK_UPS: Final = ("topic", "group", "transaction", "node", "resource")
 
 
-def _looked_up(wanted: Candidates) -> list[str]:
+def _looked_up(wanted: Completions) -> list[str]:
     import asyncio
 
     from odradek.client.cli.main import cluster_of, reachable

@@ -64,17 +64,14 @@ async def _list(options: argparse.Namespace) -> int:
     ]
     show_rows(options, rows, (*_KINDS, "name", "value"))
     name_checks.warn(
-        one
-        for quota in quotas
-        if _meant(quota.entity) != quota.entity
-        for one in _name_problems(quota.entity)
+        one for quota in quotas if _meant(quota.entity) != quota.entity for one in _problems(quota.entity)
     )
     return exits.OK
 
 
 async def _set(options: argparse.Namespace) -> int:
     entity, values = _meant(_entity(options)), dict(options.values)
-    name_checks.refuse_or_warn(_name_problems(entity))
+    name_checks.refuse_or_warn(_problems(entity))
     async with open_admin(options) as admin:
         await admin.update_quotas(entity, values)
     say(f"{', '.join(values)}: set")
@@ -85,11 +82,9 @@ async def _delete(options: argparse.Namespace) -> int:
     """Delete quotas. The name as it was typed is tried first, because other tools may have stored any name."""
     entity, values = _entity(options), dict.fromkeys(options.names)
     async with open_admin(options) as admin:
-        if any(_name_problems(entity)) and entity not in [
-            quota.entity async for quota in admin.list_quotas()
-        ]:
+        if any(_problems(entity)) and entity not in [quota.entity async for quota in admin.list_quotas()]:
             entity = _meant(entity)
-            name_checks.refuse_or_warn(_name_problems(entity))
+            name_checks.refuse_or_warn(_problems(entity))
         await admin.update_quotas(entity, values)
     say(f"{', '.join(values)}: deleted")
     return exits.OK
@@ -110,7 +105,7 @@ def _meant(entity: QuotaEntity) -> QuotaEntity:
     return entity._replace(user="" if user == _DEFAULT else user) if user else entity
 
 
-def _name_problems(entity: QuotaEntity) -> Iterator[NameProblem | None]:
+def _problems(entity: QuotaEntity) -> Iterator[NameProblem | None]:
     advice = f". For each one without a quota of its own, give '{_DEFAULT}'"
     if "default" in (entity.user, entity.client_id):
         yield NameProblem(f"'default' is only a name{advice}")
