@@ -14,8 +14,8 @@ LOADS = [] if any(one.value == PLUGIN for one in entry_points(group="pytest11"))
 
 
 def run_pytest(folder: Path, *arguments: str, plugins: bool = True) -> subprocess.CompletedProcess[str]:
-    """Run the tests of a folder. Without `plugins` there is no pytest-asyncio."""
-    own = [] if plugins else ["-p", "no:asyncio"]
+    """Run the tests of a folder. Without `plugins` there is none for async tests: pytest-asyncio or anyio."""
+    own = [] if plugins else ["-p", "no:asyncio", "-p", "no:anyio"]
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *LOADS, *own, *arguments]
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST")}
     return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=100)
