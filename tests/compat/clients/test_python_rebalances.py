@@ -85,7 +85,7 @@ async def test_steps_in_progress_end_before_their_sagas_move(broker):
         await until(lambda: len(begun) >= 6)
         async with running(second):
             await until(lambda: len(set(begun)) == 12)
-            assert second._courses
+            assert second._instances
     assert len(begun) == 12
 
 
