@@ -19,7 +19,7 @@ class ProgressState(IntEnum):
     SNAPSHOT = 2
 
 
-class FollowerProgress:
+class PeerProgress:
     """Tracks how much of the leader's log one follower has, and what is in flight to it, for one term."""
 
     __slots__ = (

@@ -15,7 +15,7 @@ from odradek.raft.core.damage import may_count_again
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.membership import MembershipHistory
 from odradek.raft.core.messages import AppendRejected, AppendRequest, Heartbeat
-from odradek.raft.core.progress import FollowerProgress, ProgressState
+from odradek.raft.core.progress import PeerProgress, ProgressState
 from odradek.raft.core.ready import ChunkToSend
 from odradek.raft.core.types import SnapshotMeta
 
@@ -53,7 +53,7 @@ class RaftReplicator:
         # The entry that opens the term comes next.
         self.term_start_index = log.last_index + 1
         self.progress = {
-            member: FollowerProgress(self.term_start_index, now_ms)
+            member: PeerProgress(self.term_start_index, now_ms)
             for member in sorted(membership.configuration.members)
             if member != node_id
         }
@@ -73,7 +73,7 @@ class RaftReplicator:
         for member in sorted(members):
             self._departing.pop(member, None)
             if member != self._node_id and member not in self.progress:
-                self.progress[member] = FollowerProgress(self._log.last_index, now_ms)
+                self.progress[member] = PeerProgress(self._log.last_index, now_ms)
         beats = self._config.election_timeout_ms // self._config.heartbeat_interval_ms
         for member in self.progress:
             if member not in members:
@@ -146,7 +146,7 @@ class RaftReplicator:
                 yield message
 
     def _next_for(
-        self, voter: int, progress: FollowerProgress, snapshot: SnapshotMeta | None
+        self, voter: int, progress: PeerProgress, snapshot: SnapshotMeta | None
     ) -> AppendRequest | ChunkToSend | None:
         config, log = self._config, self._log
         if progress.is_paused(config.inflight_appends_max, config.inflight_bytes_max):
@@ -175,7 +175,7 @@ class RaftReplicator:
         progress.on_sent(prev_index + len(entries), size, commit)
         return AppendRequest(self._node_id, voter, self._term, prev_index, prev_term, commit, tuple(entries))
 
-    def _next_chunk(self, voter: int, progress: FollowerProgress) -> ChunkToSend:
+    def _next_chunk(self, voter: int, progress: PeerProgress) -> ChunkToSend:
         snapshot, offset = progress.snapshot, progress.snapshot_offset
         assert snapshot is not None
         progress.probe_sent = True

@@ -1,6 +1,6 @@
 """What a leader knows of a follower: late, repeated and lost answers."""
 
-from odradek.raft.core.progress import FollowerProgress, ProgressState
+from odradek.raft.core.progress import PeerProgress, ProgressState
 from odradek.raft.core.quorum import Configuration
 from odradek.raft.core.types import SnapshotMeta
 
@@ -8,7 +8,7 @@ WINDOW = (2, 1000)
 
 
 def replicating(match, next_index):
-    progress = FollowerProgress(match + 1, 0)
+    progress = PeerProgress(match + 1, 0)
     progress.on_accepted(match)
     progress.next_index = next_index
     return progress
@@ -43,7 +43,7 @@ def test_probing_goes_down_but_never_below_the_match():
     progress = replicating(7, 12)
     progress.on_rejected(11, 1)
     assert progress.next_index == 8
-    progress = FollowerProgress(5, 0)
+    progress = PeerProgress(5, 0)
     progress.on_sent(4, 0, 0)
     assert progress.on_rejected(4, 9)
     assert progress.next_index == 4
@@ -67,7 +67,7 @@ def test_a_lost_log_forgets_the_match():
 
 
 def test_a_lost_log_does_not_begin_the_snapshot_again_that_is_on_its_way():
-    progress = FollowerProgress(5, 0)
+    progress = PeerProgress(5, 0)
     progress.begin_snapshot(SnapshotMeta(40, 2, 100, Configuration(frozenset({1, 2, 3}))))
     progress.on_snapshot_progress(40, 50)
     progress.on_log_lost(7, 45)
