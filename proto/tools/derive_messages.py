@@ -104,6 +104,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     ],
     "EnvelopeResponse": [
         {"name": "InflatedBytes", "type": "int32", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},
+        {"name": "ClockUs", "type": "int64", "versions": "0+", "taggedVersions": "0+", "tag": 10_001},
     ],
     # The numbers of transactions: see `transactions/states` in the node.
     "AddPartitionsToTxnRequest": [
