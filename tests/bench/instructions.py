@@ -22,7 +22,7 @@ from pathlib import Path
 import uvloop
 
 from odradek.node.config import load_config
-from odradek.node.net.listener import Connection
+from odradek.node.net.listener import KafkaConnection
 from odradek.node.server.server import Server
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
 from odradek.proto.kafka.codec import decode
@@ -59,7 +59,7 @@ class Client(asyncio.Transport):
     def __init__(self, listener, round_):
         super().__init__({"peername": ("127.0.0.1", 1), "sockname": ("127.0.0.1", listener.port)})
         self.round = round_
-        self.connection = Connection(listener)
+        self.connection = KafkaConnection(listener)
         self.connection.connection_made(self)
 
     def write(self, data):

@@ -20,7 +20,7 @@ from odradek.node import cli
 from odradek.node.cluster.lease import Lease
 from odradek.node.controller import topics
 from odradek.node.coordinator.runtime import CoordinatorRuntime
-from odradek.node.dataplane.fetch import Fetch
+from odradek.node.dataplane.fetch import FetchOperation
 from odradek.node.dataplane.fetch_reader import FetchReader
 from odradek.node.dataplane.produce import ProduceService
 from odradek.node.gateway import named_producers
@@ -174,7 +174,7 @@ def batches_in_the_wrong_order_now_and_then(patch: Patches) -> None:
     records = FetchReader._records
     count = 0
 
-    def turned(self: FetchReader, fetch: Fetch, *rest: Any) -> Any:
+    def turned(self: FetchReader, fetch: FetchOperation, *rest: Any) -> Any:
         nonlocal count
         answer = records(self, fetch, *rest)
         if fetch.replica_id < 0 and answer and answer.records and not isinstance(answer.records, Region):
@@ -217,7 +217,7 @@ def readers_skip_a_batch_now_and_then(patch: Patches) -> None:
     records = FetchReader._records
     count = 0
 
-    def skipping(self: FetchReader, fetch: Fetch, *rest: Any) -> Any:
+    def skipping(self: FetchReader, fetch: FetchOperation, *rest: Any) -> Any:
         nonlocal count
         answer = records(self, fetch, *rest)
         if fetch.replica_id < 0 and answer and answer.records and not isinstance(answer.records, Region):

@@ -8,7 +8,7 @@ from tests.sim.cluster import Patches, everywhere
 
 from odradek.node.controller.sessions import BrokerSessions
 from odradek.node.partition.acknowledgements import Acknowledgements
-from odradek.node.partition.damaged import must_step_aside
+from odradek.node.partition.damaged_replica import must_leave_isr
 from odradek.node.quorum.voters import VoterChanges
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.writability import Writability
@@ -67,4 +67,6 @@ def hanging_disk_not_reported(patch: Patches) -> None:
 
 def damaged_replica_counts_as_whole(patch: Patches) -> None:
     """The replica of a partition whose files are gone stays in the ISR, and may lead."""
-    everywhere(patch, "must_step_aside", must_step_aside, lambda place, node_id, damaged_offset: False)
+    everywhere(
+        patch, "must_leave_isr", must_leave_isr, lambda partition_image, node_id, damaged_offset: False
+    )

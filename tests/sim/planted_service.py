@@ -15,12 +15,12 @@ from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata import partition_changes
 from odradek.node.metadata.image import PartitionImage
 from odradek.node.metadata.records import ControllerResult
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
 from odradek.node.replication.follower import truncation
-from odradek.node.replication.follower.fetch_schedule import FetchSchedule
-from odradek.node.replication.follower.follower import SourceFetcher
+from odradek.node.replication.follower.follower import ReplicaFetcher
+from odradek.node.replication.follower.session_handler import FetchSessionHandler
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.partition_offsets import PartitionOffsets
 from odradek.storage.log.producer_snapshots import StoredProducers
@@ -33,7 +33,7 @@ def acknowledged_before_fsync(patch: Patches) -> None:
     patch.setattr(PartitionOffsets, "acknowledgeable_end", property(lambda self: self.log_end))
     original = Replicas.append
 
-    def committed_at_once(self: Replicas, partition: Partition, *rest: Any) -> Any:
+    def committed_at_once(self: Replicas, partition: LocalPartition, *rest: Any) -> Any:
         result = original(self, partition, *rest)
         if partition.replica.advance():
             self.advance(partition)
@@ -43,10 +43,10 @@ def acknowledged_before_fsync(patch: Patches) -> None:
 
 
 def follower_fetches_on_before_fsync(patch: Patches) -> None:
-    def hasty(self: SourceFetcher, partition: Partition, followed: Any) -> None:
-        self._tell(partition, followed)
+    def hasty(self: ReplicaFetcher, partition: LocalPartition, followed: Any) -> None:
+        self._report(partition, followed)
 
-    patch.setattr(SourceFetcher, "_tell_when_durable", hasty)
+    patch.setattr(ReplicaFetcher, "_report_when_durable", hasty)
 
 
 def follower_truncates_below_the_high_watermark(patch: Patches) -> None:
@@ -59,12 +59,14 @@ def follower_truncates_below_the_high_watermark(patch: Patches) -> None:
 
 
 def truncation_skipped(patch: Patches) -> None:
-    original = FetchSchedule.moved
+    original = FetchSessionHandler.set_position
 
-    def moved(self: FetchSchedule, followed: Any, leader_epoch: int, end: int, _: int, start: int) -> None:
+    def moved(
+        self: FetchSessionHandler, followed: Any, leader_epoch: int, end: int, _: int, start: int
+    ) -> None:
         original(self, followed, leader_epoch, end, -1, start)
 
-    patch.setattr(FetchSchedule, "moved", moved)
+    patch.setattr(FetchSessionHandler, "set_position", moved)
 
 
 def isr_expands_one_record_early(patch: Patches) -> None:
@@ -124,7 +126,7 @@ def leader_epoch_not_fenced(patch: Patches) -> None:
 def consumers_read_above_the_high_watermark(patch: Patches) -> None:
     original = FetchReader._offsets
 
-    def answered(asked: Any, partition: Partition) -> Any:
+    def answered(asked: Any, partition: LocalPartition) -> Any:
         answer = original(asked, partition)
         answer.high_watermark = answer.last_stable_offset = partition.log.log_end_offset
         return answer

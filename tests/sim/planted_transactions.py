@@ -9,7 +9,7 @@ from odradek.node.api.kafka.handlers import markers, transactions
 from odradek.node.dataplane import fetch_reader
 from odradek.node.groups.pending import PendingOffsets
 from odradek.node.groups.shard import GroupShard
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.requests import router as calls
 from odradek.node.requests.context import RequestContext
@@ -201,7 +201,7 @@ def markers_go_before_their_records(patch):
 
 
 def follower_copies_past_a_purge(patch):
-    patch.setattr(Partition, "purge_point_for", lambda self, follower_id, fetch_offset: None)
+    patch.setattr(LocalPartition, "purge_point_for", lambda self, follower_id, fetch_offset: None)
 
 
 # -- guards that a single test shows

@@ -140,10 +140,10 @@ def version() -> str:
 def _start(options: argparse.Namespace) -> int:
     from odradek.node.config import ConfigError, load_config
     from odradek.node.runtime.log import configure_logging
-    from odradek.node.runtime.output import STDERR, Output, open_missing_streams
+    from odradek.node.runtime.output import STDERR, NonBlockingOutput, open_missing_streams
 
     open_missing_streams()
-    configure_logging(options.log_level, Output(STDERR))
+    configure_logging(options.log_level, NonBlockingOutput(STDERR))
     try:
         loaded = load_config(
             file=options.config,
@@ -206,7 +206,7 @@ async def _live(
     from odradek.node.config import ConfigError
     from odradek.node.runtime.garbage import GarbageCollector
     from odradek.node.runtime.long_turns import LongTurns
-    from odradek.node.runtime.output import STDOUT, Output
+    from odradek.node.runtime.output import STDOUT, NonBlockingOutput
     from odradek.node.runtime.signals import StopSignals
     from odradek.storage.disk.port import DiskError
 
@@ -223,7 +223,7 @@ async def _live(
             if started.done():
                 started.result()
                 collector.on_started()
-                Output(STDOUT).write(announcement(config, node.addresses, node.grpc_address))
+                NonBlockingOutput(STDOUT).write(announcement(config, node.addresses, node.grpc_address))
             with LongTurns(loop):
                 done, _ = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             code, text = next(iter(done)).result()

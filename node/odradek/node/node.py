@@ -213,7 +213,7 @@ class Node:
                 peers=self._peers,
                 memory=self.memory,
                 alter_partition=self.alter_partition,
-                on_source_lost=self.controller.on_broker_lost,
+                on_leader_unreachable=self.controller.on_broker_lost,
                 directory_ids=lambda: self.directory_ids,
                 report_directory=self._directory_reports.report,
             ),

@@ -24,7 +24,7 @@ from pathlib import Path
 import pytest
 from tests.support.in_process.replication_world import ClusterWorld, batch
 
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication import isr_publisher
 from odradek.node.replication.follower import follower
 from odradek.node.runtime.deferred import Deferred
@@ -111,7 +111,7 @@ class Player:
                 lambda: len({str(node.content()) for node in self.world.nodes.values()}) == 1
             )
         else:
-            await self.world.until(lambda: set(self.world.place().isr) == set(_members(wanted)))
+            await self.world.until(lambda: set(self.world.partition_image().isr) == set(_members(wanted)))
 
     async def do_show(self) -> None:
         """Printed by `play`."""
@@ -119,9 +119,11 @@ class Player:
     # -- what is printed
 
     def _show(self) -> list[str]:
-        place = self.world.place()
-        isr = ",".join(map(str, sorted(place.isr)))
-        lines = [f"controller: leader {place.leader}, epoch {place.leader_epoch}, in sync {isr}"]
+        partition_image = self.world.partition_image()
+        isr = ",".join(map(str, sorted(partition_image.isr)))
+        lines = [
+            f"controller: leader {partition_image.leader}, epoch {partition_image.leader_epoch}, in sync {isr}"
+        ]
         for node_id, node in sorted(self.world.nodes.items()):
             partition = node.replicas.get("t", 0)
             lines.append(f"{node_id}: not opened" if partition is None else f"{node_id}: {_state(partition)}")
@@ -136,7 +138,7 @@ def _told(result: AppendResult) -> str:
     return f"at {result.base_offset}" if result.error.name == "NONE" else result.error.name
 
 
-def _state(partition: Partition) -> str:
+def _state(partition: LocalPartition) -> str:
     replica, log = partition.replica, partition.log
     role = f"follows {replica.leader} in epoch {replica.leader_epoch}"
     if replica.is_leader:  # what a follower knows of the high watermark is a matter of a turn more or less

@@ -13,7 +13,7 @@ from odradek.node.api.kafka.handlers.produce import produce
 from odradek.node.config import NodeConfig
 from odradek.node.dataplane.fetch import FetchService
 from odradek.node.dataplane.produce import ProduceService
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.context import RequestContext
@@ -79,7 +79,7 @@ class Bell:
     def monotonic_ms(self):
         return self._world.now_ms
 
-    def announce(self, deadline_ms):
+    def schedule(self, deadline_ms):
         """The test rings, whatever was announced."""
 
     def cancel(self):
@@ -96,9 +96,9 @@ class Held:
         return self.held
 
 
-def parts(replication, topic_name, new_timer, place=lambda topic, index: None):
+def parts(replication, topic_name, new_timer, partition_image=lambda topic, index: None):
     """What the handlers of records use of a node."""
-    no_internal = SimpleNamespace(has=lambda *place: False, topic=lambda *names: None)
+    no_internal = SimpleNamespace(has=lambda *partition_image: False, topic=lambda *names: None)
     return SimpleNamespace(
         replicas=replication.replicas,
         access=Access(NodeConfig(), lambda: None, int),
@@ -108,7 +108,7 @@ def parts(replication, topic_name, new_timer, place=lambda topic, index: None):
             replication, topic_name, no_internal, 1 << 24, 100, 1 << 30, count(1).__next__, new_timer
         ),
         topic_name=topic_name,
-        image=SimpleNamespace(partition=place),
+        image=SimpleNamespace(partition=partition_image),
         cluster=SimpleNamespace(
             broker=lambda context, node_id: SimpleNamespace(host="h", port=node_id, rack=None)
         ),
@@ -153,7 +153,14 @@ class World:
             broker_epoch=lambda: 1,
             directory_ids=dict,
             **dict.fromkeys(
-                ("throttle_rates", "peers", "memory", "alter_partition", "on_source_lost", "report_directory")
+                (
+                    "throttle_rates",
+                    "peers",
+                    "memory",
+                    "alter_partition",
+                    "on_leader_unreachable",
+                    "report_directory",
+                )
             ),
         )
         self.replication = Replication(1, self.dirs, replication_config(**config), ports)
@@ -187,7 +194,7 @@ class World:
 
     def partition(self, topic="t", index=0):
         found = self.replicas.find(topic, index)
-        assert isinstance(found, Partition)
+        assert isinstance(found, LocalPartition)
         return found
 
     def produce(self, *batches, version=9, **fields):

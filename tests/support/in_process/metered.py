@@ -14,7 +14,7 @@ from odradek.node.config import NodeConfig
 from odradek.node.metadata.persistent_map import PersistentMap
 from odradek.node.metadata.tables import QuotaRecord
 from odradek.node.net.limits import ConnectionLimits
-from odradek.node.net.listener import Connection, Listener
+from odradek.node.net.listener import KafkaConnection, SocketListener
 from odradek.node.quotas.buckets import Quotas
 from odradek.node.requests.api import Route
 from odradek.node.runtime.memory_limit import MemoryLimit
@@ -61,7 +61,7 @@ class Node:
                 connection, self.routes, lambda _, name: replace(CONTEXT, client_id=name), self.quotas
             )
 
-        return Listener("L", limits, open_session, MemoryLimit(1 << 30), self.quotas.admit, *shared)
+        return SocketListener("L", limits, open_session, MemoryLimit(1 << 30), self.quotas.admit, *shared)
 
     def set(self, *rows):
         self.image.quotas = PersistentMap({one.key: one for one in rows})
@@ -77,7 +77,7 @@ class Node:
             await asyncio.sleep(0)
 
     def connect(self, client_id="c", host="10.0.0.1", listener=None):
-        return Client(Connection(listener or self.listener), client_id, host)
+        return Client(KafkaConnection(listener or self.listener), client_id, host)
 
 
 class Client(asyncio.Transport):

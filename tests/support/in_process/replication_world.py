@@ -128,7 +128,7 @@ class Node:
             peers=Link(cluster, node_id),
             memory=MemoryLimit(1 << 30),
             alter_partition=Controller(cluster, node_id).alter_partition,
-            on_source_lost=self.lost_sources.append,
+            on_leader_unreachable=self.lost_sources.append,
             directory_ids=lambda: cluster.directory_ids.get(node_id, {}),
             report_directory=lambda *told, is_damaged=False: cluster.told.append((node_id, *told)),
         )
@@ -363,18 +363,18 @@ class ClusterWorld:
         self.nodes[node_id].hear(self.image)
 
     def create(self, name="t", partitions=1, replicas=(1, 2, 3)):
-        places = []
+        partition_images = []
         for index in range(partitions):
             turned = replicas[index % len(replicas) :] + replicas[: index % len(replicas)]
-            places.append(Place(turned, turned, turned[0]))
-        topic = Topic(name, name.encode().ljust(16, b"."), tuple(places))
+            partition_images.append(Place(turned, turned, turned[0]))
+        topic = Topic(name, name.encode().ljust(16, b"."), tuple(partition_images))
         self.agree(topics_by_id={**self.image.topics_by_id, topic.topic_id: topic})
 
     def delete(self, name="t"):
         kept = {topic_id: topic for topic_id, topic in self.image.topics_by_id.items() if topic.name != name}
         self.agree(topics_by_id=kept)
 
-    def place(self, name="t", index=0):
+    def partition_image(self, name="t", index=0):
         return self._topic(name).partitions[index]
 
     def _topic(self, name):
@@ -387,14 +387,17 @@ class ClusterWorld:
         new = replace(old, partition_epoch=old.partition_epoch + 1, **changes)
         if new.leader != old.leader and "leader_epoch" not in changes:
             new = replace(new, leader_epoch=old.leader_epoch + 1)
-        places = (*topic.partitions[:index], new, *topic.partitions[index + 1 :])
+        partition_images = (*topic.partitions[:index], new, *topic.partitions[index + 1 :])
         self.agree(
-            topics_by_id={**self.image.topics_by_id, topic.topic_id: Topic(name, topic.topic_id, places)}
+            topics_by_id={
+                **self.image.topics_by_id,
+                topic.topic_id: Topic(name, topic.topic_id, partition_images),
+            }
         )
 
     def elect(self, leader, isr, name="t", index=0):
         """As after the loss of a leader: another leader, of another epoch."""
-        epoch = self.place(name, index).leader_epoch + 1
+        epoch = self.partition_image(name, index).leader_epoch + 1
         self.change(name, index, leader=leader, isr=isr, leader_epoch=epoch)
 
     def configure(self, name, config):
@@ -409,22 +412,22 @@ class ClusterWorld:
         changed = dict(self.image.topics_by_id)
         for topic in request.topics:
             known = changed[topic.topic_id]
-            places = list(known.partitions)
-            answers = [self._alter(places, asked) for asked in topic.partitions]
-            if any(new is not old for new, old in zip(places, known.partitions, strict=True)):
-                changed[topic.topic_id] = Topic(known.name, known.topic_id, tuple(places))
+            partition_images = list(known.partitions)
+            answers = [self._alter(partition_images, asked) for asked in topic.partitions]
+            if any(new is not old for new, old in zip(partition_images, known.partitions, strict=True)):
+                changed[topic.topic_id] = Topic(known.name, known.topic_id, tuple(partition_images))
             topics.append(AlterPartitionResponse.TopicData(topic_id=topic.topic_id, partitions=answers))
         if changed != self.image.topics_by_id:
             self.agree(topics_by_id=changed)
         return AlterPartitionResponse(topics=topics)
 
-    def _alter(self, places, asked):
-        place = places[asked.partition_index]
+    def _alter(self, partition_images, asked):
+        partition_image = partition_images[asked.partition_index]
         answer = AlterPartitionResponse.PartitionData(partition_index=asked.partition_index)
         brokers = self.image.brokers
-        if asked.leader_epoch < place.leader_epoch:
+        if asked.leader_epoch < partition_image.leader_epoch:
             answer.error_code = ErrorCode.FENCED_LEADER_EPOCH
-        elif asked.partition_epoch < place.partition_epoch:
+        elif asked.partition_epoch < partition_image.partition_epoch:
             answer.error_code = ErrorCode.INVALID_UPDATE_VERSION
         elif any(
             brokers[member.broker_id].fenced
@@ -434,12 +437,14 @@ class ClusterWorld:
             answer.error_code = ErrorCode.INELIGIBLE_REPLICA
         else:
             isr = tuple(member.broker_id for member in asked.new_isr_with_epochs)
-            place = replace(place, isr=isr, partition_epoch=place.partition_epoch + 1)
-            places[asked.partition_index] = place
-            answer.isr = list(place.isr)
-            answer.leader_id = place.leader
-            answer.leader_epoch = place.leader_epoch
-            answer.partition_epoch = place.partition_epoch
+            partition_image = replace(
+                partition_image, isr=isr, partition_epoch=partition_image.partition_epoch + 1
+            )
+            partition_images[asked.partition_index] = partition_image
+            answer.isr = list(partition_image.isr)
+            answer.leader_id = partition_image.leader
+            answer.leader_epoch = partition_image.leader_epoch
+            answer.partition_epoch = partition_image.partition_epoch
         return answer
 
     # -- time

@@ -62,7 +62,7 @@ class AutoTopicCreation:
         replicas = config.default_replication_factor if config.is_set("default.replication.factor") else -1
         topics = [topic(name=name, num_partitions=partitions, replication_factor=replicas) for name in names]
         request = CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS)
-        context = replace(context, presence=None)  # the client has its response, and need not stay
+        context = replace(context, liveness=None)  # the client has its response, and need not stay
         try:
             response = await self._router.attempt(context, request, after(TIMEOUT_MS / 1000))
             for result in response.topics:

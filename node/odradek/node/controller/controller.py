@@ -336,7 +336,7 @@ class Controller:
             return
         if self._balance_due_ms is None and needs_balance(self.image):
             self._balance_due_ms = self._balance_timer.monotonic_ms() + self._settings.balance_interval_ms
-            self._balance_timer.announce(self._balance_due_ms)
+            self._balance_timer.schedule(self._balance_due_ms)
 
     def _on_balance_due(self, now_ms: int) -> int | None:
         self._balancing = asyncio.get_running_loop().create_task(self._balance())

@@ -86,7 +86,7 @@ class BrokerMembership:
         image = self._state.image
         serving = [(broker.broker_id, broker.epoch, broker.lease_ms) for broker in image.live_brokers]
         self._sessions.begin(serving, self._timer.monotonic_ms())
-        self._timer.announce(self._sessions.next_deadline_ms())
+        self._timer.schedule(self._sessions.next_deadline_ms())
         for broker_id, epoch, _ in serving:
             if broker_id != self._node_id:
                 self._start_probe(broker_id, epoch)
@@ -137,7 +137,7 @@ class BrokerMembership:
         session = self._sessions.get(broker.broker_id)
         if not is_alone and (session is None or session.epoch != broker.epoch):
             self._sessions.open(broker.broker_id, broker.epoch, self._timer.monotonic_ms())
-            self._timer.announce(self._sessions.next_deadline_ms())
+            self._timer.schedule(self._sessions.next_deadline_ms())
         return RegistrationOutcome(
             broker_epoch=broker.epoch, coordinator_shards=self.settings.coordinator_shards
         )
@@ -159,7 +159,7 @@ class BrokerMembership:
             self._timer.monotonic_ms(),
             heartbeat.lease_ms,
         )
-        self._timer.announce(self._sessions.next_deadline_ms())
+        self._timer.schedule(self._sessions.next_deadline_ms())
         if session.takeover is not None:
             self._resume_takeovers(broker_id)
         if is_first and self._has_deferred_shrinks:
@@ -306,7 +306,7 @@ class BrokerMembership:
                 return decision.is_granted
             over: asyncio.Future[int] = asyncio.get_running_loop().create_future()
             self._takeovers.append(_PendingTakeover(broker_id, decision.retry_ms, over))
-            self._timer.announce(decision.retry_ms)
+            self._timer.schedule(decision.retry_ms)
             now_ms = await over  # the timer's time, which may be a little ahead of the clock
 
     def _resume_takeovers(self, broker_id: int | None, now_ms: int | None = None) -> None:
@@ -425,7 +425,7 @@ class BrokerMembership:
             self._resume_takeovers(broker_id)
         else:
             self._sessions.watch(broker_id, self._timer.monotonic_ms())
-            self._timer.announce(self._sessions.next_deadline_ms())
+            self._timer.schedule(self._sessions.next_deadline_ms())
 
     def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.get_running_loop().create_task(work)

@@ -456,7 +456,7 @@ class CoordinatorRuntime:
         elif self._deadlines.deadline_of(shard.index) != deadline_ms:
             self._deadlines.set(shard.index, deadline_ms)
             if not self.is_stopped:
-                self._timer.announce(deadline_ms)
+                self._timer.schedule(deadline_ms)
 
     def _on_due(self, now_ms: int) -> int | None:
         due: list[int] = []

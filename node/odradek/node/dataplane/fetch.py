@@ -33,8 +33,8 @@ from odradek.node.dataplane.fetch_reader import (
 )
 from odradek.node.dataplane.fetch_session import FetchPartition, FetchPlan, FetchSession, FetchSessions, Key
 from odradek.node.dataplane.internal_topics import InternalTopics
-from odradek.node.partition.partition import Partition
-from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.partition.waiters import APPENDED, HW_ADVANCED, INVALIDATED, START_MOVED
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -79,11 +79,11 @@ class FetchService:
         self.watchers = replication.replicas.watchers
         self.parked_followers = replication.parked_followers
         # DeleteRecords waits until followers know the log start. They need the high watermark if consumers read there.
-        self.urgent_for_followers = STARTED | ADVANCED if replication.is_rack_aware else STARTED
+        self.urgent_for_followers = START_MOVED | HW_ADVANCED if replication.is_rack_aware else START_MOVED
         self.sessions = FetchSessions(
             sessions_max, session_bytes_max, SESSION_EVICTION_MS_MIN, new_session_id, self._on_session_end
         )
-        self.deadlines: Deadlines[Fetch] = Deadlines()
+        self.deadlines: Deadlines[FetchOperation] = Deadlines()
         self.timer = new_timer(self._on_due)
         self._watches: dict[FetchSession, _SessionWatch] = {}
 
@@ -104,7 +104,7 @@ class FetchService:
         return self.deadlines.next_deadline_ms()
 
 
-class Fetch(FetchParams):
+class FetchOperation(FetchParams):
     """One request, from `start` until `plan` and `reads` hold its answer. Without a session it is a `FetchWaiter`."""
 
     copied_bytes_max: int
@@ -341,16 +341,16 @@ class Fetch(FetchParams):
 
     def _wait_until(self, deadline_ms: int) -> None:
         self._fetches.deadlines.add(self, deadline_ms)
-        self._fetches.timer.announce(deadline_ms)
+        self._fetches.timer.schedule(deadline_ms)
 
-    def on_change(self, partition: Partition, change: int) -> bool:
-        if change & BROKEN:
+    def on_change(self, partition: LocalPartition, change: int) -> bool:
+        if change & INVALIDATED:
             self._is_broken = True
         if self.replica_id < 0:
-            return bool(change & (ADVANCED | BROKEN))
+            return bool(change & (HW_ADVANCED | INVALIDATED))
         if change & self._fetches.urgent_for_followers:
             self._is_due = True
-        return self._is_due or bool(change & (APPENDED | BROKEN))
+        return self._is_due or bool(change & (APPENDED | INVALIDATED))
 
     def wake(self) -> None:
         self._has_news = True
@@ -434,10 +434,10 @@ class _SessionWatch:
 
     def __init__(self, fetches: FetchService, session: FetchSession) -> None:
         self.session = session
-        self.fetch: Fetch | None = None
+        self.fetch: FetchOperation | None = None
         self.is_ended = False
         self._watchers = fetches.watchers
-        self._asked: dict[Partition, FetchPartition] = {}
+        self._asked: dict[LocalPartition, FetchPartition] = {}
 
     def track(self, asked: FetchPartition) -> None:
         if asked.partition is not None and asked.partition not in self._asked and not self.is_ended:
@@ -449,7 +449,7 @@ class _SessionWatch:
         if asked is not None and asked.partition is not None and self._asked.get(asked.partition) is asked:
             self._let_go(asked.partition)
 
-    def on_change(self, partition: Partition, change: int) -> bool:
+    def on_change(self, partition: LocalPartition, change: int) -> bool:
         asked = self._asked.get(partition)
         if asked is None or self.is_ended:
             return False
@@ -470,12 +470,12 @@ class _SessionWatch:
                 entries.popitem()
                 yield
 
-    def _let_go(self, partition: Partition) -> None:
+    def _let_go(self, partition: LocalPartition) -> None:
         del self._asked[partition]
         self._watchers.remove(self, partition)
 
 
-def _expire(due: list[Fetch], now_ms: int) -> Steps[None]:
+def _expire(due: list[FetchOperation], now_ms: int) -> Steps[None]:
     due.reverse()
     while due:
         due.pop().on_deadline(now_ms)

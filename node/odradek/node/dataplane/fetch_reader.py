@@ -20,7 +20,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.dataplane.fetch_session import FetchPartition
 from odradek.node.dataplane.internal_topics import InternalTopics
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.replication import Replication
 from odradek.node.security.authorization.access import Refusal
 from odradek.proto.kafka.errors import ErrorCode
@@ -121,7 +121,7 @@ class FetchReader:
         if fetch.refusal is not None and (refusal := fetch.refusal(asked.topic, asked.topic_id)):
             return PartitionRead(asked, refusal.error)
         partition = self._find(fetch, asked)
-        if not isinstance(partition, Partition):
+        if not isinstance(partition, LocalPartition):
             if not self._internal_topics.has(asked.topic, asked.index, asked.topic_id):
                 return PartitionRead(asked, partition)
             if asked.fetch_offset:
@@ -155,7 +155,7 @@ class FetchReader:
             return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, log_start_offset=log.log_start_offset)
         if is_follower and not asked.is_reported:
             asked.is_reported = True
-            self._replication.in_sync.on_follower_fetch(
+            self._replication.isr_manager.on_follower_fetch(
                 partition,
                 fetch.replica_id,
                 request.replica_state.replica_epoch,
@@ -164,7 +164,7 @@ class FetchReader:
             )
         return self._records(fetch, asked, partition, room, is_first, max(offset, behind_gap))
 
-    def _find(self, fetch: FetchParams, asked: FetchPartition) -> Partition | ErrorCode:
+    def _find(self, fetch: FetchParams, asked: FetchPartition) -> LocalPartition | ErrorCode:
         """The partition, if this client may read it here."""
         may_read_follower = fetch.replica_id < 0 and fetch.version >= FIRST_WITH_RACK
         partition = asked.partition
@@ -175,7 +175,7 @@ class FetchReader:
                 return ErrorCode.UNKNOWN_TOPIC_ID
             find = self._replicas.find_readable if may_read_follower else self._replicas.find
             found = find(topic, asked.index)
-            if not isinstance(found, Partition):
+            if not isinstance(found, LocalPartition):
                 return found
             partition = asked.partition = found
         replica, epoch = partition.replica, asked.current_leader_epoch
@@ -191,7 +191,7 @@ class FetchReader:
         self,
         fetch: FetchParams,
         asked: FetchPartition,
-        partition: Partition,
+        partition: LocalPartition,
         room: int,
         is_first: bool,
         offset: int,
@@ -256,12 +256,12 @@ class FetchReader:
             self._replication.throttle.on_sent(read.asked.partition, fetch.replica_id, -len(read.records))
 
     @staticmethod
-    def _offsets(asked: FetchPartition, partition: Partition) -> PartitionRead:
+    def _offsets(asked: FetchPartition, partition: LocalPartition) -> PartitionRead:
         offsets = partition.replica.offsets
         return PartitionRead(asked, _NONE, offsets.high_watermark, offsets.last_stable, offsets.log_start)
 
 
-def _note_sent(partition: Partition, replica_id: int, offset: int) -> None:
+def _note_sent(partition: LocalPartition, replica_id: int, offset: int) -> None:
     before, times = partition.sent.get(replica_id, (-1, 0))
     times = times + 1 if before == offset else 1
     partition.sent[replica_id] = offset, times

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.proto.kafka.errors import ErrorCode
 
 SESSIONLESS_EPOCH = -1
@@ -49,7 +49,7 @@ class FetchPartition:
     sent_log_start_offset: int = -1
     is_reported: bool = False
     """Whether the position was taken note of: a follower's says what it has."""
-    partition: Partition | None = None
+    partition: LocalPartition | None = None
     """What it was found to be when it was last read."""
     seen_bytes: int = 0
     """How many bytes had ever become readable when it was last read."""

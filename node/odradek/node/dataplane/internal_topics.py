@@ -47,8 +47,8 @@ class InternalTopics:
                     one if one is not None and one in alive and not alive[one].fenced else own
                     for one in (proxy_of(self._image(), leader) for leader in self._coordinators.leaders())
                 ]
-                places = tuple(PartitionImage((one,), (one,), one) for one in leaders)
-                return TopicImage(known, INTERNAL_TOPIC_IDS[known], places)
+                partition_images = tuple(PartitionImage((one,), (one,), one) for one in leaders)
+                return TopicImage(known, INTERNAL_TOPIC_IDS[known], partition_images)
         return None
 
     def has(self, name: str | None, index: int, topic_id: bytes = b"") -> bool:

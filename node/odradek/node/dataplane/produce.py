@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from odradek.common.slices import Steps
-from odradek.node.partition.partition import OffsetWaiter, Partition
+from odradek.node.partition.partition import LocalPartition, OffsetWaiter
 from odradek.node.partition.replicas import ACKS_ALL, Replicas
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.node.runtime.serial_queue import SerialQueue
@@ -91,32 +91,32 @@ class ProduceService:
         if self._drained is not None:
             self._drained.set()
 
-    def find(self, topic: str, index: int) -> Steps[Partition | ErrorCode]:
+    def find(self, topic: str, index: int) -> Steps[LocalPartition | ErrorCode]:
         """`Replicas.find`, in a step in which the partition has no long append."""
         yield from self._replicas.prepare(topic, index)
-        while isinstance(found := self._replicas.find(topic, index), Partition) and found.long_append:
+        while isinstance(found := self._replicas.find(topic, index), LocalPartition) and found.long_append:
             next(found.long_append, None)  # to wait would only take slices from it
             yield
         return found
 
     def check(
-        self, found: Partition | ErrorCode, topic_id: bytes | None, acks: int
-    ) -> Partition | AppendResult:
+        self, found: LocalPartition | ErrorCode, topic_id: bytes | None, acks: int
+    ) -> LocalPartition | AppendResult:
         """The partition that `find` returned, or why the request cannot write to it. Old versions have no id."""
         if acks not in (ACKS_ALL, 0, 1):
             message = f"acks={acks} is invalid: use -1 (all), 0 or 1"
             return AppendResult(ErrorCode.INVALID_REQUIRED_ACKS, error_message=message)
-        if not isinstance(found, Partition):
+        if not isinstance(found, LocalPartition):
             return AppendResult(found)
         if topic_id is not None and topic_id != found.topic_id:  # the topic was created again
             return AppendResult(ErrorCode.UNKNOWN_TOPIC_ID)
         return found
 
-    def has_earlier_appends(self, connection_id: str, partition: Partition) -> bool:
+    def has_earlier_appends(self, connection_id: str, partition: LocalPartition) -> bool:
         """Whether a new batch has to wait, as it does in `in_order` and `find`."""
         return connection_id in self.appending or partition.long_append is not None
 
-    def takes_long(self, partition: Partition, records: Records) -> bool:
+    def takes_long(self, partition: LocalPartition, records: Records) -> bool:
         """Whether the batch needs `append_long`."""
         if _ATTRIBUTES_AT < len(records) <= SMALL_BYTES and not records[_ATTRIBUTES_AT] & CODEC_MASK:
             return False  # saves parsing the header and reading the clock
@@ -124,7 +124,7 @@ class ProduceService:
 
     def append_long(
         self,
-        partition: Partition,
+        partition: LocalPartition,
         records: Records,
         version: int,
         append: Callable[[Validated | Rejected], None],
@@ -157,7 +157,7 @@ class ProduceService:
     def append(
         self,
         waiter: WaitingProduce,
-        partition: Partition,
+        partition: LocalPartition,
         records: Records | None,
         acks: int,
         timeout_ms: int,
@@ -188,7 +188,7 @@ class ProduceService:
         waiters.add(end, waiter)
         deadline_ms = self._timer.monotonic_ms() + (timeout_ms if timeout_ms > SWEEP_MS_MIN else SWEEP_MS_MIN)
         self._deadlines_ms[waiter] = deadline_ms
-        self._timer.announce(deadline_ms)
+        self._timer.schedule(deadline_ms)
         return result, True
 
     def finish(self, waiter: WaitingProduce) -> bool:
@@ -216,7 +216,7 @@ class ProduceService:
 
 
 def _transaction_refusal(
-    partition: Partition, records: Records, verified: Verified | None
+    partition: LocalPartition, records: Records, verified: Verified | None
 ) -> AppendResult | None:
     if verified is None:
         return _WITHOUT_ID
@@ -227,6 +227,6 @@ def _transaction_refusal(
     if not error:
         return None
     if error is RETRY:
-        partition.gaps.on_refused(records)
+        partition.sequence_gaps.on_refused(records)
     error, message = _NOT_ADMITTED.get(error, (error, None))
     return AppendResult(error, error_message=message)

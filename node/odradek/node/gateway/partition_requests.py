@@ -11,7 +11,7 @@ from odradek.common.slices import Steps, finish, release, run
 from odradek.node.dataplane.fetch import DISK_GRACE_MS
 from odradek.node.metadata.image import NO_LEADER, MetadataImage
 from odradek.node.requests.router import NoAnswerError
-from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
@@ -89,7 +89,10 @@ async def list_offsets(
 
 
 async def fetch_within_limit(
-    ask: Callable[[FetchRequest], Awaitable[FetchResponse]], request: FetchRequest, claim: Claim, copies: int
+    ask: Callable[[FetchRequest], Awaitable[FetchResponse]],
+    request: FetchRequest,
+    claim: MemoryClaim,
+    copies: int,
 ) -> FetchResponse:
     """A response for whose records `claim` holds memory, `copies` times their size.
 

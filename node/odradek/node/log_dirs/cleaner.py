@@ -18,7 +18,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
 from odradek.node.log_dirs.maintenance import run_in_worker
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.node.runtime.deadline_timer import NewTimer
 from odradek.storage.compaction.compaction import Compaction
@@ -38,7 +38,7 @@ _RETRY_MS: Final = 10_000
 _PAUSE_S_MAX: Final = 1.0
 
 
-class Cleaner:
+class LogCleaner:
     """`may_write_format` is asked when a log is due. `clock` gives wall-clock ms."""
 
     def __init__(
@@ -60,22 +60,22 @@ class Cleaner:
         self._is_running = False
         self.compactions = self.failures = self.read_bytes = self.written_bytes = 0
         self.max_dirty_ratio = 0.0
-        logs.schedule.on_compacted = self.announce
+        logs.schedule.on_compacted = self.schedule
 
     def start(self) -> None:
         self._is_running = self._config().log_cleaner_enable
-        self.announce()
+        self.schedule()
 
     def stop(self) -> None:
         self._is_running = False
         if self._task is not None:
             self._task.cancel()
 
-    def announce(self) -> None:
+    def schedule(self) -> None:
         """There is another compacted log, or the settings have changed."""
         if self._is_running and self._task is None and self._logs.schedule.compacted:
             backoff_ms = min(max(self._config().log_cleaner_backoff_ms, _BACKOFF_MS_MIN), _BACKOFF_MS_MAX)
-            self._timer.announce(self._timer.monotonic_ms() + backoff_ms)
+            self._timer.schedule(self._timer.monotonic_ms() + backoff_ms)
 
     def _on_due(self, now_ms: int) -> None:
         if self._is_running and self._task is None:
@@ -85,7 +85,7 @@ class Cleaner:
     def _on_done(self, task: asyncio.Task[None]) -> None:
         self._task = None
         if not task.cancelled():
-            self.announce()
+            self.schedule()
             task.result()
 
     async def _run(self) -> None:
@@ -111,11 +111,11 @@ class Cleaner:
     def _plan(self, log: PartitionLog) -> Steps[CompactionPlan]:
         if not self._is_wanted(log) or not log.log_dir.responds:
             return CompactionPlan()
-        partition = self._replicas.find_own(log.topic, log.partition)  # it knows the high watermark
-        if not isinstance(partition, Partition) or partition.log is not log or partition.place is None:
+        partition = self._replicas.find_local(log.topic, log.partition)  # it knows the high watermark
+        if not isinstance(partition, LocalPartition) or partition.log is not log or partition.image is None:
             return CompactionPlan()
         # Without a lease, the ISR that this node knows may be old.
-        may_purge = self._replicas.is_lease_held and set(partition.place.isr) >= set(partition.place.replicas)
+        may_purge = self._replicas.is_lease_held and set(partition.image.isr) >= set(partition.image.replicas)
         try:
             return (yield from plan_compaction(log, self._clock(), may_purge=may_purge))
         except DiskError as error:
@@ -139,9 +139,9 @@ class Cleaner:
         loop = asyncio.get_running_loop()
         clock = getattr(loop, "slice_clock", perf_counter)
         until, allowed_at = clock() + _SLICE_S, loop.time()
-        for chore in work.run():
-            if chore is not None:
-                await run_in_worker(log.log_dir, chore)
+        for job in work.run():
+            if job is not None:
+                await run_in_worker(log.log_dir, job)
                 until = clock() + _SLICE_S
             elif (paused := clock()) >= until:
                 allowed_at = max(allowed_at, loop.time() - _PAUSE_S_MAX) + self._count(work)

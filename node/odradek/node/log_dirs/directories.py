@@ -24,7 +24,7 @@ from odradek.node.metadata.image import (
     TopicImage,
     assigned_directory,
 )
-from odradek.node.partition.damaged import must_step_aside
+from odradek.node.partition.damaged_replica import must_leave_isr
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replicas import Replicas
 from odradek.storage.manager.log_dirs import LogDirs
@@ -40,7 +40,7 @@ def directory_to_report(assigned: bytes, actual: bytes, *, is_lost: bool) -> byt
     return LOST_DIRECTORY if is_lost and assigned not in (UNASSIGNED_DIRECTORY, LOST_DIRECTORY) else actual
 
 
-class Directories:
+class DirectoryAssignments:
     """While no directory has an id, every replica is where it should be."""
 
     def __init__(self, replicas: Replicas, logs: LogDirs, ports: ReplicationPorts) -> None:
@@ -49,15 +49,15 @@ class Directories:
         self._logs = logs
         self._ports = ports
 
-    def may_be_followed(self, topic: TopicImage, index: int, place: PartitionImage) -> bool:
-        """`place` names this node a replica. If it has it in the wrong directory, or counts on a damaged one, the
+    def may_be_followed(self, topic: TopicImage, index: int, partition_image: PartitionImage) -> bool:
+        """`partition_image` has a replica here. If it has it in the wrong directory, or counts on a damaged one, the
         controller is told."""
         opened = self._replicas.get(topic.name, index)
-        if opened is not None and must_step_aside(place, self._node_id, opened.log.damaged_offset):
+        if opened is not None and must_leave_isr(partition_image, self._node_id, opened.log.damaged_offset):
             self._ports.report_directory(topic.topic_id, index, LOST_DIRECTORY, is_damaged=True)
             return False
         ids = self._ports.directory_ids()
-        assigned = assigned_directory(place, self._node_id)
+        assigned = assigned_directory(partition_image, self._node_id)
         if not ids or (len(ids) == 1 and assigned in ids.values()):
             return True
         is_assigned_here = assigned in ids.values()
@@ -66,7 +66,7 @@ class Directories:
         if found is None or actual is None:
             return True
         # Who leads has the log that counts, whatever is in it.
-        is_lost = not is_assigned_here and not found[1] and place.leader != self._node_id
+        is_lost = not is_assigned_here and not found[1] and partition_image.leader != self._node_id
         told = directory_to_report(assigned, actual, is_lost=is_lost)
         if told is None:
             return True

@@ -57,7 +57,7 @@ _UUID_BYTES: Final = 16
 log = logging.getLogger(__name__)
 
 
-class Identity(NamedTuple):
+class NodeIdentity(NamedTuple):
     """What the directories of a node say about it."""
 
     cluster_id: str
@@ -150,7 +150,7 @@ def claim_directories(
     unused: Sequence[str] = (),
     is_alone: bool = True,
     random_bytes: Callable[[int], bytes] = os.urandom,
-) -> Identity:
+) -> NodeIdentity:
     """Lock, `identify`, and let go again: for a caller whose logs take the locks themselves.
 
     A process that gets in between finds the directories initialised, and one of the two is refused when it locks
@@ -163,7 +163,7 @@ def claim_directories(
                 check_new_directory(name, directory)
                 _refuse_other_accents(disk, name, directory)
             elif directory in directories and not disk.exists(f"{directory}/{META_PROPERTIES}"):
-                _refuse_strangers(
+                _refuse_foreign_files(
                     disk, directory, disk.listdir(directory)
                 )  # before the lock leaves a file there
     locks = lock_directories(disk, [*directories, metadata_dir])
@@ -214,7 +214,7 @@ def identify(
     unused: Sequence[str] = (),
     is_alone: bool = True,
     new_uuid: Callable[[], bytes] = random_uuid,
-) -> Identity:
+) -> NodeIdentity:
     """Check that the directories belong to this node, find its metadata, and give ids to directories without one.
 
     `metadata_dir` is where a new node puts its metadata, else the first directory. `cluster_id` is what the settings
@@ -263,7 +263,7 @@ def identify(
         ids[directory] = parse_uuid(str(meta.directory_id))
     known = next((meta.cluster_id for meta in metas.values() if meta.cluster_id), cluster_id or "")
     for_logs = {directory: ids[directory] for directory in ids if directory in directories}
-    return Identity(
+    return NodeIdentity(
         known, for_logs, failed, holder or planned, holder is not None, lost, ids[holder or planned]
     )
 
@@ -311,7 +311,7 @@ def _trace_of_cluster(found: Mapping[str, _Content], failed: Mapping[str, str]) 
     return ""
 
 
-def join_cluster(disk: Disk, identity: Identity, cluster_id: str) -> None:
+def join_cluster(disk: Disk, identity: NodeIdentity, cluster_id: str) -> None:
     """Note in the directories to which cluster the node belongs, once its metadata is on disk.
 
     Why not earlier: a directory of a cluster without any metadata has lost it. One that cannot be written now gets its
@@ -348,7 +348,7 @@ def _look_at(disk: Disk, directory: str, *, is_log_dir: bool) -> _Content:
             " it there"
         )
     if is_log_dir and meta is None:
-        _refuse_strangers(disk, directory, names)
+        _refuse_foreign_files(disk, directory, names)
     return _Content(meta, partitions, has_history(disk, f"{directory}/{METADATA_FOLDER}"), not _others(names))
 
 
@@ -357,7 +357,7 @@ def _others(names: Sequence[str]) -> Set[str]:
     return {name for name in names if not name.startswith(".")}.difference(_ALLOWED, [META_PROPERTIES])
 
 
-def _refuse_strangers(disk: Disk, directory: str, names: Sequence[str]) -> None:
+def _refuse_foreign_files(disk: Disk, directory: str, names: Sequence[str]) -> None:
     """A directory without an identity holds nothing that is not the node's. Raises `ConfigError`."""
     for name in sorted(names):
         if disk.exists(f"{directory}/{name}/{META_PROPERTIES}"):

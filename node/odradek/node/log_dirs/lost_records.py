@@ -33,8 +33,8 @@ def topics_that_may_lack_records(
 
     def has_here(topic: TopicImage, is_concerned: Callable[[str, int], bool]) -> bool:
         return any(
-            node_id in place.replicas and is_concerned(topic.name, index)
-            for index, place in enumerate(topic.partitions)
+            node_id in partition_image.replicas and is_concerned(topic.name, index)
+            for index, partition_image in enumerate(topic.partitions)
         )
 
     topics = list(topics)

@@ -18,7 +18,7 @@ from odradek.storage.manager.log_schedule import LogSchedule
 _HANG_CHECK_S: Final = 1.0
 
 
-class Maintenance:
+class LogMaintenance:
     """Runs what is due. The logs speak wall-clock time (their files carry it), timers are monotonic."""
 
     def __init__(
@@ -33,12 +33,12 @@ class Maintenance:
         self._task: asyncio.Task[None] | None = None
         self._is_stopped = False
 
-    def announce(self, due_ms: int) -> None:
+    def schedule(self, due_ms: int) -> None:
         """A log wants to be looked after at `due_ms` (wall clock)."""
-        self._timer.announce(self._monotonic(due_ms))
+        self._timer.schedule(self._monotonic(due_ms))
 
     def start(self) -> None:
-        self._timer.announce(self._monotonic(self._logs.next_deadline_ms()))
+        self._timer.schedule(self._monotonic(self._logs.next_deadline_ms()))
 
     def stop(self) -> None:
         self._is_stopped = True
@@ -59,21 +59,21 @@ class Maintenance:
         if not task.cancelled() and not self._is_stopped:
             # A deadline in the past must not become a busy loop.
             earliest_ms = began_ms + (FAILED_MS if task.exception() else 1)
-            self._timer.announce(max(self._monotonic(self._logs.next_deadline_ms()), earliest_ms))
+            self._timer.schedule(max(self._monotonic(self._logs.next_deadline_ms()), earliest_ms))
             task.result()
 
     async def _run(self) -> None:
-        chores = self._logs.maintain(self._clock())
-        while (blocking := await slices.run(self._until_blocking(chores))) is not None:
+        steps = self._logs.maintain(self._clock())
+        while (blocking := await slices.run(self._until_blocking(steps))) is not None:
             await run_in_worker(
                 next(log_dir for log_dir in self._logs.dirs if log_dir.path == blocking.directory), blocking
             )
 
     @staticmethod
-    def _until_blocking(chores: MaintenanceSteps) -> Steps[BlockingJob | None]:
-        for chore in chores:
-            if chore is not None:
-                return chore
+    def _until_blocking(steps: MaintenanceSteps) -> Steps[BlockingJob | None]:
+        for job in steps:
+            if job is not None:
+                return job
             yield
         return None
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
-from odradek.node.log_dirs.identity import METADATA_FOLDER, Identity, format_uuid, parse_uuid
+from odradek.node.log_dirs.identity import METADATA_FOLDER, NodeIdentity, format_uuid, parse_uuid
 from odradek.node.metadata.image import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.storage.disk.flusher import PathSync
@@ -42,7 +42,7 @@ class KnownLog(NamedTuple):
 
 def look_for_missing_logs(
     disk: Disk,
-    identity: Identity,
+    identity: NodeIdentity,
     log_dirs: LogDirs,
     topics: Collection[TopicImage],
     node_id: int,
@@ -145,22 +145,24 @@ def compare(
     missing: list[KnownLog] = []
     present = {UNASSIGNED_DIRECTORY, LOST_DIRECTORY, *ids.values()}
     for topic in topics:
-        for index, place in enumerate(topic.partitions):
-            if node_id not in place.replicas:
+        for index, partition_image in enumerate(topic.partitions):
+            if node_id not in partition_image.replicas:
                 continue
             name = f"{topic.name}-{index}"
             at = where(topic.name, index)
             if at is not None and at[1]:
                 found.append(KnownLog(name, topic.topic_id, ids.get(at[0], UNASSIGNED_DIRECTORY)))
                 continue
-            directory_id = assigned_directory(place, node_id)
+            directory_id = assigned_directory(partition_image, node_id)
             if noted is not None:
                 note = noted.get(name)
                 directory_id = (
                     note.directory_id if note and note.topic_id == topic.topic_id else UNASSIGNED_DIRECTORY
                 )
             if directory_id not in present:
-                missing.append(KnownLog(name, topic.topic_id, directory_id, len(place.replicas) == 1))
+                missing.append(
+                    KnownLog(name, topic.topic_id, directory_id, len(partition_image.replicas) == 1)
+                )
     return found, missing
 
 

@@ -18,7 +18,7 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.image import UNASSIGNED_DIRECTORY, TopicImage, assigned_directory
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError
@@ -79,10 +79,10 @@ class LogDirsService:
                 known[name].add(index)
                 yield
         for topic in self._topics():
-            for index, place in enumerate(topic.partitions):
+            for index, partition_image in enumerate(topic.partitions):
                 key = (topic.name, index)
                 if (
-                    self._replicas.node_id in place.replicas
+                    self._replicas.node_id in partition_image.replicas
                     and index not in known[topic.name]
                     and (wanted is None or key in wanted)
                     and (partitions := by_path.get(self._future_path(topic, index))) is not None
@@ -92,9 +92,12 @@ class LogDirsService:
 
     def _future_path(self, topic: TopicImage, index: int) -> str:
         """The directory in which a log will be made; empty where it cannot be used now."""
-        place = topic.partitions[index]
-        path = self._replicas.wanted_path(place)
-        if path is None and assigned_directory(place, self._replicas.node_id) == UNASSIGNED_DIRECTORY:
+        partition_image = topic.partitions[index]
+        path = self._replicas.wanted_path(partition_image)
+        if (
+            path is None
+            and assigned_directory(partition_image, self._replicas.node_id) == UNASSIGNED_DIRECTORY
+        ):
             log = self._replicas.find_log(topic.name, index)
             path = None if log is None else log.log_dir.path
         return path or ""
@@ -115,13 +118,13 @@ class LogDirsService:
             return ErrorCode.LOG_DIR_NOT_FOUND
         if target.error is not None:
             return ErrorCode.KAFKA_STORAGE_ERROR
-        partition = self._replicas.find_own(topic, index)
+        partition = self._replicas.find_local(topic, index)
         if isinstance(partition, ErrorCode):
             elsewhere = partition is ErrorCode.NOT_LEADER_OR_FOLLOWER
             return ErrorCode.REPLICA_NOT_AVAILABLE if elsewhere else partition
         return self._move(partition, target)
 
-    def _move(self, partition: Partition, target: LogDirectory) -> ErrorCode:
+    def _move(self, partition: LocalPartition, target: LogDirectory) -> ErrorCode:
         source = partition.log
         under_way = self._log_dirs.future(source.topic, source.partition)
         if under_way is not None and under_way.target is target:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.frames import FrameReader, keep
 
 Cost = Callable[[memoryview, int], tuple[int, str]]
@@ -22,8 +22,8 @@ class Inbox:
         self._memory = memory
         self._cost = cost
         self._on_room = on_room
-        self._next = Claim(memory)  # of what is received and not handled
-        self._in_work: deque[tuple[int, Claim]] = deque()  # with the number of the request
+        self._next = MemoryClaim(memory)  # of what is received and not handled
+        self._in_work: deque[tuple[int, MemoryClaim]] = deque()  # with the number of the request
         self.frame: memoryview | None = None
         """A whole frame that had to wait for memory."""
 
@@ -42,7 +42,7 @@ class Inbox:
             return False
         self._next.unwatch()
         self._in_work.append((number, self._next))
-        self.frame, self._next = None, Claim(self._memory)
+        self.frame, self._next = None, MemoryClaim(self._memory)
         return True
 
     def on_answered(self, count: int) -> None:

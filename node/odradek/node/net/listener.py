@@ -16,9 +16,9 @@ from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.net.inbox import Inbox
 from odradek.node.net.limits import ConnectionLimits
-from odradek.node.net.liveness import Presence, is_sending
+from odradek.node.net.liveness import ClientLiveness, is_sending
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, Outbox, Part
-from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.node.runtime.token_bucket import TokenBucket
 from odradek.proto.kafka.codec import DecodeError
 from odradek.proto.kafka.frames import FrameError, FrameReader
@@ -49,7 +49,7 @@ class FrameHandler(Protocol):
     """What a connection drives: one session of a Kafka client."""
 
     def receive(self, frame: memoryview) -> bool:
-        """Take one frame; False asks for no more until the session calls `Connection.resume`."""
+        """Take one frame; False asks for no more until the session calls `KafkaConnection.resume`."""
 
     def unanswered(self) -> int:
         """How many of the frames that it took have no response yet. Responses are in order."""
@@ -81,8 +81,8 @@ class NodeConnections:
     """What the listeners of a node count together."""
 
     def __init__(self) -> None:
-        self.of_clients: dict[Connection, None] = {}  # in the order of their coming
-        self.protected: dict[Connection, None] = {}
+        self.of_clients: dict[KafkaConnection, None] = {}  # in the order of their coming
+        self.protected: dict[KafkaConnection, None] = {}
         self.rate = _Rate()
 
     @property
@@ -93,12 +93,12 @@ class NodeConnections:
 class _FewPerTurn:
     """Calls `action` for up to `count` connections in each turn, in the order of `add`."""
 
-    def __init__(self, count: int, action: Callable[[Connection], None]) -> None:
+    def __init__(self, count: int, action: Callable[[KafkaConnection], None]) -> None:
         self._count = count
         self._action = action
-        self._waiting: deque[Connection] = deque()
+        self._waiting: deque[KafkaConnection] = deque()
 
-    def add(self, connection: Connection) -> bool:
+    def add(self, connection: KafkaConnection) -> bool:
         """True if it has to wait longer than for the next turn."""
         if not self._waiting:
             asyncio.get_running_loop().call_soon(self._take_turn)
@@ -112,20 +112,20 @@ class _FewPerTurn:
             asyncio.get_running_loop().call_soon(self._take_turn)
 
 
-class Listener:
+class SocketListener:
     """One bound address and its connections."""
 
     def __init__(
         self,
         name: str,
         limits: ConnectionLimits,
-        open_session: Callable[[Connection], FrameHandler],
+        open_session: Callable[[KafkaConnection], FrameHandler],
         memory: MemoryLimit,
         throttle_ms: Callable[[str], int] = lambda host: 0,
         node: NodeConnections | None = None,
     ) -> None:
         """`throttle_ms` counts a new connection against the quota of its address."""
-        self.wrap: Callable[[Connection], asyncio.BaseProtocol] = lambda connection: connection
+        self.wrap: Callable[[KafkaConnection], asyncio.BaseProtocol] = lambda connection: connection
         """Gives the protocol of an accepted socket, such as TLS around the connection."""
         self._throttle_ms = throttle_ms
         self._node = node or NodeConnections()
@@ -143,14 +143,14 @@ class Listener:
         self.refusals = RateLimitedLog(log)
         self.bytes_in = 0
         self.bytes_out = 0
-        self._connections: dict[Connection, None] = {}  # in the order of their coming
+        self._connections: dict[KafkaConnection, None] = {}  # in the order of their coming
         self.unchecked_reads = _READS_PER_CHECK
         """Connections count it down, and ask `is_crowded` at zero."""
         self._turn_reads = 0
         self._turn_began = 0.0
-        self.resting = _FewPerTurn(_LARGE_READS_PER_TURN, Connection.end_rest)
+        self.resting = _FewPerTurn(_LARGE_READS_PER_TURN, KafkaConnection.end_rest)
         """Connections that receive much take turns, because libuv would read each up to 32 times in one."""
-        self.closing = _FewPerTurn(_CLOSES_PER_TURN, Connection.close)
+        self.closing = _FewPerTurn(_CLOSES_PER_TURN, KafkaConnection.close)
         """Thousands of peers may close at once, and each close takes 20 µs."""
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
@@ -159,7 +159,7 @@ class Listener:
         """Take the address (an empty host is every address); accepts nothing yet. Raises OSError."""
         loop = asyncio.get_running_loop()
         self._server = await loop.create_server(
-            lambda: self.wrap(Connection(self)),
+            lambda: self.wrap(KafkaConnection(self)),
             host or None,
             port,
             backlog=backlog,
@@ -220,7 +220,7 @@ class Listener:
     def _end_turn(self) -> None:
         self._turn_reads = 0
 
-    def admit(self, connection: Connection) -> bool:
+    def admit(self, connection: KafkaConnection) -> bool:
         """Count the connection in, or close it. It may have to wait for its first request."""
         loop, limits = asyncio.get_running_loop(), self.limits
         if (reason := self._refusal(connection)) is not None:
@@ -252,7 +252,7 @@ class Listener:
         (self._node.protected if limits.is_protected else self._node.of_clients)[connection] = None
         return True
 
-    def _refusal(self, connection: Connection) -> str | None:
+    def _refusal(self, connection: KafkaConnection) -> str | None:
         # Why while some are left: without any, libuv closes what it accepts and says nothing.
         if (scarce := refusal(connection.descriptor)) is not None:
             return scarce
@@ -268,7 +268,7 @@ class Listener:
             f"max.connections.per.ip={most} reached" if self._per_ip[connection.peer_host] >= most else None
         )
 
-    def _refuse(self, connection: Connection, reason: str) -> None:
+    def _refuse(self, connection: KafkaConnection, reason: str) -> None:
         self.refused += 1
         self.refusals.warn(reason, "connection from %s rejected: %s", connection.peer_host, reason)
 
@@ -282,7 +282,7 @@ class Listener:
             del self._node.of_clients[closed]
             closed.close()
 
-    def forget(self, connection: Connection) -> None:
+    def forget(self, connection: KafkaConnection) -> None:
         if connection in self._connections:
             del self._connections[connection]
             self._node.of_clients.pop(connection, None)
@@ -292,7 +292,7 @@ class Listener:
                 del self._per_ip[connection.peer_host]
 
 
-class Connection(asyncio.BufferedProtocol):
+class KafkaConnection(asyncio.BufferedProtocol):
     """One accepted socket."""
 
     __slots__ = (
@@ -320,16 +320,16 @@ class Connection(asyncio.BufferedProtocol):
         "connected_ms",
         "descriptor",
         "is_token_login",
+        "liveness",
         "local_address",
         "memory",
         "peer_host",
         "peer_port",
-        "presence",
         "principal",
         "transport",
     )
 
-    def __init__(self, listener: Listener) -> None:
+    def __init__(self, listener: SocketListener) -> None:
         self._listener = listener
         self._reader = FrameReader(listener.receive_buffer, listener.limits.frame_bytes_max)
         self._handler: FrameHandler | None = None
@@ -358,7 +358,7 @@ class Connection(asyncio.BufferedProtocol):
         self.peer_port = 0
         self.local_address = ("", 0)
         self.connected_ms = 0
-        self.presence: Presence | None = None
+        self.liveness: ClientLiveness | None = None
         self.principal = "User:ANONYMOUS"
         """TLS and the login set it."""
         self.is_token_login = False
@@ -376,7 +376,7 @@ class Connection(asyncio.BufferedProtocol):
         local = transport.get_extra_info("sockname")
         self.local_address = (local[0], local[1]) if local else ("", 0)
         self.connected_ms = int(asyncio.get_running_loop().time() * 1000)
-        self.presence = Presence(transport)
+        self.liveness = ClientLiveness(transport)
         if not self._listener.admit(self):
             return
         self.transport.set_write_buffer_limits(high=SMALL_BYTES)
@@ -429,8 +429,8 @@ class Connection(asyncio.BufferedProtocol):
             self._reject(error)
 
     def eof_received(self) -> bool:
-        if self.presence is not None:
-            self.presence.end()
+        if self.liveness is not None:
+            self.liveness.end()
         # A half-closed peer may still read: answers to what it already sent go out before we close.
         self._eof = self._handler is not None and self._handler.unanswered() > 0
         return self._eof or self._listener.closing.add(self)
@@ -474,7 +474,7 @@ class Connection(asyncio.BufferedProtocol):
             if self._eof and not handler.unanswered():
                 self.close()  # a half-closed peer has all its answers
 
-    def release_when_sent(self, reservation: Claim) -> None:
+    def release_when_sent(self, reservation: MemoryClaim) -> None:
         """For the response that was written last. The outbox counts its bytes, but the reservation keeps its place.
 
         Otherwise each slow reader in turn would get the one reservation that may exceed the memory limit.

@@ -18,7 +18,7 @@ _ESTABLISHED: Final = 1
 _KERNEL_TICK_MS: Final = 10
 
 
-class Presence:
+class ClientLiveness:
     """Tracks the client of one connection or stream. Times are microseconds of the event loop's clock."""
 
     __slots__ = ("_began_us", "_is_over", "_seen_us", "_transport")
@@ -33,7 +33,7 @@ class Presence:
         """Notes that the client has closed its side."""
         self._is_over = True
 
-    def is_there(self) -> bool:
+    def is_connected(self) -> bool:
         if self._transport is not None and self._transport.is_closing():
             self._is_over = True
         if not self._is_over and (info := self._info()) is not None and info[0] != _ESTABLISHED:
@@ -42,7 +42,7 @@ class Presence:
 
     def last_seen_us(self, now_us: int) -> int:
         """When the client was last known to be there: `now_us`, or a time before it left."""
-        if self.is_there():
+        if self.is_connected():
             self._seen_us = now_us
         elif self._seen_us is None:
             # A process that was stopped accepts connections which were closed long ago.

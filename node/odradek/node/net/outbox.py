@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.region import Region
 
@@ -36,9 +36,9 @@ class Outbox:
             self._piece_bytes = 2 * SMALL_BYTES
         elif memory.used_bytes < _LARGE_PIECES_BELOW_USED_BYTES:
             self._piece_bytes = _LARGE_PIECE_BYTES
-        self.claim = Claim(memory)
+        self.claim = MemoryClaim(memory)
         self.claim.hold(max(buffered_bytes, self._piece_bytes))
-        self.reservations: list[Claim] = []
+        self.reservations: list[MemoryClaim] = []
         """See `Connection.release_when_sent`."""
 
     def close(self) -> None:

@@ -19,7 +19,7 @@ from typing import cast
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.runtime.memory_limit import Claim
+from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.api import ApiKey, response_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.frames import FrameError, FrameReader, keep
@@ -76,7 +76,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         self._reader = FrameReader(buffer, _FRAME_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
         self._answer: asyncio.Future[memoryview] | None = None
-        self._claim: Claim | None = None
+        self._claim: MemoryClaim | None = None
         self._turn_bytes = 0
         self._next_correlation_id = 0
         self.address: Address | None = None
@@ -121,7 +121,7 @@ class PeerConnection(asyncio.BufferedProtocol):
         version: int,
         timeout_ms: int,
         client_id: str = CLIENT_ID,
-        claim: Claim | None = None,
+        claim: MemoryClaim | None = None,
     ) -> Message:
         """Raises PeerUnavailableError, TimeoutError; then the connection is closed."""
         assert self._answer is None, "one request at a time"
@@ -207,7 +207,7 @@ class Peers:
         version: int,
         timeout_ms: int,
         client_id: str = CLIENT_ID,
-        claim: Claim | None = None,
+        claim: MemoryClaim | None = None,
     ) -> Message:
         """The answer of `node_id`, asked on behalf of `client_id`. Raises PeerUnavailableError, TimeoutError.
 

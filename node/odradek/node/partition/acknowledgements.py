@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.common.slices import Steps, begin
-from odradek.node.partition.partition import OffsetWaiter, Partition
+from odradek.node.partition.partition import LocalPartition, OffsetWaiter
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
@@ -28,13 +28,13 @@ class Acknowledgements:
         self._node_id = node_id
         self._ports = ports
         self._updates = updates
-        self._awaiting_lease: dict[Partition, None] = {}
+        self._awaiting_lease: dict[LocalPartition, None] = {}
 
-    def on_committed(self, partition: Partition) -> None:
+    def on_committed(self, partition: LocalPartition) -> None:
         """Answers the writes that the high watermark has passed."""
         self._confirm(partition, partition.produce_waiters.advance(partition.replica.offsets.high_watermark))
 
-    def on_durable(self, partition: Partition) -> None:
+    def on_durable(self, partition: LocalPartition) -> None:
         """Answers the writes that waited for this node's disk."""
         if self._ports.is_lease_held():
             end = partition.replica.offsets.acknowledgeable_end
@@ -47,12 +47,12 @@ class Acknowledgements:
             partitions, self._awaiting_lease = list(self._awaiting_lease), {}
             begin(self._resume(partitions), _UNPAUSED_STEPS)
 
-    def _resume(self, partitions: list[Partition]) -> Steps[None]:
+    def _resume(self, partitions: list[LocalPartition]) -> Steps[None]:
         for partition in partitions:
             self.on_durable(partition)
             yield
 
-    def _confirm(self, partition: Partition, passed: list[OffsetWaiter]) -> None:
+    def _confirm(self, partition: LocalPartition, passed: list[OffsetWaiter]) -> None:
         if passed and self._updates and self._is_deposed(partition):
             for waiter in passed:
                 waiter.on_failed(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
@@ -60,7 +60,7 @@ class Acknowledgements:
             for waiter in passed:
                 waiter.on_passed(partition)
 
-    def _is_deposed(self, partition: Partition) -> bool:
+    def _is_deposed(self, partition: LocalPartition) -> bool:
         """Whether an image that has not reached the partition yet has ended its leadership."""
         topic = self._ports.image().topic(partition.topic)
         if topic is None or topic.topic_id != partition.topic_id:

@@ -16,7 +16,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.manager.deleted_topics import DeletedTopics
 
 
-class Deletions:
+class TopicDeletions:
     def __init__(
         self,
         notes: DeletedTopics,

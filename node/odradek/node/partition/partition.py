@@ -20,27 +20,27 @@ from odradek.storage.log.purge_point import PurgePoint
 
 
 class OffsetWaiter(Protocol):
-    def on_passed(self, partition: Partition) -> None: ...
-    def on_failed(self, partition: Partition, error: ErrorCode) -> None: ...
+    def on_passed(self, partition: LocalPartition) -> None: ...
+    def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None: ...
 
 
-class Partition:
+class LocalPartition:
     """See the module. `appended_bytes` and `visible_bytes` only grow."""
 
     __slots__ = (
         "appended_bytes",
         "durable_waiters",
-        "gaps",
+        "image",
         "index",
         "is_closed",
         "is_lag_watched",
         "log",
         "long_append",
         "on_durable",
-        "place",
         "produce_waiters",
         "replica",
         "sent",
+        "sequence_gaps",
         "start_waiters",
         "topic",
         "topic_id",
@@ -62,11 +62,11 @@ class Partition:
         self.index = index
         self.log = log
         self.replica = replica
-        self.gaps = gaps
+        self.sequence_gaps = gaps
         self.traffic = TopicTraffic()
         """The counters of its topic."""
         self.is_closed = False
-        self.place: PartitionImage | None = None
+        self.image: PartitionImage | None = None
         """What the replica was last told of the metadata."""
         self.long_append: Steps[None] | None = None
         """An append that has paused. Other batches for this partition follow it."""
@@ -84,7 +84,7 @@ class Partition:
         """For each follower: from which offset it was last sent records, and how often in a row."""
         self.is_lag_watched = False
         """Whether somebody looks after followers that fall behind."""
-        self.on_durable: Callable[[Partition], None] | None = None
+        self.on_durable: Callable[[LocalPartition], None] | None = None
         """Hears when more of the log is durable, while it follows another replica."""
 
     def __repr__(self) -> str:
@@ -101,11 +101,14 @@ class Partition:
         records are purged, and it has those. A new leader's high watermark may still be too low to tell. Nor does
         one that has records which this log has lost.
         """
-        point, replica, place = self.log.purge_point, self.replica, self.place
+        point, replica, partition_image = self.log.purge_point, self.replica, self.image
         if fetch_offset >= point.offset or 0 <= self.log.damaged_offset < fetch_offset:
             return None
         if fetch_offset >= replica.high_watermark:
-            is_electable = place is not None and follower_id in (*place.isr, *place.eligible_leader_replicas)
+            is_electable = partition_image is not None and follower_id in (
+                *partition_image.isr,
+                *partition_image.eligible_leader_replicas,
+            )
             if is_electable or fetch_offset >= replica.epoch_start_offset:
                 return None
         return point.sent_by(replica.node_id)

@@ -35,7 +35,7 @@ class ReplicationPorts:
     peers: Peers
     memory: MemoryLimit
     alter_partition: AlterPartition
-    on_source_lost: Callable[[int], None]
+    on_leader_unreachable: Callable[[int], None]
     """Hears of a leader that could not be reached, each time it was tried."""
     directory_ids: Callable[[], Mapping[str, bytes]]
     """Of the log directories that can be used, by path."""

@@ -53,7 +53,7 @@ class Replica:
         "epoch_start_offset",
         "followers",
         "has_enough_replicas",
-        "is_counted_on",
+        "is_electable",
         "is_leader",
         "isr",
         "leader",
@@ -76,7 +76,7 @@ class Replica:
         self.leader_epoch = -1
         self.partition_epoch = -1
         self.isr: tuple[int, ...] = ()
-        self.is_counted_on = True
+        self.is_electable = True
         """Whether this replica, as a follower, may be elected for what it holds."""
         self.use_offsets(offsets, high_watermark)
         # Of a leader:
@@ -108,58 +108,63 @@ class Replica:
 
     # -- leadership
 
-    def is_outdated(self, place: PartitionImage) -> bool:
-        """Whether `place` is older than what this replica knows: an answer of the controller may come first."""
-        return place.leader_epoch < self.leader_epoch or place.partition_epoch < self.partition_epoch
-
-    def become_leader(self, place: PartitionImage, now_ms: int) -> bool:
-        """The image names this node leader. True when that is a new leadership, with an epoch of its own."""
-        assert place.leader == self.node_id, f"{place} does not name {self.node_id} leader"
-        assert not self.is_outdated(place), (
-            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {place}"
+    def is_outdated(self, partition_image: PartitionImage) -> bool:
+        """Whether `partition_image` is older than this replica's state: an AlterPartition response may come first."""
+        return (
+            partition_image.leader_epoch < self.leader_epoch
+            or partition_image.partition_epoch < self.partition_epoch
         )
-        is_new = not self.is_leader or place.leader_epoch > self.leader_epoch
+
+    def become_leader(self, partition_image: PartitionImage, now_ms: int) -> bool:
+        """The image names this node leader. True when that is a new leadership, with an epoch of its own."""
+        assert partition_image.leader == self.node_id, (
+            f"{partition_image} does not name {self.node_id} leader"
+        )
+        assert not self.is_outdated(partition_image), (
+            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {partition_image}"
+        )
+        is_new = not self.is_leader or partition_image.leader_epoch > self.leader_epoch
         if is_new:
             self.followers = {}
             self.proposal = None
             self.epoch_start_offset = self.offsets.log_end
-        elif place.partition_epoch > self.partition_epoch:
+        elif partition_image.partition_epoch > self.partition_epoch:
             self.proposal = None
         followers = {}
-        for broker_id in place.replicas:
+        for broker_id in partition_image.replicas:
             if broker_id != self.node_id:
                 known = self.followers.get(broker_id)
                 if known is None:
                     known = FollowerProgress(broker_id)
-                    if broker_id in place.isr:
+                    if broker_id in partition_image.isr:
                         known.caught_up_ms = now_ms
                 followers[broker_id] = known
         self.followers = followers
-        self.directories = dict(zip(place.replicas, place.directories))
+        self.directories = dict(zip(partition_image.replicas, partition_image.directories))
         self.is_leader = True
         self.leader = self.node_id
-        self.leader_epoch = place.leader_epoch
-        self._has_eligible_others = bool(place.eligible_leader_replicas)
+        self.leader_epoch = partition_image.leader_epoch
+        self._has_eligible_others = bool(partition_image.eligible_leader_replicas)
         self._awaits_image = False
-        self._set_isr(place.isr, place.partition_epoch)
+        self._set_isr(partition_image.isr, partition_image.partition_epoch)
         self.advance()
         return is_new
 
-    def become_follower(self, place: PartitionImage) -> bool:
+    def become_follower(self, partition_image: PartitionImage) -> bool:
         """The image names another leader, none (-1), or this node although its log is damaged: then it follows none.
 
         True when the leader or its epoch has changed."""
-        assert not self.is_outdated(place), (
-            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {place}"
+        assert not self.is_outdated(partition_image), (
+            f"epochs {self.leader_epoch}, {self.partition_epoch} back to {partition_image}"
         )
-        leader = -1 if place.leader == self.node_id else place.leader
-        is_new = place.leader_epoch > self.leader_epoch or leader != self.leader
+        leader = -1 if partition_image.leader == self.node_id else partition_image.leader
+        is_new = partition_image.leader_epoch > self.leader_epoch or leader != self.leader
         self.is_leader = False
         self.leader = leader
-        self.leader_epoch = place.leader_epoch
-        self.partition_epoch = place.partition_epoch
-        self.isr = place.isr
-        self.is_counted_on = self.node_id in (*place.isr, *place.eligible_leader_replicas)
+        self.leader_epoch = partition_image.leader_epoch
+        self.partition_epoch = partition_image.partition_epoch
+        self.isr = partition_image.isr
+        self.is_electable = self.node_id in (*partition_image.isr, *partition_image.eligible_leader_replicas)
         self.followers = {}
         self._counted = []
         self.proposal = None

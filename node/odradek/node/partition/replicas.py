@@ -18,13 +18,13 @@ from typing import Final, Protocol
 from odradek.common.slices import Steps, begin
 from odradek.node.metadata.image import PartitionImage, TopicImage, assigned_directory
 from odradek.node.partition.acknowledgements import Acknowledgements
-from odradek.node.partition.damaged import must_step_aside
-from odradek.node.partition.deletions import Deletions
-from odradek.node.partition.partition import OffsetWaiter, Partition
+from odradek.node.partition.damaged_replica import must_leave_isr
+from odradek.node.partition.deletions import TopicDeletions
+from odradek.node.partition.partition import LocalPartition, OffsetWaiter
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
-from odradek.node.partition.waiters import ADVANCED, APPENDED, BROKEN, STARTED, PartitionWatchers
+from odradek.node.partition.waiters import APPENDED, HW_ADVANCED, INVALIDATED, START_MOVED, PartitionWatchers
 from odradek.node.runtime.metrics import Traffic
 from odradek.node.runtime.serial_queue import SerialQueue
 from odradek.proto.kafka.errors import ErrorCode
@@ -42,7 +42,7 @@ _NOT_LEADER: Final = AppendResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
 
 class FetchWaiter(Protocol):
-    def on_change(self, partition: Partition, change: int) -> bool:
+    def on_change(self, partition: LocalPartition, change: int) -> bool:
         """What happened to a watched partition (bits of `waiters`). True: call `wake` in the end."""
 
     def wake(self) -> None:
@@ -58,33 +58,33 @@ class Replicas:
         node_id: int,
         logs: LogDirs,
         ports: ReplicationPorts,
-        on_opened: Callable[[Partition, TopicImage], None],
-        on_behind: Callable[[Partition], None],
+        on_opened: Callable[[LocalPartition, TopicImage], None],
+        on_behind: Callable[[LocalPartition], None],
     ) -> None:
         self.node_id = node_id
         self._logs = logs
         self._ports = ports
         self._on_opened = on_opened
         self._on_behind = on_behind
-        self._partitions: dict[tuple[str, int], Partition] = {}
+        self._partitions: dict[tuple[str, int], LocalPartition] = {}
         self._created: set[bytes] = set()  # topics made since the node started: they have no records anywhere
-        self._changed: dict[Partition, int] = {}  # -> what happened to it in this turn
-        self.watchers: PartitionWatchers[Partition, FetchWaiter] = PartitionWatchers()
+        self._changed: dict[LocalPartition, int] = {}  # -> what happened to it in this turn
+        self.watchers: PartitionWatchers[LocalPartition, FetchWaiter] = PartitionWatchers()
         self.updates = SerialQueue(_UNPAUSED_STEPS)
         """Changes of the image that have not reached all partitions yet."""
         self.acknowledgements = Acknowledgements(node_id, ports, self.updates)
-        self.on_outdated: Callable[[Partition], None] = lambda partition: None
+        self.on_outdated: Callable[[LocalPartition], None] = lambda partition: None
         """Hears of a partition that a request needs before `updates` has reached it."""
-        self.on_closed: Callable[[Partition], None] = lambda partition: None
+        self.on_closed: Callable[[LocalPartition], None] = lambda partition: None
         self.traffic = Traffic()
-        self.deletions = Deletions(logs.deleted_topics, self.traffic, self.remove, _UNPAUSED_STEPS)
+        self.deletions = TopicDeletions(logs.deleted_topics, self.traffic, self.remove, _UNPAUSED_STEPS)
         self._deleted = self.deletions.pending
         self.isr_expands = 0
         self.isr_shrinks = 0
 
     # -- look-up
 
-    def find(self, topic: str, index: int) -> Partition | ErrorCode:
+    def find(self, topic: str, index: int) -> LocalPartition | ErrorCode:
         """The partition this node leads, opened at its first use; or why there is none."""
         partition = (
             self._updated(topic, index)
@@ -94,18 +94,18 @@ class Replicas:
         if partition is not None and partition.replica.is_leader:
             return partition
         found = self.open(topic, index, as_follower=False) if partition is None else partition
-        if isinstance(found, Partition) and not found.replica.is_leader:
+        if isinstance(found, LocalPartition) and not found.replica.is_leader:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         return found
 
-    def led(self, topic: str, index: int) -> Partition | None:
+    def get_leader(self, topic: str, index: int) -> LocalPartition | None:
         """What `find` would return, if it has nothing to open or update."""
         partition = self._partitions.get((topic, index))
         if partition is None or self.updates or self._deleted or not partition.replica.is_leader:
             return None
         return partition
 
-    def find_readable(self, topic: str, index: int) -> Partition | ErrorCode:
+    def find_readable(self, topic: str, index: int) -> LocalPartition | ErrorCode:
         """The same, or a partition that this node follows."""
         partition = (
             self._updated(topic, index)
@@ -114,11 +114,11 @@ class Replicas:
         )
         return partition if partition is not None else self.find(topic, index)
 
-    def find_own(self, topic: str, index: int) -> Partition | ErrorCode:
+    def find_local(self, topic: str, index: int) -> LocalPartition | ErrorCode:
         """The same, or a partition that has a replica here, opened now if need be."""
         return self._updated(topic, index) or self.open(topic, index, as_follower=True)
 
-    def _updated(self, topic: str, index: int) -> Partition | None:
+    def _updated(self, topic: str, index: int) -> LocalPartition | None:
         self.deletions.purge(topic, index)
         if self.updates:
             self._reconfigure(topic, index)
@@ -133,102 +133,108 @@ class Replicas:
             if log is not None and not log.is_blank:
                 yield from log.load_steps(self._ports.clock())
 
-    def get(self, topic: str, index: int) -> Partition | None:
+    def get(self, topic: str, index: int) -> LocalPartition | None:
         """The partition, if it was opened."""
         return self._partitions.get((topic, index))
 
     def find_log(self, topic: str, index: int) -> PartitionLog | None:
         """The log of a partition that exists, not loaded by this: what upkeep looks at without serving it."""
-        placement = self._ports.image().topic(topic)
-        if placement is None or not 0 <= index < len(placement.partitions):
+        topic_image = self._ports.image().topic(topic)
+        if topic_image is None or not 0 <= index < len(topic_image.partitions):
             return None
-        return self._open_log(placement, index)
+        return self._open_log(topic_image, index)
 
-    def _open_log(self, placement: TopicImage, index: int) -> PartitionLog:
-        self.deletions.purge(placement.name, index)
+    def _open_log(self, topic_image: TopicImage, index: int) -> PartitionLog:
+        self.deletions.purge(topic_image.name, index)
         return self._logs.open(
-            placement.name,
+            topic_image.name,
             index,
-            placement.topic_id,
-            self._ports.log_config(placement.name),
-            self.wanted_path(placement.partitions[index]),
-            is_new=placement.topic_id in self._created,
+            topic_image.topic_id,
+            self._ports.log_config(topic_image.name),
+            self.wanted_path(topic_image.partitions[index]),
+            is_new=topic_image.topic_id in self._created,
         )
 
-    def wanted_path(self, place: PartitionImage) -> str | None:
+    def wanted_path(self, partition_image: PartitionImage) -> str | None:
         """The log directory in which the metadata has the replica of this node, for a log that is not there yet."""
-        if self.node_id not in place.replicas:
+        if self.node_id not in partition_image.replicas:
             return None
-        assigned = assigned_directory(place, self.node_id)
+        assigned = assigned_directory(partition_image, self.node_id)
         return next((path for path, known in self._ports.directory_ids().items() if known == assigned), None)
 
-    def opened(self) -> Mapping[tuple[str, int], Partition]:
+    def opened(self) -> Mapping[tuple[str, int], LocalPartition]:
         """The partitions that were used since the node started."""
         return self._partitions
 
-    def open(self, topic: str, index: int, *, as_follower: bool) -> Partition | ErrorCode:
+    def open(self, topic: str, index: int, *, as_follower: bool) -> LocalPartition | ErrorCode:
         """Open a partition as the image places it; one led elsewhere only with `as_follower`."""
-        placement = self._ports.image().topic(topic)
-        if placement is None or not 0 <= index < len(placement.partitions):
+        topic_image = self._ports.image().topic(topic)
+        if topic_image is None or not 0 <= index < len(topic_image.partitions):
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-        place = placement.partitions[index]
-        if place.leader != self.node_id and not (as_follower and self.node_id in place.replicas):
+        partition_image = topic_image.partitions[index]
+        if partition_image.leader != self.node_id and not (
+            as_follower and self.node_id in partition_image.replicas
+        ):
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
-        log = self._open_log(placement, index)
+        log = self._open_log(topic_image, index)
         if log.is_offline or (not log.is_blank and log.load(self._ports.clock()) is None):
             # Tried again by the next request, unless the directory failed.
             return ErrorCode.KAFKA_STORAGE_ERROR
-        if place.replicas == (self.node_id,) and log.damaged_offset >= 0:
+        if partition_image.replicas == (self.node_id,) and log.damaged_offset >= 0:
             log.give_up_lost_start()
         replica = Replica(self.node_id, log.offsets, log.high_watermark, log.config.min_insync_replicas)
         if log.offsets.first_unstable is not None:
             log.update_first_unstable()
-        partition = Partition(
-            topic, placement.topic_id, index, log, replica, SequenceGaps(self._ports.monotonic)
+        partition = LocalPartition(
+            topic, topic_image.topic_id, index, log, replica, SequenceGaps(self._ports.monotonic)
         )
         partition.traffic = self.traffic.of(topic)
         log.flush_listener = lambda _: self._on_flushed(partition)
         self._partitions[topic, index] = partition
-        self.apply(partition, place)
-        self._on_opened(partition, placement)
+        self.apply(partition, partition_image)
+        self._on_opened(partition, topic_image)
         return partition
 
     # -- leadership
 
-    def apply(self, partition: Partition, place: PartitionImage) -> bool:
+    def apply(self, partition: LocalPartition, partition_image: PartitionImage) -> bool:
         """The image places it so. True when it has another role, leader or leader epoch than before."""
         replica = partition.replica
-        partition.place = place
-        if replica.is_outdated(place):
+        partition.image = partition_image
+        if replica.is_outdated(partition_image):
             return False
-        if place.leader != self.node_id or must_step_aside(place, self.node_id, partition.log.damaged_offset):
+        if partition_image.leader != self.node_id or must_leave_isr(
+            partition_image, self.node_id, partition.log.damaged_offset
+        ):
             was_leader = replica.is_leader
-            is_new = replica.become_follower(place)
-            partition.gaps.follow()
+            is_new = replica.become_follower(partition_image)
+            partition.sequence_gaps.become_follower()
             if was_leader:
                 self._fail_soon(partition, ErrorCode.NOT_LEADER_OR_FOLLOWER)
             elif is_new:
-                self._wake_soon(partition, BROKEN)
+                self._wake_soon(partition, INVALIDATED)
             return is_new
         partition.on_durable = None
         before = replica.high_watermark
         if not partition.log.is_blank:
             partition.log.load(self._ports.clock())  # a truncation that failed has unloaded it
-        is_new = replica.become_leader(place, self._ports.monotonic())
+        is_new = replica.become_leader(partition_image, self._ports.monotonic())
         is_followed = bool(replica.followers)
-        partition.gaps.lead(replica.epoch_start_offset, is_new=is_new, is_followed=is_followed)
+        partition.sequence_gaps.become_leader(
+            replica.epoch_start_offset, is_new=is_new, is_followed=is_followed
+        )
         if is_new:
-            self._wake_soon(partition, BROKEN)
+            self._wake_soon(partition, INVALIDATED)
         self.after_isr_change(partition, advanced=replica.high_watermark > before)
         if replica.followers and replica.high_watermark < replica.log_end_offset:
             self._watch_lag(partition)  # perhaps nothing is appended until what is there is committed
         return is_new
 
-    def _watch_lag(self, partition: Partition) -> None:
+    def _watch_lag(self, partition: LocalPartition) -> None:
         if not partition.is_lag_watched:
             self._on_behind(partition)
 
-    def after_isr_change(self, partition: Partition, *, advanced: bool) -> None:
+    def after_isr_change(self, partition: LocalPartition, *, advanced: bool) -> None:
         """The ISR in force may be another: what waits is safe, or will not be for now."""
         if advanced:
             self.advance(partition)
@@ -245,7 +251,7 @@ class Replicas:
 
     def append(
         self,
-        partition: Partition,
+        partition: LocalPartition,
         records: bytearray | memoryview | None,
         now_ms: int,
         version: int,
@@ -255,7 +261,7 @@ class Replicas:
     ) -> AppendResult:
         """Append one client batch; safe once the high watermark (or, with acks=1, the durable end) is past it."""
         replica = partition.replica
-        gaps = partition.gaps
+        gaps = partition.sequence_gaps
         if not self._ports.is_lease_held():
             gaps.on_refused(records)
             return _NOT_LEADER
@@ -279,7 +285,7 @@ class Replicas:
 
     def append_marker(
         self,
-        partition: Partition,
+        partition: LocalPartition,
         producer_id: int,
         epoch: int,
         marker: EndTxnMarker,
@@ -300,7 +306,7 @@ class Replicas:
             self._announce(partition, result.base_offset)
         return result.error
 
-    def _announce(self, partition: Partition, base_offset: int) -> None:
+    def _announce(self, partition: LocalPartition, base_offset: int) -> None:
         """Tell those of an append that do not wait for its sync."""
         replica = partition.replica
         if not replica.offsets.waits_for_sync and replica.advance():
@@ -310,7 +316,7 @@ class Replicas:
             self._wake_soon(partition, APPENDED)
             self._watch_lag(partition)
 
-    def _on_flushed(self, partition: Partition) -> None:
+    def _on_flushed(self, partition: LocalPartition) -> None:
         replica = partition.replica
         if not replica.is_leader:
             if partition.on_durable is not None:
@@ -321,37 +327,37 @@ class Replicas:
         if len(partition.durable_waiters):
             self.acknowledgements.on_durable(partition)
 
-    def advance(self, partition: Partition) -> None:
+    def advance(self, partition: LocalPartition) -> None:
         """The high watermark of the replica has moved."""
         if partition.replica.offsets.first_unstable is not None:
             partition.log.update_first_unstable()
         partition.visible_bytes = partition.appended_bytes
         if len(partition.produce_waiters):
             self.acknowledgements.on_committed(partition)
-        self._wake_soon(partition, ADVANCED)
+        self._wake_soon(partition, HW_ADVANCED)
 
-    def delete_before(self, partition: Partition, offset: int) -> ErrorCode:
+    def delete_before(self, partition: LocalPartition, offset: int) -> ErrorCode:
         """Move the log start of a partition that is led here; its followers hear of it at once."""
         error = partition.log.advance_log_start_offset(offset)
         if error is ErrorCode.NONE:
-            self._wake_soon(partition, STARTED)
+            self._wake_soon(partition, START_MOVED)
         return error
 
-    def low_watermark(self, partition: Partition) -> int:
+    def low_watermark(self, partition: LocalPartition) -> int:
         """The smallest log start offset of all live replicas of a partition that is led here."""
         live = [one for one, broker in self._ports.image().brokers.items() if not broker.fenced]
         return partition.replica.low_watermark(live, partition.log.log_start_offset)
 
-    def check_starts(self, partition: Partition) -> None:
+    def check_starts(self, partition: LocalPartition) -> None:
         """The log of some replica starts later than before, or a replica is no longer waited for."""
         for waiter in partition.start_waiters.advance(self.low_watermark(partition)):
             waiter.on_passed(partition)
 
-    def note_change(self, partition: Partition, change: int) -> None:
+    def note_change(self, partition: LocalPartition, change: int) -> None:
         """Something that others did to the log; see `waiters` for the bits."""
         self._wake_soon(partition, change)
 
-    def _wake_soon(self, partition: Partition, change: int) -> None:
+    def _wake_soon(self, partition: LocalPartition, change: int) -> None:
         if not self.watchers.has(partition):
             return  # whoever comes to watch it looks first
         if not self._changed:
@@ -362,7 +368,7 @@ class Replicas:
         changed, self._changed = self._changed, {}
         begin(self._wake(changed), _UNPAUSED_WAKE_STEPS)
 
-    def _wake(self, changed: dict[Partition, int]) -> Steps[None]:
+    def _wake(self, changed: dict[LocalPartition, int]) -> Steps[None]:
         woken: dict[FetchWaiter, None] = {}
         for partition, change in changed.items():
             for watcher in self.watchers.of(partition):
@@ -379,7 +385,7 @@ class Replicas:
         """Topics that did not exist before, in no life of this node."""
         self._created.update(topic_ids)
 
-    def close(self, partition: Partition, error: ErrorCode) -> None:
+    def close(self, partition: LocalPartition, error: ErrorCode) -> None:
         """The partition is no longer here; whoever waits for it gets `error`. Its log is the caller's."""
         self.on_closed(partition)
         partition.is_closed = True
@@ -396,8 +402,8 @@ class Replicas:
 
     def _reconfigure_topics(self, reconfigured: Sequence[str]) -> Steps[None]:
         for name in reconfigured:
-            placement = self._ports.image().topic(name)
-            for index in range(len(placement.partitions) if placement is not None else 0):
+            topic_image = self._ports.image().topic(name)
+            for index in range(len(topic_image.partitions) if topic_image is not None else 0):
                 self._reconfigure(name, index)
                 yield
             yield
@@ -438,7 +444,7 @@ class Replicas:
             log.flush_listener = lambda _: self._on_flushed(partition)
             self._on_flushed(partition)  # all of it is durable
 
-    def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> list[Partition]:
+    def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> list[LocalPartition]:
         """A log directory went offline: nothing that waits for its partitions can be acknowledged. Which they are."""
         failed = []
         for log in logs:
@@ -448,14 +454,14 @@ class Replicas:
                 failed.append(partition)
         return failed
 
-    def _fail_soon(self, partition: Partition, error: ErrorCode) -> None:
+    def _fail_soon(self, partition: LocalPartition, error: ErrorCode) -> None:
         waiting = (partition.produce_waiters, partition.durable_waiters, partition.start_waiters)
         waiters = [waiter for queue in waiting for waiter in queue.clear()]
         self._fail_waiters_soon(partition, waiters, error)
-        self._wake_soon(partition, BROKEN)
+        self._wake_soon(partition, INVALIDATED)
 
     def _fail_waiters_soon(
-        self, partition: Partition, waiters: Sequence[OffsetWaiter], error: ErrorCode
+        self, partition: LocalPartition, waiters: Sequence[OffsetWaiter], error: ErrorCode
     ) -> None:
         """Why soon: an answer lets its connection send the next request, which must find everything in order."""
 

@@ -32,7 +32,7 @@ _NOBODY: Final = -1
 _NEVER: Final = -(1 << 62)
 
 
-class _Asked:
+class _ProducerGap:
     """One producer: what was asked of it since when, and when it was refused."""
 
     __slots__ = ("asked_ms", "gap", "refused_ms", "sequence", "since_ms")
@@ -57,13 +57,13 @@ class SequenceGaps:
         self._new_below = _NOBODY
         self._swept_ms = _NEVER
         self._was_led_elsewhere = False
-        self._asked: dict[int, _Asked] = {}  # by producer id
+        self._asked: dict[int, _ProducerGap] = {}  # by producer id
 
-    def follow(self) -> None:
+    def become_follower(self) -> None:
         """Another node leads, or none."""
         self._was_led_elsewhere = True
 
-    def lead(self, epoch_start_offset: int, *, is_new: bool, is_followed: bool) -> None:
+    def become_leader(self, epoch_start_offset: int, *, is_new: bool, is_followed: bool) -> None:
         """This node leads: producers that have written nothing from there on may have left something behind at another
         leader, or at this one under an older epoch."""
         if is_new:
@@ -104,7 +104,7 @@ class SequenceGaps:
         is_later = last_offset < 0 and header.base_sequence > asked.sequence
         return is_later and waited_ms < 2 * REPEATED_WITHIN_MS
 
-    def _entry(self, producer_id: int, now: int) -> _Asked | None:
+    def _entry(self, producer_id: int, now: int) -> _ProducerGap | None:
         asked = self._asked.get(producer_id)
         if asked is None:
             if len(self._asked) >= _MOST and now - self._swept_ms >= _SWEEP_MS:
@@ -112,5 +112,5 @@ class SequenceGaps:
                 self._asked = {one: kept for one, kept in self._asked.items() if not kept.is_over(now)}
             if len(self._asked) >= _MOST:
                 return None
-            asked = self._asked[producer_id] = _Asked()
+            asked = self._asked[producer_id] = _ProducerGap()
         return asked

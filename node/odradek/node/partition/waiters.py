@@ -19,11 +19,11 @@ P = TypeVar("P")
 # What may have happened to a watched partition; bits, because several things may in one turn of the loop.
 APPENDED: Final = 1
 """There are new records, not yet below the high watermark: what followers wait for."""
-ADVANCED: Final = 2
+HW_ADVANCED: Final = 2
 """The high watermark moved: what consumers wait for."""
-STARTED: Final = 4
+START_MOVED: Final = 4
 """The log starts later than before."""
-BROKEN: Final = 8
+INVALIDATED: Final = 8
 """It is not what it was: deleted, offline, led by another, or with another leader epoch."""
 
 

@@ -24,14 +24,14 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.log_dirs.directories import Directories
+from odradek.node.log_dirs.directories import DirectoryAssignments
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import PartitionImage, TopicImage
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replicas import Replicas
-from odradek.node.replication.follower.fetchers import Fetchers
-from odradek.node.replication.in_sync import InSync
+from odradek.node.replication.follower.fetchers import FetcherManager
+from odradek.node.replication.isr_manager import IsrManager
 from odradek.node.replication.parked_followers import ParkedFollowers
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.manager.log_dirs import LogDirs
@@ -48,20 +48,20 @@ _NAMED_MAX: Final = 20
 """Logs that one line names."""
 
 
-class Assignments:
+class ReplicaAssignments:
     def __init__(
         self,
         replicas: Replicas,
-        in_sync: InSync,
-        fetchers: Fetchers,
+        isr_manager: IsrManager,
+        fetchers: FetcherManager,
         logs: LogDirs,
-        directories: Directories,
+        directories: DirectoryAssignments,
         parked_followers: ParkedFollowers,
         ports: ReplicationPorts,
     ) -> None:
         self._replicas = replicas
         self._node_id = replicas.node_id
-        self._in_sync = in_sync
+        self._isr_manager = isr_manager
         self._fetchers = fetchers
         self._logs = logs
         self._parked_followers = parked_followers
@@ -70,7 +70,7 @@ class Assignments:
         self._timer = ports.new_timer(self._on_retry)
         self._to_open: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._failed_to_open: dict[tuple[str, int], None] = {}
-        self._misplaced: set[Partition] = set()
+        self._misplaced: set[LocalPartition] = set()
         """To be followed once the metadata has it where it is."""
         self._opening: asyncio.Future[None] | None = None
         self._is_first = True
@@ -116,11 +116,11 @@ class Assignments:
         try:
             for topic_id, topic in delta.changed_topics.items():
                 before = delta.before.topics_by_id.get(topic_id)
-                yield from self._place_topic(topic, () if before is None else before.partitions)
+                yield from self._apply_topic(topic, () if before is None else before.partitions)
             if is_first:
                 yield from self._sweep(delta)
             if delta.changed_brokers:
-                self._in_sync.on_brokers_changed(delta.changed_brokers.keys())
+                self._isr_manager.on_brokers_changed(delta.changed_brokers.keys())
             expected, self._expected = self._expected - {self._node_id}, set()
             self._parked_followers.expect(expected, self._timer.monotonic_ms())
         finally:
@@ -129,12 +129,12 @@ class Assignments:
 
     def on_damaged(self, topic: TopicImage, index: int) -> None:
         """The log of a replica of this node lost a part, and a read has found it."""
-        self._place(topic.topic_id, index)
+        self._apply_partition(topic.topic_id, index)
 
-    def _on_outdated(self, partition: Partition) -> None:
+    def _on_outdated(self, partition: LocalPartition) -> None:
         topic = self._image().topic(partition.topic)
-        if topic is not None and topic.partitions[partition.index] is not partition.place:
-            self._place(topic.topic_id, partition.index)
+        if topic is not None and topic.partitions[partition.index] is not partition.image:
+            self._apply_partition(topic.topic_id, partition.index)
 
     def _reconfigured(self, delta: MetadataDelta) -> list[str]:
         kinds = {kind for kind, _ in delta.changed_configs}
@@ -142,48 +142,48 @@ class Assignments:
             return [topic.name for topic in delta.before.topics_by_id.values()]
         return [name for kind, name in delta.changed_configs if kind == TOPIC]
 
-    def _place_topic(self, topic: TopicImage, before: Sequence[PartitionImage]) -> Steps[None]:
-        places = topic.partitions
+    def _apply_topic(self, topic: TopicImage, before: Sequence[PartitionImage]) -> Steps[None]:
+        partition_images = topic.partitions
         # Why so: a topic may have thousands of partitions of which one has changed.
-        for index in compress(count(), map(is_not, before, places)):
-            if before[index] != places[index]:
-                self._place(topic.topic_id, index, was_here=self._node_id in before[index].replicas)
+        for index in compress(count(), map(is_not, before, partition_images)):
+            if before[index] != partition_images[index]:
+                self._apply_partition(topic.topic_id, index, was_here=self._node_id in before[index].replicas)
             yield
-        for index in range(len(before), len(places)):
-            self._place(topic.topic_id, index)
+        for index in range(len(before), len(partition_images)):
+            self._apply_partition(topic.topic_id, index)
             yield
 
-    def _place(self, topic_id: bytes, index: int, *, was_here: bool = False) -> None:
+    def _apply_partition(self, topic_id: bytes, index: int, *, was_here: bool = False) -> None:
         topic = self._image().topics_by_id.get(topic_id)
         if topic is None:
             return
         self._replicas.deletions.purge(topic.name, index)
-        place, partition = topic.partitions[index], self._replicas.get(topic.name, index)
-        if self._node_id not in place.replicas:
+        partition_image, partition = topic.partitions[index], self._replicas.get(topic.name, index)
+        if self._node_id not in partition_image.replicas:
             if partition is not None or was_here:
                 log.info("%s-%d: the replica is removed from this node", topic.name, index)
                 self._replicas.remove(topic.name, index)
         elif partition is not None:
-            is_new = self._replicas.apply(partition, place)
-            may_be_followed = self._directories.may_be_followed(topic, index, place)
-            if place.leader != self._node_id:
+            is_new = self._replicas.apply(partition, partition_image)
+            may_be_followed = self._directories.may_be_followed(topic, index, partition_image)
+            if partition_image.leader != self._node_id:
                 self._follow(partition, is_new=is_new, may_be_followed=may_be_followed)
             elif is_new:
                 self._misplaced.discard(partition)
                 self._fetchers.unfollow(partition)
-                self._expected.update(place.replicas)
+                self._expected.update(partition_image.replicas)
             else:
-                self._in_sync.reconsider(partition)
-        elif place.leader == self._node_id:
+                self._isr_manager.maybe_expand_isr(partition)
+        elif partition_image.leader == self._node_id:
             self._to_open.pop((topic.name, index), None)
-            self._expected.update(place.replicas)
-            self._directories.may_be_followed(topic, index, place)
-        elif place.leader >= 0:
+            self._expected.update(partition_image.replicas)
+            self._directories.may_be_followed(topic, index, partition_image)
+        elif partition_image.leader >= 0:
             self._open_soon((topic.name, index))
         else:  # perhaps it could lead, if only its directory were known
-            self._directories.may_be_followed(topic, index, place)
+            self._directories.may_be_followed(topic, index, partition_image)
 
-    def _follow(self, partition: Partition, *, is_new: bool, may_be_followed: bool) -> None:
+    def _follow(self, partition: LocalPartition, *, is_new: bool, may_be_followed: bool) -> None:
         """`is_new`: its leader, or the leader's epoch."""
         if may_be_followed:
             if is_new or partition in self._misplaced:
@@ -193,18 +193,18 @@ class Assignments:
             self._fetchers.unfollow(partition)
             self._misplaced.add(partition)
 
-    def on_opened(self, partition: Partition, topic: TopicImage) -> None:
-        place = topic.partitions[partition.index]
-        if not self._directories.may_be_followed(topic, partition.index, place):
+    def on_opened(self, partition: LocalPartition, topic: TopicImage) -> None:
+        partition_image = topic.partitions[partition.index]
+        if not self._directories.may_be_followed(topic, partition.index, partition_image):
             self._misplaced.add(partition)
         if self._deltas:
             # It is opened as the newest image places it, so its step of a delta will find nothing new.
-            if place.leader == self._node_id:
-                self._expected.update(place.replicas)
+            if partition_image.leader == self._node_id:
+                self._expected.update(partition_image.replicas)
             else:
                 self._open_soon((partition.topic, partition.index))
 
-    def _forget(self, partition: Partition) -> None:
+    def _forget(self, partition: LocalPartition) -> None:
         self._fetchers.unfollow(partition)
         self._misplaced.discard(partition)
 
@@ -218,7 +218,7 @@ class Assignments:
                 if name not in self._logs.deleted_topics.inherited and self._logs.where(name, index):
                     unknown.append(f"{name}-{index}")
             elif self._node_id not in topic.partitions[index].replicas:
-                self._place(topic.topic_id, index, was_here=True)
+                self._apply_partition(topic.topic_id, index, was_here=True)
             yield
         if unknown:
             log.warning(
@@ -238,25 +238,25 @@ class Assignments:
         """A fenced node gives all its slices to the deltas, because it serves nothing before they are done."""
         is_idle = self._opening is None or self._opening.done()
         if self._to_open and is_idle and not self._is_rejoining():
-            self._fetchers.hurry(_WAIT_WHILE_OPENING_MS)
+            self._fetchers.limit_max_wait(_WAIT_WHILE_OPENING_MS)
             self._opening = slices.later(self._open_all())
 
     def _open_all(self) -> Steps[None]:
         while self._to_open:
             key = next(iter(self._to_open))
             yield from self._replicas.prepare(*key)
-            partition = self._replicas.find_own(*key)
+            partition = self._replicas.find_local(*key)
             self._to_open.pop(key, None)
-            if isinstance(partition, Partition):
+            if isinstance(partition, LocalPartition):
                 if not partition.replica.is_leader and partition not in self._misplaced:
                     self._fetchers.follow(partition)
             elif partition is ErrorCode.KAFKA_STORAGE_ERROR:
                 found = self._replicas.find_log(*key)
                 if found is not None and not found.is_offline:  # what is in a failed directory stays closed
                     self._failed_to_open[key] = None
-                    self._timer.announce(self._timer.monotonic_ms() + _RETRY_MS)
+                    self._timer.schedule(self._timer.monotonic_ms() + _RETRY_MS)
             yield
-        self._fetchers.hurry(None)
+        self._fetchers.limit_max_wait(None)
 
     def _on_retry(self, now_ms: int) -> int | None:
         """A log that could not be loaded may be, by now (a full disk)."""

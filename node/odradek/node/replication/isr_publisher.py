@@ -5,7 +5,7 @@ A request that could not be delivered, or that a controller would not take, is s
 growing pause, with what was added meanwhile. That is harmless: a controller that has carried it out before answers
 that the partition epoch is old, and the image tells the rest.
 
-Does not decide what an answer means for a partition (`in_sync`).
+Does not decide what an answer means for a partition (`isr_manager`).
 
 Source: KIP-497; protocol of AlterPartition 3 (KIP-903).
 """
@@ -21,7 +21,7 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.partition.isr import IsrAnswer, IsrProposal
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import AlterPartition
 from odradek.node.runtime.attempts import attempt_until_done
 from odradek.proto.kafka.errors import ErrorCode
@@ -39,7 +39,7 @@ Key = tuple[bytes, int]
 
 
 def build_request(
-    broker_id: int, broker_epoch: int, waiting: dict[Key, tuple[Partition, IsrProposal]]
+    broker_id: int, broker_epoch: int, waiting: dict[Key, tuple[LocalPartition, IsrProposal]]
 ) -> Steps[AlterPartitionRequest]:
     topics: dict[bytes, AlterPartitionRequest.TopicData] = {}
     for (topic_id, index), (_, proposal) in waiting.items():
@@ -70,17 +70,17 @@ class IsrPublisher:
         node_id: int,
         broker_epoch: Callable[[], int],
         alter_partition: AlterPartition,
-        on_answer: Callable[[Partition, IsrProposal, IsrAnswer], bool],
+        on_answer: Callable[[LocalPartition, IsrProposal, IsrAnswer], bool],
     ) -> None:
         self._node_id = node_id
         self._broker_epoch = broker_epoch
         self._alter_partition = alter_partition
-        self._waiting: dict[Key, tuple[Partition, IsrProposal]] = {}
+        self._waiting: dict[Key, tuple[LocalPartition, IsrProposal]] = {}
         self._task: asyncio.Task[None] | None = None
         self._is_stopped = False
         self._on_answer = on_answer
 
-    def propose(self, partition: Partition, proposal: IsrProposal) -> None:
+    def propose(self, partition: LocalPartition, proposal: IsrProposal) -> None:
         """Replaces an earlier proposal of the partition that was not sent yet."""
         self._waiting[partition.topic_id, partition.index] = (partition, proposal)
         if self._task is None and not self._is_stopped:
@@ -113,7 +113,7 @@ class IsrPublisher:
             is_kept = self._keep(sent)
         return not is_kept
 
-    async def _ask(self, sent: dict[Key, tuple[Partition, IsrProposal]]) -> None:
+    async def _ask(self, sent: dict[Key, tuple[LocalPartition, IsrProposal]]) -> None:
         """Leaves in `sent` what has to be sent again."""
         request = await slices.run(build_request(self._node_id, self._broker_epoch(), sent))
         try:
@@ -127,7 +127,7 @@ class IsrPublisher:
         await slices.run(self._take(response, sent))
 
     def _take(
-        self, response: AlterPartitionResponse, sent: dict[Key, tuple[Partition, IsrProposal]]
+        self, response: AlterPartitionResponse, sent: dict[Key, tuple[LocalPartition, IsrProposal]]
     ) -> Steps[None]:
         for topic in response.topics:
             for answered in topic.partitions:
@@ -138,7 +138,7 @@ class IsrPublisher:
                 yield
 
     def _answer(
-        self, partition: Partition, proposal: IsrProposal, answered: AlterPartitionResponse.PartitionData
+        self, partition: LocalPartition, proposal: IsrProposal, answered: AlterPartitionResponse.PartitionData
     ) -> bool:
         """True when the proposal has to be sent again."""
         try:
@@ -155,7 +155,7 @@ class IsrPublisher:
             )
             return True
 
-    def _keep(self, unanswered: dict[Key, tuple[Partition, IsrProposal]]) -> bool:
+    def _keep(self, unanswered: dict[Key, tuple[LocalPartition, IsrProposal]]) -> bool:
         """Send these again, but for those that a newer state has overtaken. True when there are any."""
         kept = False
         for key, (partition, proposal) in unanswered.items():

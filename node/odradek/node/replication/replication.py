@@ -7,18 +7,18 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from odradek.node.log_dirs.directories import Directories
+from odradek.node.log_dirs.directories import DirectoryAssignments
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import TopicImage
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replicas import Replicas
-from odradek.node.replication.assignments import BROKER, Assignments
+from odradek.node.replication.assignments import BROKER, ReplicaAssignments
 from odradek.node.replication.config import ReplicationConfig
 from odradek.node.replication.follower.catch_up import CatchUp
-from odradek.node.replication.follower.fetchers import Fetchers
+from odradek.node.replication.follower.fetchers import FetcherManager
 from odradek.node.replication.follower.follower import FollowerPorts
-from odradek.node.replication.in_sync import InSync
+from odradek.node.replication.isr_manager import IsrManager
 from odradek.node.replication.parked_followers import ParkedFollowers
 from odradek.node.replication.replica_selector import ReplicaView, select
 from odradek.node.replication.throttle import ReplicationThrottle
@@ -27,7 +27,7 @@ from odradek.storage.manager.log_dirs import LogDirs
 
 
 class Replication:
-    """`replicas` and `in_sync` serve requests; `on_image` is told of every image."""
+    """`replicas` and `isr_manager` serve requests; `on_image` is told of every image."""
 
     def __init__(
         self, node_id: int, logs: LogDirs, config: ReplicationConfig, ports: ReplicationPorts
@@ -37,10 +37,10 @@ class Replication:
         self._is_first = True
         self.is_rack_aware = config.is_rack_aware
         self.replicas = Replicas(node_id, logs, ports, self._on_opened, self._on_behind)
-        self.in_sync = InSync(self.replicas, config.lag_ms_max, ports)
+        self.isr_manager = IsrManager(self.replicas, config.lag_ms_max, ports)
         self.throttle = ReplicationThrottle(node_id, ports.monotonic)
         self.parked_followers = ParkedFollowers()
-        self.fetchers = Fetchers(
+        self.fetchers = FetcherManager(
             FollowerPorts(
                 node_id,
                 ports.broker_epoch,
@@ -50,22 +50,28 @@ class Replication:
                 CatchUp(self.replicas, ports.clock),
                 self.throttle,
                 ports.monotonic,
-                ports.on_source_lost,
+                ports.on_leader_unreachable,
             )
         )
-        self.directories = Directories(self.replicas, logs, ports)
-        self.assignments = Assignments(
-            self.replicas, self.in_sync, self.fetchers, logs, self.directories, self.parked_followers, ports
+        self.directories = DirectoryAssignments(self.replicas, logs, ports)
+        self.assignments = ReplicaAssignments(
+            self.replicas,
+            self.isr_manager,
+            self.fetchers,
+            logs,
+            self.directories,
+            self.parked_followers,
+            ports,
         )
 
-    def _on_opened(self, partition: Partition, topic: TopicImage) -> None:
+    def _on_opened(self, partition: LocalPartition, topic: TopicImage) -> None:
         self.assignments.on_opened(partition, topic)
 
-    def _on_behind(self, partition: Partition) -> None:
-        self.in_sync.watch(partition)
+    def _on_behind(self, partition: LocalPartition) -> None:
+        self.isr_manager.watch(partition)
 
     def on_image(self, delta: MetadataDelta, image: object) -> None:
-        """See `Assignments.on_image`."""
+        """See `ReplicaAssignments.on_image`."""
         is_first, self._is_first = self._is_first, False
         is_news = is_first or any(kind == BROKER for kind, _ in delta.changed_configs)
         if is_news:
@@ -77,19 +83,19 @@ class Replication:
     def on_damage(self, name: str) -> None:
         """A read has found that the log of that name lost a part."""
 
-        def place_again() -> None:
+        def apply_again() -> None:
             topic_name, _, index = name.rpartition("-")
             topic = self._ports.image().topic(topic_name)
             if topic is not None and int(index) < len(topic.partitions):
                 self.assignments.on_damaged(topic, int(index))
 
-        self._ports.call_soon(place_again)  # not in the middle of the read
+        self._ports.call_soon(apply_again)  # not in the middle of the read
 
     def on_log_dir_failure(self, logs: Sequence[PartitionLog]) -> None:
         """A log directory went offline."""
         self.fetchers.on_log_dir_failure(self.replicas.on_log_dir_failure(logs))
 
-    def preferred_replica(self, partition: Partition, rack_id: str, offset: int) -> int:
+    def preferred_replica(self, partition: LocalPartition, rack_id: str, offset: int) -> int:
         """Where a consumer in a rack had better read a partition that is led here (KIP-392); -1 for here."""
         own = self._ports.image().brokers.get(self._node_id)
         replica = partition.replica
@@ -116,4 +122,4 @@ class Replication:
     def stop(self) -> None:
         """Ask for nothing and propose nothing any more."""
         self.fetchers.stop()
-        self.in_sync.stop()
+        self.isr_manager.stop()

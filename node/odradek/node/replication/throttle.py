@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.runtime.token_bucket import TokenBucket
 
 UNLIMITED: Final = 2**63 - 1
@@ -40,7 +40,7 @@ class ReplicationThrottle:
             return TokenBucket(rate, self._monotonic())
         return bucket
 
-    def may_send(self, partition: Partition, follower_id: int) -> bool:
+    def may_send(self, partition: LocalPartition, follower_id: int) -> bool:
         """Whether records may go to a follower now."""
         bucket = self._leader
         if bucket is None or not self._is_leader_throttled(partition, follower_id):
@@ -48,27 +48,27 @@ class ReplicationThrottle:
         now_ms = self._monotonic()
         return bucket.free_at_ms(now_ms) <= now_ms
 
-    def on_sent(self, partition: Partition, follower_id: int, size: int) -> None:
+    def on_sent(self, partition: LocalPartition, follower_id: int, size: int) -> None:
         if self._leader is not None and self._is_leader_throttled(partition, follower_id):
             self._leader.take(size, self._monotonic())
 
-    def on_received(self, partition: Partition, size: int) -> None:
+    def on_received(self, partition: LocalPartition, size: int) -> None:
         if self._follower is not None and self._is_follower_throttled(partition):
             self._follower.take(size, self._monotonic())
 
-    def ask_at_ms(self, partition: Partition) -> int:
+    def ask_at_ms(self, partition: LocalPartition) -> int:
         """When more of it may be asked for, in monotonic ms, as things stand; 0 for now."""
         if self._follower is None or not self._is_follower_throttled(partition):
             return 0
         return self._follower.free_at_ms(self._monotonic())
 
-    def _is_follower_throttled(self, partition: Partition) -> bool:
+    def _is_follower_throttled(self, partition: LocalPartition) -> bool:
         names = partition.log.config.follower_replication_throttled_replicas
         return self._node_id not in partition.replica.isr and self._is_named(partition, names)
 
-    def _is_leader_throttled(self, partition: Partition, follower_id: int) -> bool:
+    def _is_leader_throttled(self, partition: LocalPartition, follower_id: int) -> bool:
         names = partition.log.config.leader_replication_throttled_replicas
         return follower_id not in partition.replica.isr and self._is_named(partition, names)
 
-    def _is_named(self, partition: Partition, names: tuple[str, ...]) -> bool:
+    def _is_named(self, partition: LocalPartition, names: tuple[str, ...]) -> bool:
         return bool(names) and ("*" in names or f"{partition.index}:{self._node_id}" in names)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.net.liveness import Presence
+from odradek.node.net.liveness import ClientLiveness
 from odradek.node.net.peer import CLIENT_ID
 
 
@@ -30,7 +30,7 @@ class RequestContext:
     it is, where another node passed the request on; None where it is this node's. `connected_ms` is
     when a Kafka connection was accepted, by the event loop's clock. `is_token_login`: the client has logged in with a
     delegation token. `is_node`: the request needs no permission, because a node makes it for itself or has checked it
-    (`requests/coordinator_proxy`). `presence` is that of a client of this node, and `stamp` has come with a request
+    (`requests/coordinator_proxy`). `liveness` is that of a client of this node, and `stamp` has come with a request
     that another node passed on.
     """
 
@@ -46,12 +46,12 @@ class RequestContext:
     is_token_login: bool = False
     is_node: bool = False
     handshake_id: str | None = field(default=None, repr=False)
-    presence: Presence | None = field(default=None, repr=False, compare=False)
+    liveness: ClientLiveness | None = field(default=None, repr=False, compare=False)
     stamp: Stamp | None = None
 
     def is_waiting(self) -> bool:
         """Whether this node may repeat the request. One with a stamp is repeated by the node that has the client."""
-        return self.stamp is None and (self.presence is None or self.presence.is_there())
+        return self.stamp is None and (self.liveness is None or self.liveness.is_connected())
 
     def is_of_broker(self, image: MetadataImage) -> bool:
         """Whether the connection began with the handshake id of a registered broker."""

@@ -161,9 +161,9 @@ class RequestOrder:
             self._forgotten = Stamp(_NOBODY, 0, self._changes.popitem(last=False)[1].owner_us)
 
     def _own_stamp(self, context: RequestContext) -> Stamp:
-        """The stamp by this node's clock. A gRPC call needs no presence: it is cancelled when its client leaves."""
+        """The stamp by this node's clock. A gRPC call needs no liveness: it is cancelled when its client leaves."""
         if context.stamp is not None:
             return context.stamp
         now_us = self.now_us()
-        seen_us = now_us if context.presence is None else context.presence.last_seen_us(now_us)
+        seen_us = now_us if context.liveness is None else context.liveness.last_seen_us(now_us)
         return Stamp(self._node_id, seen_us, seen_us)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 LATE_MS: Final = 100
-HEARING_S: Final = 0.02
+LATE_GRACE_S: Final = 0.02
 FAILED_MS: Final = 1_000
 """When an alarm rings again after an exception."""
 
@@ -32,7 +32,7 @@ class DeadlineTimer:
     def monotonic_ms(self) -> int:
         return int(self._loop.time() * 1000)
 
-    def announce(self, deadline_ms: int | None) -> None:
+    def schedule(self, deadline_ms: int | None) -> None:
         """There is a deadline; does nothing when an earlier one is set already."""
         if deadline_ms is None or (self._handle is not None and self._at_ms <= deadline_ms):
             return
@@ -48,11 +48,11 @@ class DeadlineTimer:
 
     def _fire(self) -> None:
         if self.monotonic_ms() - self._at_ms > LATE_MS:
-            self._handle = self._loop.call_later(HEARING_S, self._ring)
+            self._handle = self._loop.call_later(LATE_GRACE_S, self._run_due)
         else:
-            self._ring()
+            self._run_due()
 
-    def _ring(self) -> None:
+    def _run_due(self) -> None:
         self._handle = None
         # Why max: loop timers may fire a fraction of a millisecond early, and would then find nothing due.
         now_ms = max(self.monotonic_ms(), self._at_ms)
@@ -60,7 +60,7 @@ class DeadlineTimer:
         try:
             next_ms = self._on_due(now_ms)
         finally:  # after a bug, too, which the loop logs: the other deadlines still count
-            self.announce(next_ms)
+            self.schedule(next_ms)
 
 
 NewTimer = Callable[[Callable[[int], int | None]], DeadlineTimer]

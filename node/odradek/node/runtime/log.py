@@ -10,7 +10,7 @@ import logging
 import time
 from typing import Final, TextIO
 
-from odradek.node.runtime.output import Output
+from odradek.node.runtime.output import NonBlockingOutput
 
 LEVELS: Final = ("debug", "info", "warning", "error")
 _PREFIX: Final = "odradek."
@@ -30,7 +30,7 @@ class LineFormatter(logging.Formatter):
         return f"{line}\n{_indented(record.exc_text)}" if record.exc_text else line
 
 
-def configure_logging(level: str, stream: TextIO | Output) -> None:
+def configure_logging(level: str, stream: TextIO | NonBlockingOutput) -> None:
     """Send everything of `level` (one of LEVELS) and above to `stream`. Replaces what was configured"
     " before."""
     handler = logging.StreamHandler(stream)

@@ -1,6 +1,6 @@
 """The one limit of a node for the memory of requests and responses on their way.
 
-Each holder has a `Claim`. It *reserves* memory before it takes it, and may have to wait. It *holds* what it has
+Each holder has a `MemoryClaim`. It *reserves* memory before it takes it, and may have to wait. It *holds* what it has
 already, which never waits. Requests up to SMALL_BYTES need no claim, so they are served when the limit is reached.
 
 Reservations of one kind and of similar size wait in one queue. Each queue may have one reservation even above the
@@ -36,9 +36,9 @@ class MemoryLimit:
         """More than half is used. A holder that grows bit by bit must then reserve all that it will need."""
         self.stalls = 0
         """Since the start. A holder adds the peer that it closes."""
-        self._waiting: dict[_Queue, dict[Claim, tuple[int, Callable[[], object]]]] = {}
+        self._waiting: dict[_Queue, dict[MemoryClaim, tuple[int, Callable[[], object]]]] = {}
         self._granted: Counter[_Queue] = Counter()
-        self._watched: dict[Claim, Callable[[], object]] = {}
+        self._watched: dict[MemoryClaim, Callable[[], object]] = {}
         self._is_granting = self._is_checking = False
 
     @property
@@ -68,7 +68,7 @@ class MemoryLimit:
                 on_room()
                 return
 
-    def _find_stalled(self, moved_before: dict[Claim, int]) -> None:
+    def _find_stalled(self, moved_before: dict[MemoryClaim, int]) -> None:
         self._is_checking = False
         if not self._waiting and self.used_bytes <= self.limit_bytes:
             return
@@ -79,7 +79,7 @@ class MemoryLimit:
         self._on_shortage()
 
 
-class Claim:
+class MemoryClaim:
     """The memory of one holder, which must call `release` in the end. It may be used again afterwards."""
 
     __slots__ = ("_memory", "_queue", "is_reserved", "moved_bytes", "size")

@@ -18,7 +18,7 @@ _ATOMIC_BYTES: Final = 4096
 """What a pipe that is ready for writing takes without blocking: PIPE_BUF of Linux."""
 
 
-class Output:
+class NonBlockingOutput:
     """A text stream to a descriptor that neither blocks nor raises."""
 
     def __init__(self, descriptor: int) -> None:

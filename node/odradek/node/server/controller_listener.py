@@ -19,7 +19,7 @@ from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.api.kafka.handlers.cluster import is_served_by_controllers
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.config.listeners import cannot_listen, format_address
-from odradek.node.net.listener import Connection, Listener
+from odradek.node.net.listener import KafkaConnection, SocketListener
 from odradek.node.node import Node
 from odradek.node.quorum.raft_relay import RaftRelay
 from odradek.node.requests.api import Api, Owner, Route
@@ -44,7 +44,7 @@ class ControllerListeners:
         self._node = node
         self._relay = relay
         self._refusals = RateLimitedLog(log)
-        self.listeners: list[Listener] = []
+        self.listeners: list[SocketListener] = []
 
     async def open(self, routes: Mapping[int, Route]) -> None:
         """Bind the controller listeners, and serve those of `routes` that controllers answer. Raises ConfigError."""
@@ -80,7 +80,7 @@ class ControllerListeners:
             listener.stop_accepting()
             listener.abort_connections()
 
-    def _accept_http2(self, listener: str, connection: Connection) -> asyncio.BaseProtocol:
+    def _accept_http2(self, listener: str, connection: KafkaConnection) -> asyncio.BaseProtocol:
         refusal = self._refusal(context_of(listener, connection, None))
         return self._relay.accept(_source(connection), refusal, _HTTP2_FIRST_BYTE)
 
@@ -121,7 +121,9 @@ class ControllerListeners:
 class _FirstByte(asyncio.BufferedProtocol):
     """Hands an accepted socket to Raft if its first byte begins HTTP/2, and otherwise, or after a silence, to Kafka."""
 
-    def __init__(self, for_raft: Callable[[Connection], asyncio.BaseProtocol], kafka: Connection) -> None:
+    def __init__(
+        self, for_raft: Callable[[KafkaConnection], asyncio.BaseProtocol], kafka: KafkaConnection
+    ) -> None:
         self._for_raft = for_raft
         self._kafka = kafka
         self._byte = bytearray(1)
@@ -153,7 +155,7 @@ class _FirstByte(asyncio.BufferedProtocol):
             protocol.connection_made(self._transport)
 
 
-def _source(connection: Connection) -> str:
+def _source(connection: KafkaConnection) -> str:
     return format_address(connection.peer_host, connection.peer_port)
 
 

@@ -22,7 +22,7 @@ from odradek.node.config import ConfigError
 from odradek.node.config.bootstrap import other_controllers
 from odradek.node.config.listeners import format_address
 from odradek.node.controller.features import DATA_VERSION, KRAFT_VERSION
-from odradek.node.log_dirs.identity import Identity
+from odradek.node.log_dirs.identity import NodeIdentity
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tables import ControllerRecord
@@ -70,7 +70,7 @@ class DynamicQuorum:
 
     # -- before the groups are open
 
-    async def find_quorum(self, identity: Identity) -> bool:
+    async def find_quorum(self, identity: NodeIdentity) -> bool:
         """Find the first voters of a node without a Raft log, and return whether it may take part in founding a group.
 
         Raises ConfigError if the bootstrap servers belong to another cluster.

@@ -17,12 +17,18 @@ from odradek.node.cluster.registration import registration_request
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
 from odradek.node.coordinator.config import settings_to_register
-from odradek.node.log_dirs.identity import METADATA_FOLDER, Identity, format_uuid, join_cluster, random_uuid
+from odradek.node.log_dirs.identity import (
+    METADATA_FOLDER,
+    NodeIdentity,
+    format_uuid,
+    join_cluster,
+    random_uuid,
+)
 from odradek.node.log_dirs.lost_records import topics_that_may_lack_records
 from odradek.node.log_dirs.missing_logs import look_for_missing_logs
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, ListenerEndpoint, MetadataImage
-from odradek.node.net.listener import Listener
+from odradek.node.net.listener import SocketListener
 from odradek.node.net.own_host import EVERYWHERE, own_host
 from odradek.node.node import Node
 from odradek.node.requests.router import after
@@ -34,7 +40,7 @@ FOUNDING_RETRY_S: Final = 0.02
 log = logging.getLogger(__name__)
 
 
-async def find_cluster(node: Node, disk: Disk, identity: Identity) -> Identity:
+async def find_cluster(node: Node, disk: Disk, identity: NodeIdentity) -> NodeIdentity:
     """Wait for the cluster id, which the first active controller sets, and store it in the log directories. Raises
     ConfigError if they belong to another cluster."""
     controller = node.controller
@@ -57,7 +63,9 @@ async def find_cluster(node: Node, disk: Disk, identity: Identity) -> Identity:
     return identity._replace(cluster_id=cluster_id)
 
 
-def advertised_endpoints(config: NodeConfig, listeners: Sequence[Listener]) -> dict[str, ListenerEndpoint]:
+def advertised_endpoints(
+    config: NodeConfig, listeners: Sequence[SocketListener]
+) -> dict[str, ListenerEndpoint]:
     endpoints: dict[str, ListenerEndpoint] = {}
     for bound in listeners:
         advertised = config.advertised_listeners.get(bound.name)
@@ -72,7 +80,7 @@ def advertised_endpoints(config: NodeConfig, listeners: Sequence[Listener]) -> d
 async def register_broker(
     node: Node,
     disk: Disk,
-    identity: Identity,
+    identity: NodeIdentity,
     endpoints: Mapping[str, ListenerEndpoint],
     lost_directories: Collection[str],
 ) -> None:
@@ -167,7 +175,7 @@ def _has_others(node: Node) -> bool:
     return bool(others and node.config.controller_listeners)
 
 
-def _with_folder_for_notes(disk: Disk, identity: Identity) -> Identity:
+def _with_folder_for_notes(disk: Disk, identity: NodeIdentity) -> NodeIdentity:
     """Find or create the metadata folder, in which a broker without Raft logs keeps the files of `missing_logs`."""
     holders = (path for path in identity.directory_ids if disk.exists(f"{path}/{METADATA_FOLDER}"))
     holder = next(holders, identity.metadata_dir)

@@ -8,18 +8,18 @@ from functools import partial
 from odradek.node.api.kafka.login import SaslGate
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.net.limits import connection_limits
-from odradek.node.net.listener import Connection, FrameHandler, Listener
+from odradek.node.net.listener import FrameHandler, KafkaConnection, SocketListener
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.tls import transport as tls
 
 
-def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Listener:
+def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> SocketListener:
     """Return the listener of this name, not bound yet. Raises ConfigError."""
     security = node.config.security_of(name)
 
-    def open_session(connection: Connection) -> FrameHandler:
+    def open_session(connection: KafkaConnection) -> FrameHandler:
         session = partial(
             KafkaSession, connection, make_context=partial(context_of, name), quotas=node.quotas
         )
@@ -27,9 +27,11 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Listen
 
     limits = connection_limits(node.config, name)
     if name in node.config.controller_listener_names:  # no quota may keep a voter out
-        listener = Listener(name, limits, open_session, node.memory)
+        listener = SocketListener(name, limits, open_session, node.memory)
     else:
-        listener = Listener(name, limits, open_session, node.memory, node.quotas.admit, node.connections)
+        listener = SocketListener(
+            name, limits, open_session, node.memory, node.quotas.admit, node.connections
+        )
     if security.uses_tls:
         node.certificates.of(name)
         listener.wrap = partial(tls.serve, node.certificates, name)
@@ -38,7 +40,7 @@ def kafka_listener(node: Node, name: str, routes: Mapping[int, Route]) -> Listen
     return listener
 
 
-def context_of(listener: str, connection: Connection, client_id: str | None) -> RequestContext:
+def context_of(listener: str, connection: KafkaConnection, client_id: str | None) -> RequestContext:
     host, port = connection.local_address
     return RequestContext(
         client_id=client_id,
@@ -50,5 +52,5 @@ def context_of(listener: str, connection: Connection, client_id: str | None) -> 
         client_host=connection.peer_host,
         connected_ms=connection.connected_ms,
         is_token_login=connection.is_token_login,
-        presence=connection.presence,
+        liveness=connection.liveness,
     )

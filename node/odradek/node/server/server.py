@@ -19,11 +19,11 @@ from odradek.node.api.kafka.handlers.envelope import answer_node
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import ConfigError, ListenerConfig, NodeConfig
 from odradek.node.config.listeners import cannot_listen
-from odradek.node.log_dirs.cleaner import Cleaner
-from odradek.node.log_dirs.identity import Identity, claim_directories
-from odradek.node.log_dirs.maintenance import Maintenance
+from odradek.node.log_dirs.cleaner import LogCleaner
+from odradek.node.log_dirs.identity import NodeIdentity, claim_directories
+from odradek.node.log_dirs.maintenance import LogMaintenance
 from odradek.node.net.limits import connection_limits
-from odradek.node.net.listener import Listener
+from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
 from odradek.node.ports import NodePorts, system_ports
 from odradek.node.quorum.known_voters import KnownVoters, read_known_voters
@@ -92,12 +92,12 @@ class Server:
             config = known.apply_to(config)
         self._config = config
         self._failure: asyncio.Future[BaseException] = self._loop.create_future()
-        self._listeners: list[Listener] = []
+        self._listeners: list[SocketListener] = []
         self._timers: list[DeadlineTimer] = []
         self._grpc: GrpcServer | None = None
         self._http: HttpServer | None = None
         self._is_joined = False
-        self._identity: Identity | None = None
+        self._identity: NodeIdentity | None = None
         self._lost_directories = lost_directories
         self._log_dirs = LogDirs(
             self._disk,
@@ -109,12 +109,12 @@ class Server:
             retention_check_interval_ms=config.log_retention_check_interval_ms,
             producer_expiration_ms=config.producer_id_expiration_ms,
         )
-        self._maintenance = Maintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_timer)
-        self._log_dirs.schedule.on_deadline = self._maintenance.announce
+        self._maintenance = LogMaintenance(self._log_dirs.schedule, self._ports.wall_ms, self._new_timer)
+        self._log_dirs.schedule.on_deadline = self._maintenance.schedule
         self._quorum = None if known is None else self._new_quorum(known)
         self._node = Node(config, self._log_dirs, self._ports, self._new_timer, self._quorum, TABLE)
         self._log_dirs.find = self._node.replicas.find_log
-        self._cleaner = Cleaner(
+        self._cleaner = LogCleaner(
             self._log_dirs,
             self._node.replicas,
             lambda: self._node.node_config,
@@ -186,7 +186,7 @@ class Server:
         self._is_joined = True
         node.authenticator.start()
 
-    def _claim_directories(self) -> Identity:
+    def _claim_directories(self) -> NodeIdentity:
         config = self._config
         identity = claim_directories(
             self._disk,
@@ -219,7 +219,7 @@ class Server:
                 f"the data in {', '.join(config.log_dirs)} is in use by another process"
             ) from None
 
-    async def _open_metadata(self, identity: Identity) -> None:
+    async def _open_metadata(self, identity: NodeIdentity) -> None:
         node = self._node
         if node.remote_quorum is not None:
             node.remote_quorum.start(self._on_ask, self._fail)
@@ -241,7 +241,7 @@ class Server:
         node.attach()
         self._dynamic_quorum.start()
 
-    async def _join_as_broker(self, identity: Identity) -> None:
+    async def _join_as_broker(self, identity: NodeIdentity) -> None:
         endpoints = advertised_endpoints(self._config, self._listeners)
         if self._grpc is not None:
             endpoints |= grpc_endpoints(self._config, self._grpc)
@@ -363,7 +363,7 @@ class Server:
         config = self._node.node_config
         if config is not self._limited_by:
             self._limited_by = config
-            self._cleaner.announce()
+            self._cleaner.schedule()
             self._node.certificates.on_config()
             try:
                 for listener in self._listeners:
@@ -371,7 +371,7 @@ class Server:
             except ConfigError as error:
                 log.error("the connection limits stay unchanged: %s", error)
 
-    async def _bind(self, listener: ListenerConfig) -> Listener:
+    async def _bind(self, listener: ListenerConfig) -> SocketListener:
         config = self._config
         bound = kafka_listener(self._node, listener.name, self._routes)
         try:

@@ -22,7 +22,7 @@ Not noticed: the loss of an end that was written after the last recovery point, 
 Nor is a batch at the border of two leader epochs whose epoch has changed to the neighbouring one, until a follower's
 fetch ends with it or the start after a crash compares it with the epoch file, which a power cut may take.
 
-The replica decides what comes of the damage (`odradek.node.partition.damaged`): it has the log cut at the first loss
+The replica decides what comes of the damage (`partition/damaged_replica`): it has the log cut at the first loss
 (`PartitionLog.repair`) once another replica has the records, and it fetches them again.
 """
 

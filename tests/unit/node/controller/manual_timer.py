@@ -10,7 +10,7 @@ class ManualTimer:
     def monotonic_ms(self):
         return self._clock.now_ms
 
-    def announce(self, deadline_ms):
+    def schedule(self, deadline_ms):
         if deadline_ms is not None and (self.at_ms is None or deadline_ms < self.at_ms):
             self.at_ms = deadline_ms
 
@@ -19,7 +19,7 @@ class ManualTimer:
 
     def fire(self):
         self.at_ms = None
-        self.announce(self._on_due(self._clock.now_ms))
+        self.schedule(self._on_due(self._clock.now_ms))
 
 
 class ManualClock:

@@ -29,8 +29,8 @@ def test_what_the_controller_is_told(assigned, is_lost, told):
 
 
 def test_where_the_metadata_has_a_replica():
-    place = Place((3, 1), (3,), 3, directories=(OLD, NEW))
-    assert assigned_directory(place, 1) == NEW
+    partition_image = Place((3, 1), (3,), 3, directories=(OLD, NEW))
+    assert assigned_directory(partition_image, 1) == NEW
     assert assigned_directory(Place((3, 1), (3,), 3), 1) == UNASSIGNED_DIRECTORY
 
 
@@ -73,7 +73,7 @@ async def test_on_a_new_disk_it_is_lost_first_and_followed_once_the_metadata_has
     assert cluster.nodes[3].partition().log.is_blank
     cluster.change(directories=(OTHER, OTHER, NEW))
     assert is_followed(cluster)
-    await cluster.until(lambda: 3 in cluster.place().isr, ms_per_turn=1)
+    await cluster.until(lambda: 3 in cluster.partition_image().isr, ms_per_turn=1)
     assert cluster.nodes[3].content() == cluster.nodes[1].content()
     assert len(cluster.told) == 2
 

@@ -1,6 +1,6 @@
 import asyncio
 
-from odradek.node.log_dirs.maintenance import Maintenance
+from odradek.node.log_dirs.maintenance import LogMaintenance
 
 
 class Logs:
@@ -24,7 +24,7 @@ class Bell:
     def monotonic_ms(self):
         return 100
 
-    def announce(self, deadline_ms):
+    def schedule(self, deadline_ms):
         self.announced.append(deadline_ms)
 
     def cancel(self):
@@ -39,14 +39,14 @@ def made(clock_ms):
         bells.append(Bell(on_due))
         return bells[-1]
 
-    return Maintenance(logs, lambda: clock_ms, new_timer), logs, bells[0]  # a Bell
+    return LogMaintenance(logs, lambda: clock_ms, new_timer), logs, bells[0]  # a Bell
 
 
 def test_wall_clock_deadlines_become_monotonic_ones():
     maintenance, _, bell = made(clock_ms=4000)
     maintenance.start()
-    maintenance.announce(4500)
-    maintenance.announce(1)
+    maintenance.schedule(4500)
+    maintenance.schedule(1)
     maintenance.stop()
     assert bell.announced == [1100, 600, 100, None]
 

@@ -222,7 +222,9 @@ def test_replicas_that_were_never_written_are_listed_empty_where_they_will_be():
         Place(leader=2, replicas=(2,)),
         Place(leader=2, replicas=(2, 1)),
     ]
-    world.replicas.wanted_path = lambda place: "d" if b"d" * 16 in place.directories else None
+    world.replicas.wanted_path = lambda partition_image: (
+        "d" if b"d" * 16 in partition_image.directories else None
+    )
     found = {
         (topic, index): (log_dir.path, size)
         for log_dir in finish(world.service.directories(None))

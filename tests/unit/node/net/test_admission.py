@@ -35,7 +35,7 @@ def connect(node, settings, names):
 )
 async def test_two_connections_at_most(setting, names, closed):
     clients = connect(Node(), {setting: "2"}, names)
-    assert [place for place, client in enumerate(clients) if client.is_closed] == closed
+    assert [partition_image for partition_image, client in enumerate(clients) if client.is_closed] == closed
 
 
 def test_a_sole_listener_is_not_protected():

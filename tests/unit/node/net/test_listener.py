@@ -14,7 +14,7 @@ from tests.support.garbage import left_in_cycles
 from tests.support.waiting import until
 
 from odradek.node.net.limits import ConnectionLimits
-from odradek.node.net.listener import Connection, Listener, PeerError
+from odradek.node.net.listener import KafkaConnection, PeerError, SocketListener
 from odradek.node.runtime.memory_limit import MemoryLimit
 
 
@@ -49,7 +49,7 @@ async def listening(limits, memory_bytes=1 << 30):
         handlers.append(Echo(connection))
         return handlers[-1]
 
-    listener = Listener("PLAINTEXT", limits, open_session, MemoryLimit(memory_bytes))
+    listener = SocketListener("PLAINTEXT", limits, open_session, MemoryLimit(memory_bytes))
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
     try:
@@ -64,7 +64,8 @@ async def listening(limits, memory_bytes=1 << 30):
 def test_two_listeners_that_are_bound_at_the_same_time_do_not_both_accept(new_loop):
     async def both_listen():
         first, second = (
-            Listener("PLAINTEXT", ConnectionLimits(1, 1, -1, 1000), Echo, MemoryLimit(1)) for _ in range(2)
+            SocketListener("PLAINTEXT", ConnectionLimits(1, 1, -1, 1000), Echo, MemoryLimit(1))
+            for _ in range(2)
         )
         await first.bind("127.0.0.1", 0)
         await second.bind("127.0.0.1", first.port)  # possible while neither accepts
@@ -294,11 +295,11 @@ async def test_stalled_senders_block_no_smaller_frames_and_are_closed(monkeypatc
 @pytest.mark.parametrize(("connections", "each"), [(1, 200), (200, 1)])
 async def test_many_requests_that_arrive_together_take_several_turns(connections, each):
     asyncio.get_running_loop().slice_clock = count().__next__
-    listener = Listener("", ConnectionLimits(200, 200, -1, 1000), Echo, MemoryLimit(1 << 30))
+    listener = SocketListener("", ConnectionLimits(200, 200, -1, 1000), Echo, MemoryLimit(1 << 30))
     transport = Mock(get_extra_info=lambda name: None, is_closing=lambda: False)
     data = frame(b"x") * each
     for _ in range(connections):
-        connection = Connection(listener)
+        connection = KafkaConnection(listener)
         connection.connection_made(transport)
         connection.get_buffer(-1)[: len(data)] = data
         connection.buffer_updated(len(data))
@@ -308,10 +309,10 @@ async def test_many_requests_that_arrive_together_take_several_turns(connections
 
 
 async def test_many_peers_that_close_together_take_several_turns():
-    listener = Listener("", ConnectionLimits(200, 200, -1, 1000), Echo, MemoryLimit(1 << 30))
+    listener = SocketListener("", ConnectionLimits(200, 200, -1, 1000), Echo, MemoryLimit(1 << 30))
     transport = Mock(get_extra_info=lambda name: None, is_closing=lambda: False)
     transport.get_write_buffer_size.return_value = 0
-    connections = [Connection(listener) for _ in range(200)]
+    connections = [KafkaConnection(listener) for _ in range(200)]
     for connection in connections:
         connection.connection_made(transport)
     assert [connection.eof_received() for connection in connections] == [False] * 64 + [True] * 136
@@ -323,8 +324,8 @@ async def test_many_peers_that_close_together_take_several_turns():
 async def test_frames_that_have_arrived_are_handled_after_the_peer_resets_the_connection():
     asyncio.get_running_loop().slice_clock = count().__next__
     session = Mock()
-    connection = Connection(
-        Listener("", ConnectionLimits(1, 1, -1, 1000), lambda _: session, MemoryLimit(1 << 30))
+    connection = KafkaConnection(
+        SocketListener("", ConnectionLimits(1, 1, -1, 1000), lambda _: session, MemoryLimit(1 << 30))
     )
     connection.connection_made(Mock(get_extra_info=lambda name: None, is_closing=lambda: False))
     connection.get_buffer(-1)[:1000] = frame(b"x") * 200

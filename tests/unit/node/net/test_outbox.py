@@ -13,10 +13,10 @@ from odradek.common.durations import new_durations
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.net.limits import ConnectionLimits
-from odradek.node.net.listener import Listener
+from odradek.node.net.listener import SocketListener
 from odradek.node.net.liveness import is_sending
 from odradek.node.requests.api import Route
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.fetch import FetchResponse
@@ -43,7 +43,7 @@ async def world():
         return KafkaSession(connection, routes, lambda *_: CONTEXT)
 
     world.memory = MemoryLimit(1 << 30)
-    listener = Listener("", ConnectionLimits(1, 1, -1, 100_000), open_session, world.memory)
+    listener = SocketListener("", ConnectionLimits(1, 1, -1, 100_000), open_session, world.memory)
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
     world.reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
@@ -80,7 +80,7 @@ async def test_it_is_closed_if_others_need_its_memory_and_its_socket_sends_nothi
     world, monkeypatch, caplog
 ):
     world.memory.stall_s = 0.01
-    others = Claim(world.memory)
+    others = MemoryClaim(world.memory)
     others.hold(world.memory.limit_bytes)
     if sys.platform == "linux":
         with monkeypatch.context() as patient:

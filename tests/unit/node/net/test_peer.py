@@ -8,7 +8,7 @@ import pytest
 
 from odradek.node.config import NodeConfig
 from odradek.node.net.peer import PeerConnection, PeerNotReachedError, Peers, PeerUnavailableError
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.node.security.dialer import Dialer
 from odradek.proto.kafka.headers import decode_request_header, encode_response_frame
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
@@ -134,7 +134,7 @@ async def test_closing_fails_what_is_under_way():
 async def test_a_response_is_counted_and_does_not_wait_for_memory():
     memory = MemoryLimit(1)
     async with running() as (_, peers):
-        answer = await peers.request(7, heartbeat(3), 1, 5_000, claim=Claim(memory))
+        answer = await peers.request(7, heartbeat(3), 1, 5_000, claim=MemoryClaim(memory))
         await ask(peers)
     assert memory.used_bytes == sum(map(len, encode_response_frame(1, answer.INFO.key, 1, answer)))
 

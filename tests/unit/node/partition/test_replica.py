@@ -328,8 +328,8 @@ def test_a_truncation_below_the_high_watermark_is_a_loss():
 
 def test_a_change_of_leader_is_news_once():
     replica = follower()
-    place = Place(leader=3, leader_epoch=6, isr=(1, 3), replicas=(1, 2, 3))
-    assert replica.become_follower(place) and not replica.become_follower(place)
+    partition_image = Place(leader=3, leader_epoch=6, isr=(1, 3), replicas=(1, 2, 3))
+    assert replica.become_follower(partition_image) and not replica.become_follower(partition_image)
 
 
 def test_the_low_watermark_is_the_smallest_start():
@@ -347,8 +347,8 @@ def test_what_an_eligible_replica_lacks_is_not_committed_whatever_this_node_take
     replica = leader_of_three(isr=(1, 2), min_insync=1)
     fetch(replica, 2, 0)
     append(replica, 10, 50, durable=True)
-    place = Place(isr=(1,), replicas=(1, 2, 3), partition_epoch=1, eligible_leader_replicas=(2,))
-    replica.become_leader(place, 60)
+    partition_image = Place(isr=(1,), replicas=(1, 2, 3), partition_epoch=1, eligible_leader_replicas=(2,))
+    replica.become_leader(partition_image, 60)
     assert not replica.has_enough_replicas and replica.high_watermark == 0
     replica.become_leader(Place(isr=(1,), replicas=(1, 2, 3), partition_epoch=2), 70)
     assert replica.has_enough_replicas and replica.high_watermark == 10
@@ -363,6 +363,6 @@ def test_a_smaller_isr_is_trusted_only_with_the_image_that_tells_who_became_elig
     assert proposal is not None and proposal.isr == (1,)
     replica.on_proposal_answered(proposal, accepted(replica, proposal))
     assert not replica.advance() and replica.high_watermark == 0
-    place = Place(isr=(1,), replicas=(1, 2, 3), partition_epoch=1, eligible_leader_replicas=(2,))
-    replica.become_leader(place, 152)
+    partition_image = Place(isr=(1,), replicas=(1, 2, 3), partition_epoch=1, eligible_leader_replicas=(2,))
+    replica.become_leader(partition_image, 152)
     assert replica.high_watermark == 0

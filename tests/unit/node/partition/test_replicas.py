@@ -3,7 +3,7 @@
 import pytest
 from tests.support.in_process.data_path import Place, World, batch
 
-from odradek.node.partition.waiters import BROKEN
+from odradek.node.partition.waiters import INVALIDATED
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log_config import LogConfig
 
@@ -14,7 +14,7 @@ class Watcher:
         self.broken = False
 
     def on_change(self, partition, change):
-        self.broken = bool(change & BROKEN)
+        self.broken = bool(change & INVALIDATED)
         return True
 
     def wake(self):

@@ -16,8 +16,8 @@ class World:
         self.now = 50_000
         self.gaps = SequenceGaps(lambda: self.now)
 
-    def lead(self, epoch_start_offset, *, is_new=True, is_followed=True):
-        self.gaps.lead(epoch_start_offset, is_new=is_new, is_followed=is_followed)
+    def become_leader(self, epoch_start_offset, *, is_new=True, is_followed=True):
+        self.gaps.become_leader(epoch_start_offset, is_new=is_new, is_followed=is_followed)
 
     def asked(self, last_offset=-1, *, pid=7, sequence=5, epoch=0, after=0):
         self.now += after
@@ -26,13 +26,13 @@ class World:
 
 def test_one_that_always_led_alone_asks_nobody():
     world = World()
-    world.lead(0, is_followed=False)
+    world.become_leader(0, is_followed=False)
     assert not world.asked() and not world.asked(12)
 
 
 def test_who_has_written_nothing_to_this_leader_is_asked_for_two_seconds():
     world = World()
-    world.lead(10)
+    world.become_leader(10)
     world.now += 60_000
     assert world.asked(9) and not world.asked(10)
     assert world.asked(9, after=1_999)
@@ -45,25 +45,25 @@ def test_who_has_written_nothing_to_this_leader_is_asked_for_two_seconds():
 
 def test_one_alone_that_was_led_elsewhere_asks_too():
     world = World()
-    world.gaps.follow()
-    world.lead(10, is_followed=False)
+    world.gaps.become_follower()
+    world.become_leader(10, is_followed=False)
     assert world.asked(9) and not world.asked(10)
 
 
 def test_every_leadership_begins_anew():
     world = World()
-    world.lead(10)
+    world.become_leader(10)
     assert world.asked(9) and not world.asked(9, after=2_000)
-    world.lead(10, is_new=False)
+    world.become_leader(10, is_new=False)
     assert not world.asked(9), "only the followers are others"
-    world.gaps.follow()
-    world.lead(10)
+    world.gaps.become_follower()
+    world.become_leader(10)
     assert world.asked(9)
 
 
 def test_of_an_unknown_producer_the_earliest_batch_is_taken_first():
     world = World()
-    world.lead(0)
+    world.become_leader(0)
     assert not world.asked(0), "it has written here"
     assert world.asked(sequence=5) and world.asked(sequence=6)
     assert world.asked(sequence=5, after=1_999)
@@ -74,7 +74,7 @@ def test_of_an_unknown_producer_the_earliest_batch_is_taken_first():
 
 def test_who_was_refused_is_asked_until_two_seconds_after_the_last_time():
     world = World()
-    world.lead(0, is_followed=False)
+    world.become_leader(0, is_followed=False)
     world.gaps.on_refused(batch())
     assert world.asked(12) and not world.asked(12, pid=8)
     assert world.asked(12, after=1_999)
@@ -85,7 +85,7 @@ def test_who_was_refused_is_asked_until_two_seconds_after_the_last_time():
 
 def test_what_is_no_batch_of_such_a_producer_is_forgotten_at_once():
     world = World()
-    world.lead(0, is_followed=False)
+    world.become_leader(0, is_followed=False)
     for refused in (None, bytearray(), bytearray(20), batch(-1), batch(FIRST_SPARSE_PRODUCER_ID)):
         world.gaps.on_refused(refused)
     assert not world.asked(12) and not world.gaps._asked
@@ -94,7 +94,7 @@ def test_what_is_no_batch_of_such_a_producer_is_forgotten_at_once():
 def test_however_many_there_are_the_time_of_each_comes_to_its_end(monkeypatch):
     monkeypatch.setattr("odradek.node.partition.sequence_gaps._MOST", 40)
     world = World()
-    world.lead(0)
+    world.become_leader(0)
     waiting, rounds = set(range(50)), 0
     while waiting:
         waiting = {pid for pid in waiting if world.asked(pid=pid)}
@@ -107,7 +107,7 @@ def test_however_many_there_are_the_time_of_each_comes_to_its_end(monkeypatch):
 def test_a_full_table_is_swept_at_most_once_in_100_ms(monkeypatch):
     monkeypatch.setattr("odradek.node.partition.sequence_gaps._MOST", 1)
     world = World()
-    world.lead(0)
+    world.become_leader(0)
     assert world.asked(pid=1) and not world.asked(pid=2, after=3_999)
     assert not world.asked(pid=2, after=99), "the first entry is over, but the last sweep is too recent"
     assert world.asked(pid=2, after=1)

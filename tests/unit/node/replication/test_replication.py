@@ -129,7 +129,7 @@ async def test_below_min_insync_replicas_nothing_is_taken_and_what_waits_is_told
     assert (await cluster.result(cluster.nodes[1].produce(batch(), acks=1))).error is ErrorCode.NONE
     assert cluster.nodes[1].partition().replica.high_watermark == 0
     cluster.heal()
-    await cluster.until(lambda: len(cluster.place().isr) == 3)
+    await cluster.until(lambda: len(cluster.partition_image().isr) == 3)
     assert (await cluster.result(cluster.nodes[1].produce(batch()))).error is ErrorCode.NONE
 
 

@@ -11,7 +11,7 @@ from tests.support.security.kafka_permissions import AUTHORIZER, grant
 
 from odradek.common.slices import finish
 from odradek.node.api.kafka.table import TABLE
-from odradek.node.net.liveness import Presence
+from odradek.node.net.liveness import ClientLiveness
 from odradek.node.requests import request_order
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext, Stamp
@@ -60,9 +60,9 @@ async def test_requests_of_one_node_need_not_wait_for_each_other():
 
 @pytest.mark.parametrize("later_from", [1, 2])
 async def test_what_is_sent_after_its_client_has_left_keeps_the_old_stamp(later_from):
-    nodes, client = Nodes(), replace(CLIENT, presence=Presence())
+    nodes, client = Nodes(), replace(CLIENT, liveness=ClientLiveness())
     assert nodes.admits(nodes.sent(1, client))
-    client.presence.end()
+    client.liveness.end()
     assert nodes.admits(nodes.sent(1, client))
     assert nodes.admits(nodes.sent(later_from))
     nodes.proxy[1]._now_us += 10**6

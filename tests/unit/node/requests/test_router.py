@@ -15,7 +15,7 @@ from odradek.node.api.kafka.table import TABLE
 from odradek.node.config import NodeConfig
 from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import EMPTY_IMAGE
-from odradek.node.net.liveness import Presence
+from odradek.node.net.liveness import ClientLiveness
 from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError, decode_response
 from odradek.node.requests import router as router
 from odradek.node.requests.api import CloseConnection, Owner, settled
@@ -169,8 +169,8 @@ async def test_a_silent_coordinator_is_not_available_to_kafkas_clients_and_timed
 
 @pytest.mark.parametrize("asked", [ELECT, HEARTBEAT])
 async def test_nothing_is_sent_again_for_a_client_that_has_left(asked):
-    cluster, client = Cluster(REFUSED), replace(CLIENT, presence=Presence())
-    client.presence.end()
+    cluster, client = Cluster(REFUSED), replace(CLIENT, liveness=ClientLiveness())
+    client.liveness.end()
     await cluster.router.send(client, asked, after(5))
     assert cluster.events == [2]
 

@@ -1,7 +1,7 @@
 import asyncio
 import time
 
-from odradek.node.runtime import deadline_timer as alarm_module
+from odradek.node.runtime import deadline_timer as timer_module
 from odradek.node.runtime.deadline_timer import LATE_MS, DeadlineTimer
 
 
@@ -18,15 +18,15 @@ async def test_the_earliest_announced_deadline_rings_and_the_next_one_follows():
 
     timer = DeadlineTimer(asyncio.get_running_loop(), on_due)
     start = timer.monotonic_ms()
-    timer.announce(start + 60_000)
-    timer.announce(start + 5)
-    timer.announce(start + 90_000)
+    timer.schedule(start + 60_000)
+    timer.schedule(start + 5)
+    timer.schedule(start + 90_000)
     await asyncio.wait_for(done.wait(), 10)
     assert start + 5 <= rung[0] <= rung[1]
 
 
 async def test_an_alarm_whose_hearer_fails_rings_again(monkeypatch):
-    monkeypatch.setattr(alarm_module, "FAILED_MS", 1)
+    monkeypatch.setattr(timer_module, "FAILED_MS", 1)
     loop = asyncio.get_running_loop()
     reported = []
     loop.set_exception_handler(lambda loop, context: reported.append(context["exception"]))
@@ -39,7 +39,7 @@ async def test_an_alarm_whose_hearer_fails_rings_again(monkeypatch):
         return
 
     timer = DeadlineTimer(loop, on_due)
-    timer.announce(timer.monotonic_ms())
+    timer.schedule(timer.monotonic_ms())
     await asyncio.wait_for(done.wait(), 10)
     assert len(reported) == 1
 
@@ -52,7 +52,7 @@ async def test_a_cancelled_alarm_is_silent():
         return
 
     timer = DeadlineTimer(asyncio.get_running_loop(), on_due)
-    timer.announce(timer.monotonic_ms())
+    timer.schedule(timer.monotonic_ms())
     timer.cancel()
     await asyncio.sleep(0)
     assert rung == []
@@ -81,7 +81,7 @@ async def test_who_was_asleep_as_well_is_heard_before_an_alarm_that_overslept():
             told.append("heard")
 
     timer = DeadlineTimer(loop, on_due)
-    timer.announce(timer.monotonic_ms() + 10)
+    timer.schedule(timer.monotonic_ms() + 10)
     loop.call_at(loop.time() + 0.02, hear, 5)
     oversleep()
     await asyncio.wait_for(done.wait(), 10)
@@ -89,16 +89,16 @@ async def test_who_was_asleep_as_well_is_heard_before_an_alarm_that_overslept():
 
 
 async def test_an_alarm_that_overslept_can_be_cancelled_and_set_again(monkeypatch):
-    monkeypatch.setattr(alarm_module, "HEARING_S", 0.3)
+    monkeypatch.setattr(timer_module, "LATE_GRACE_S", 0.3)
     rung = []
     timer = DeadlineTimer(asyncio.get_running_loop(), rung.append)
     for is_cancelled in (True, False):
-        timer.announce(timer.monotonic_ms() - LATE_MS - 50)
+        timer.schedule(timer.monotonic_ms() - LATE_MS - 50)
         for _ in range(3):
             await asyncio.sleep(0)
         if is_cancelled:
             timer.cancel()
-        timer.announce(timer.monotonic_ms() + 60_000 if is_cancelled else timer.monotonic_ms())
+        timer.schedule(timer.monotonic_ms() + 60_000 if is_cancelled else timer.monotonic_ms())
         await asyncio.sleep(0.5)
         assert len(rung) == (0 if is_cancelled else 1)
         timer.cancel()

@@ -42,8 +42,8 @@ def test_young_cycles_are_collected_and_survivors_leave_the_passes(loop):
     kept = [None] * (garbage.UNFROZEN_MAX + 1)
     for _ in ("new objects", "objects that replace frozen ones"):
         dead, table = weakref.ref(Cycle()), {(len(kept), 0): 0}
-        for place in range(len(kept)):
-            kept[place] = set()
+        for partition_image in range(len(kept)):
+            kept[partition_image] = set()
         loop.run()
         assert dead() is None
         assert len(gc.get_objects()) < 1000
@@ -53,8 +53,8 @@ def test_young_cycles_are_collected_and_survivors_leave_the_passes(loop):
 def test_beside_long_work_the_next_tick_makes_a_single_pass(loop, monkeypatch):
     kept = [set() for _ in range(garbage.UNFROZEN_MAX + 1)]
     loop.run()
-    for place in range(len(kept)):
-        kept[place] = set()  # Python's count stays low
+    for partition_image in range(len(kept)):
+        kept[partition_image] = set()  # Python's count stays low
     passes = []
     monkeypatch.setattr(garbage.slices, "is_busy", lambda _: True)
     monkeypatch.setattr(gc, "collect", passes.append)

@@ -2,12 +2,12 @@
 
 import os
 
-from odradek.node.runtime.output import Output
+from odradek.node.runtime.output import NonBlockingOutput
 
 
 def test_a_pipe_that_is_full_loses_lines_and_says_so():
     reader, writer = os.pipe()
-    output = Output(writer)
+    output = NonBlockingOutput(writer)
     for _ in range(100):
         output.write("x" * 4095 + "\n")
     taken = len(os.read(reader, 1 << 20)) // 4096
@@ -22,5 +22,5 @@ def test_a_pipe_that_is_full_loses_lines_and_says_so():
 
 def test_a_full_disk_is_no_error():
     descriptor = os.open("/dev/full", os.O_WRONLY)
-    Output(descriptor).write("line\n")
+    NonBlockingOutput(descriptor).write("line\n")
     os.close(descriptor)

@@ -25,7 +25,7 @@ from odradek.common.slices import Steps, finish, run, spawn
 from odradek.node.api.grpc.methods import RESPONSE_COPIES, GrpcCall, GrpcMethod
 from odradek.node.api.grpc.refusal import RefusalError, invalid, refused
 from odradek.node.net.liveness import is_sending
-from odradek.node.runtime.memory_limit import SMALL_BYTES, Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 
 REQUEST_COPIES: Final = 4
@@ -47,7 +47,7 @@ class MessageMemory:
         self._waiting_bytes = 0
         self._stalled: set[tuple[str, int]] = set()
 
-    async def receive(self, method: GrpcMethod, data: bytes, claim: Claim) -> Any:
+    async def receive(self, method: GrpcMethod, data: bytes, claim: MemoryClaim) -> Any:
         """The request. Raises RefusalError."""
         if method.bytes_max is not None and len(data) > method.bytes_max:
             message = f"the message has {len(data)} bytes; {method.name} takes at most {method.bytes_max}"
@@ -57,7 +57,7 @@ class MessageMemory:
         parsing = _parse(method, data)
         return finish(parsing) if len(data) <= SHORT_BYTES else await run(parsing)
 
-    async def _reserve(self, method: GrpcMethod, size: int, claim: Claim) -> None:
+    async def _reserve(self, method: GrpcMethod, size: int, claim: MemoryClaim) -> None:
         has_room = asyncio.Event()
         if claim.reserve(REQUEST_COPIES * size, f"gRPC {method.name}", has_room.set):
             return
@@ -71,7 +71,7 @@ class MessageMemory:
         finally:
             self._waiting_bytes -= size
 
-    def hold(self, call: GrpcCall, data: bytes, claim: Claim) -> None:
+    def hold(self, call: GrpcCall, data: bytes, claim: MemoryClaim) -> None:
         """Count a response. The caller releases `claim` when gRPC has sent the bytes."""
         size, client = max(RESPONSE_COPIES * len(data), claim.size), call.context
         if size > SMALL_BYTES:

@@ -16,7 +16,7 @@ from odradek.node.node import Node
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError
-from odradek.node.runtime.memory_limit import Claim
+from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.schema import Message
 
@@ -59,7 +59,7 @@ class GrpcCall:
         is_forwarded: bool = False,
     ) -> None:
         self.node = node
-        self.claim = Claim(node.memory)
+        self.claim = MemoryClaim(node.memory)
         self.context = context
         self.deadline_s = deadline_s
         self.is_forwarded = is_forwarded

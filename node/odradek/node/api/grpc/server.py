@@ -29,7 +29,7 @@ from odradek.node.cluster.addresses import GRPC_LISTENER
 from odradek.node.config.listeners import format_address
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
-from odradek.node.runtime.memory_limit import Claim
+from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
 
 CLIENT_ID_KEY: Final = "client-id"
@@ -297,7 +297,7 @@ class _Stream:
         return request
 
     async def write(self, response: Any) -> None:
-        claim = Claim(self._call.node.memory)
+        claim = MemoryClaim(self._call.node.memory)
         try:
             response = response.SerializeToString()  # which frees the message
             self._memory.hold(self._call, response, claim)

@@ -17,7 +17,7 @@ from odradek.node.api.http.connection import response_headers
 from odradek.node.api.http.families import write_all
 from odradek.node.api.http.sources import Sources
 from odradek.node.api.http.text import Page
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 
 _BYTES_PER_TURN: Final = 512 * 1024
 
@@ -25,7 +25,9 @@ _BYTES_PER_TURN: Final = 512 * 1024
 class PageResponse(Response):
     """Sends a finished page chunk by chunk. All readers of all pages take turns, one in a turn of the event loop."""
 
-    def __init__(self, content_type: str, chunks: list[bytes], claim: Claim, turn: asyncio.Lock) -> None:
+    def __init__(
+        self, content_type: str, chunks: list[bytes], claim: MemoryClaim, turn: asyncio.Lock
+    ) -> None:
         super().__init__(headers=response_headers(content_type, claim.size))
         self.chunks, self._claim, self._turn = chunks, claim, turn
 
@@ -46,7 +48,7 @@ class PageResponse(Response):
 class _Scrape:
     """Holds one page and its memory until the tasks of all requests that share it have ended."""
 
-    def __init__(self, memory: MemoryLimit, claim: Claim, filling: asyncio.Task[PageResponse]) -> None:
+    def __init__(self, memory: MemoryLimit, claim: MemoryClaim, filling: asyncio.Task[PageResponse]) -> None:
         self.filling = filling
         self.readers: set[asyncio.Task[Any]] = set()
         self._memory = memory
@@ -91,13 +93,13 @@ class Scrapes:
         page = Page(accept)
         scrape = self._scrapes.get(page.content_type)
         if scrape is None or scrape.filling.done() or not scrape.readers:
-            claim = Claim(self._sources.node.memory)
+            claim = MemoryClaim(self._sources.node.memory)
             scrape = self._scrapes[page.content_type] = _Scrape(
                 self._sources.node.memory, claim, asyncio.create_task(self._fill(page, claim))
             )
         return await scrape.read()
 
-    async def _fill(self, page: Page, claim: Claim) -> PageResponse:
+    async def _fill(self, page: Page, claim: MemoryClaim) -> PageResponse:
         def write() -> Steps[list[bytes]]:
             yield from write_all(page, self._sources)
             return (yield from page.chunks())

@@ -13,8 +13,8 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from odradek.node.log_dirs.cleaner import Cleaner
-from odradek.node.net.listener import Listener
+from odradek.node.log_dirs.cleaner import LogCleaner
+from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
 from odradek.node.runtime.metrics import GcPauses, LoopLag
 
@@ -24,8 +24,8 @@ class Sources:
     """The components that metrics and health checks read. `listeners` may grow while the node starts."""
 
     node: Node
-    cleaner: Cleaner
-    listeners: Sequence[Listener]
+    cleaner: LogCleaner
+    listeners: Sequence[SocketListener]
     failure: asyncio.Future[BaseException]
     is_joined: Callable[[], bool]
     loop_lag: LoopLag = field(default_factory=lambda: LoopLag(asyncio.get_running_loop()))

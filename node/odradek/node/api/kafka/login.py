@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum, auto
 from typing import Any, Final
 
-from odradek.node.net.listener import Connection, FrameHandler, PeerError
+from odradek.node.net.listener import FrameHandler, KafkaConnection, PeerError
 from odradek.node.node import Node
 from odradek.node.requests.api import Route
 from odradek.node.requests.context import RequestContext
@@ -59,7 +59,7 @@ class SaslGate:
         self,
         node: Node,
         listener: str,
-        connection: Connection,
+        connection: KafkaConnection,
         served: Mapping[int, Route],
         open_session: Callable[[Mapping[int, Route]], FrameHandler],
     ) -> None:

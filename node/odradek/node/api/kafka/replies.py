@@ -16,10 +16,10 @@ from struct import pack
 from odradek.common import slices
 from odradek.common.durations import Durations
 from odradek.node.api.kafka.error_codes import for_client
-from odradek.node.net.listener import Connection, PeerError
+from odradek.node.net.listener import KafkaConnection, PeerError
 from odradek.node.requests.api import Api, CloseConnection, EncodedResponse, Outcome
 from odradek.node.requests.context import RequestContext
-from odradek.node.runtime.memory_limit import Claim
+from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.headers import response_frame_steps
 from odradek.proto.kafka.schema import Buffer, Message
 
@@ -43,7 +43,7 @@ class SessionRoute:
     """Tells the session that a reply which had to wait can be encoded."""
     fail: Callable[[Reply, Exception], None]
     """Has the session close the connection."""
-    connection: Connection
+    connection: KafkaConnection
     is_from_node: bool = False
     """Its responses do not wait for memory behind those of clients."""
     fast_path: FastPath | None = None
@@ -105,7 +105,7 @@ class Reply:
             encoding.add_done_callback(lambda _: route.connection.release_when_sent(claim))
 
         route = self.route
-        claim = Claim(route.connection.memory)
+        claim = MemoryClaim(route.connection.memory)
         receiver = "node" if route.is_from_node else "client"
         if claim.reserve(LONG_RESPONSE_BYTES, f"{route.api.key.name} response to a {receiver}", go_on):
             go_on()

@@ -26,13 +26,13 @@ from odradek.common.slices import Steps
 from odradek.common.work_time import accounted
 from odradek.node.api.kafka.replies import LONG_RESPONSE_BYTES, Reply, SessionRoute
 from odradek.node.api.kafka.throttle import Throttle
-from odradek.node.net.listener import Connection, PeerError
+from odradek.node.net.listener import KafkaConnection, PeerError
 from odradek.node.net.peer import CLIENT_ID
 from odradek.node.quotas.buckets import Quotas, QuotaType
 from odradek.node.requests.api import CloseConnection, Outcome, Route, answer_of, settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
-from odradek.node.runtime.memory_limit import Claim
+from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.codec import DecodeError, decode_steps
 from odradek.proto.kafka.errors import ErrorCode
@@ -69,12 +69,12 @@ class KafkaSession:
 
     def __init__(
         self,
-        connection: Connection,
+        connection: KafkaConnection,
         served: Mapping[int, Route],
-        make_context: Callable[[Connection, str | None], RequestContext],
+        make_context: Callable[[KafkaConnection, str | None], RequestContext],
         quotas: Quotas | None = None,
     ) -> None:
-        self._connection: Connection | None = connection
+        self._connection: KafkaConnection | None = connection
         self._served = served
         self._make_context = make_context
         self._quotas = quotas
@@ -84,7 +84,7 @@ class KafkaSession:
         self._replies: deque[Reply] = deque()
         self._may_overlap = False  # the replies that wait are those of Produce requests
         self._held: memoryview | None = None  # a whole request that must wait for the answers before it
-        self._listing: Claim | None = None
+        self._listing: MemoryClaim | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     # -- FrameHandler
@@ -255,7 +255,7 @@ class KafkaSession:
         return self._served[route.api.key].call(route.context, request, route.version)
 
     async def _call_with_room(self, route: SessionRoute, request: Message) -> Any:
-        claim = self._listing = Claim(route.connection.memory)
+        claim = self._listing = MemoryClaim(route.connection.memory)
         await claim.reserved(LONG_RESPONSE_BYTES, route.api.key.name)
         if self._connection is None:
             claim.release()
@@ -300,7 +300,7 @@ class KafkaSession:
         except Exception as error:
             self._fail(reply, error)
 
-    def _take_held(self, connection: Connection, held: memoryview) -> None:
+    def _take_held(self, connection: KafkaConnection, held: memoryview) -> None:
         if not self._replies or (self._may_overlap and _PREFIX.unpack_from(held)[0] == _PRODUCE):
             self._held = None
             if self.receive(held):

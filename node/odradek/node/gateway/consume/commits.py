@@ -19,7 +19,7 @@ from odradek.node.gateway.consume.subscription import (
     partition_count,
 )
 from odradek.node.gateway.partition_requests import drained
-from odradek.node.net.liveness import Presence
+from odradek.node.net.liveness import ClientLiveness
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -47,8 +47,8 @@ class Committer:
     ) -> None:
         self._router = router
         self._controller = controller
-        self._presence = Presence()
-        self._context = replace(context, presence=self._presence)
+        self._liveness = ClientLiveness()
+        self._context = replace(context, liveness=self._liveness)
         self._subscription = subscription
         self._membership = membership
         self._progress = progress
@@ -139,7 +139,7 @@ class Committer:
     def on_client_gone(self) -> None:
         """Keeps the remaining commits from undoing those of the reader's next stream. A member has its generation."""
         if self._membership is None:
-            self._presence.end()
+            self._liveness.end()
 
     async def on_unstable(self) -> None:
         """An open transaction has offsets for a partition that the stream is about to read."""

@@ -20,7 +20,7 @@ from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
 from odradek.node.gateway.consume.reading import RecordReader, add_consumed, fitting, size_of
 from odradek.node.gateway.consume.subscription import RETRY_PAUSE_S, ConsumeError, TopicPartition
 from odradek.node.gateway.partition_requests import drained, work_on
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
 from odradek.proto.kafka.record_batch import InvalidBatchError
@@ -59,7 +59,7 @@ class Delivery:
         self._credit = 0
         self._credit_bytes = 0 if counts_bytes else math.inf
         self._fetched: deque[tuple[ConsumeProgress, FetchResponse.PartitionData]] = deque()
-        self._claim = Claim(memory)
+        self._claim = MemoryClaim(memory)
         self._reader = RecordReader()
         self._dropping: asyncio.TimerHandle | None = None
         self._message_bytes = 0

@@ -19,7 +19,7 @@ from odradek.node.metadata.image import MetadataImage
 from odradek.node.requests.api import settled
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import NoAnswerError, Router, after
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 
 FETCH_BYTES_MAX: Final = 256 * 1024
@@ -33,7 +33,7 @@ TIMEOUT_S: Final = WAIT_MS / 1000 + 2
 class InFlightFetch(NamedTuple):
     offsets: dict[TopicPartition, int]
     response: asyncio.Task[FetchResponse]
-    claim: Claim
+    claim: MemoryClaim
 
     def cancel(self) -> None:
         self.response.cancel()
@@ -89,7 +89,7 @@ class Fetcher:
             if one.retry_at_s > now_s:
                 retry_at_s = min(retry_at_s or one.retry_at_s, one.retry_at_s)
         for leader in sorted(lacking):
-            request, claim = (yield from self._request(image, readable[leader])), Claim(self._memory)
+            request, claim = (yield from self._request(image, readable[leader])), MemoryClaim(self._memory)
             if leader in self._fetches:
                 self._fetches[leader].cancel()  # it lacks a partition, and may stay parked for long
             self._fetches[leader] = InFlightFetch(
@@ -127,7 +127,7 @@ class Fetcher:
             topics=topics,
         )
 
-    async def _fetch(self, leader: int, request: FetchRequest, claim: Claim) -> FetchResponse:
+    async def _fetch(self, leader: int, request: FetchRequest, claim: MemoryClaim) -> FetchResponse:
         def ask(request: FetchRequest) -> Awaitable[FetchResponse]:
             if leader == self._controller.node_id:  # it needs no timer
                 return settled(self._router.handle_locally(self._context, request))

@@ -17,9 +17,9 @@ from typing import Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
-from odradek.node.partition.waiters import STARTED
+from odradek.node.partition.waiters import START_MOVED
 from odradek.node.replication.follower.truncation import truncation_offset
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import LOG_OVERHEAD, InvalidBatchError, parse_header
@@ -36,7 +36,7 @@ PIECE_BATCHES_MAX: Final = EXAMINED_BATCHES_MAX
 PIECE_BYTES_MAX: Final = EXAMINED_BYTES_MAX
 
 
-class Step(Enum):
+class ApplyResult(Enum):
     """What became of an answer."""
 
     MOVED = "moved"
@@ -55,15 +55,15 @@ class CatchUp:
         self._clock = clock
         self._refusals = RateLimitedLog(log)
 
-    def take(
+    def apply(
         self,
-        partition: Partition,
+        partition: LocalPartition,
         records: Buffer | None,
         high_watermark: int,
         log_start_offset: int,
         bulk: Hashable = None,
         purge_point: PurgePoint | None = None,
-    ) -> Steps[Step]:
+    ) -> Steps[ApplyResult]:
         """An answer without error, from the leader whose epoch the replica knows. `bulk`: see `Backlog.add`.
 
         `purge_point`: the leader's, if the records begin below it.
@@ -92,15 +92,15 @@ class CatchUp:
             if store.advance_log_start_offset(log_start_offset) is not ErrorCode.NONE:
                 return self._failure(partition, has_moved=moved)
             partition.replica.on_log_start_moved()
-            self._replicas.note_change(partition, STARTED)
+            self._replicas.note_change(partition, START_MOVED)
             moved = True
         if partition.replica.on_replicated(high_watermark):
             self._replicas.advance(partition)
-        return Step.MOVED if moved else Step.STAYED
+        return ApplyResult.MOVED if moved else ApplyResult.STAYED
 
     def _follow_purges(
-        self, partition: Partition, point: PurgePoint | None, log_start_offset: int
-    ) -> Step | None:
+        self, partition: LocalPartition, point: PurgePoint | None, log_start_offset: int
+    ) -> ApplyResult | None:
         """Brings the log's purge point into line with the leader's. None if the records can be appended then."""
         store = partition.log
         own, end, step = store.purge_point, store.log_end_offset, None
@@ -119,22 +119,22 @@ class CatchUp:
                 return self._failure(partition, has_moved=store.log_end_offset != end)
             partition.replica.on_truncated(log_start_offset)
             partition.replica.on_log_start_moved()
-            self._replicas.note_change(partition, STARTED)
-            step = Step.MOVED
+            self._replicas.note_change(partition, START_MOVED)
+            step = ApplyResult.MOVED
         if store.set_purge_point(point) is not ErrorCode.NONE:
             return self._failure(partition, has_moved=store.log_end_offset != end)
         return step
 
-    def repair(self, partition: Partition) -> None:
+    def repair(self, partition: LocalPartition) -> None:
         """Cut the log at its first loss; the leader has what follows. See `damaged`."""
         store, replica = partition.log, partition.replica
-        if replica.is_counted_on:
+        if replica.is_electable:
             return
         before = store.log_end_offset
         if store.repair():
-            self._say_mended(partition, before)
+            self._log_repair(partition, before)
 
-    def repair_epochs(self, partition: Partition) -> Step:
+    def repair_epochs(self, partition: LocalPartition) -> ApplyResult:
         """The leader does not know the last epoch of this log.
 
         An epoch above the leader's own comes from damage, for the checksum of a batch does not cover it: that batch
@@ -142,37 +142,37 @@ class CatchUp:
         """
         store, leader_epoch = partition.log, partition.replica.leader_epoch
         if store.latest_epoch <= leader_epoch:
-            return Step.RETRY
+            return ApplyResult.RETRY
         before = store.log_end_offset
         if store.truncate_to(store.end_offset_for_epoch(leader_epoch).end_offset) is not ErrorCode.NONE:
             return self._failure(partition)
-        self._say_mended(partition, before)
-        return Step.MOVED
+        self._log_repair(partition, before)
+        return ApplyResult.MOVED
 
     @staticmethod
-    def _say_mended(partition: Partition, before: int) -> None:
+    def _log_repair(partition: LocalPartition, before: int) -> None:
         end = partition.log.log_end_offset
         log.warning(
             "%s: damaged on disk at offset %d; the records up to %d are fetched again", partition, end, before
         )
         partition.replica.on_truncated(end)
 
-    def truncate(self, partition: Partition, diverging: EpochEndOffset) -> Steps[Step]:
+    def truncate(self, partition: LocalPartition, diverging: EpochEndOffset) -> Steps[ApplyResult]:
         """The leader's last epoch that both may share ends so."""
         own = partition.log.end_offset_for_epoch(diverging.epoch)
         end = partition.log.log_end_offset
         return self.truncate_to(partition, truncation_offset(diverging, own, end))
 
-    def truncate_to(self, partition: Partition, offset: int) -> Steps[Step]:
+    def truncate_to(self, partition: LocalPartition, offset: int) -> Steps[ApplyResult]:
         """Drop everything from `offset` on."""
         before, high_watermark = partition.log.log_end_offset, partition.replica.high_watermark
         yield from _truncate(partition, offset, fully=False)
         if partition.log.truncate_to(offset) is not ErrorCode.NONE:
             return self._failure(partition)
         self._after_truncation(partition, before, high_watermark)
-        return Step.MOVED
+        return ApplyResult.MOVED
 
-    def start_at(self, partition: Partition, offset: int) -> Steps[Step]:
+    def start_at(self, partition: LocalPartition, offset: int) -> Steps[ApplyResult]:
         """The leader has nothing before `offset`, and this log ends before it."""
         yield from _truncate(partition, offset, fully=True)
         store = partition.log
@@ -184,10 +184,10 @@ class CatchUp:
         if store.log_end_offset < before:
             replica.on_truncated(store.log_end_offset)
         replica.on_log_start_moved()
-        self._replicas.note_change(partition, STARTED)
-        return Step.MOVED
+        self._replicas.note_change(partition, START_MOVED)
+        return ApplyResult.MOVED
 
-    def _after_truncation(self, partition: Partition, before: int, high_watermark: int) -> None:
+    def _after_truncation(self, partition: LocalPartition, before: int, high_watermark: int) -> None:
         end = partition.log.log_end_offset
         if partition.replica.on_truncated(end) or end < high_watermark:
             log.error(
@@ -201,15 +201,15 @@ class CatchUp:
             log.info("%s: truncated from %d to %d", partition, before, end)
 
     @staticmethod
-    def _failure(partition: Partition, *, has_moved: bool = False) -> Step:
+    def _failure(partition: LocalPartition, *, has_moved: bool = False) -> ApplyResult:
         """A full disk and a bad batch are tried again; a log that is offline stays so."""
         if partition.log.is_offline:
-            return Step.FAILED
+            return ApplyResult.FAILED
         partition.replica.on_truncated(partition.log.log_end_offset)  # what failed may have shortened the log
-        return Step.MOVED if has_moved else Step.RETRY
+        return ApplyResult.MOVED if has_moved else ApplyResult.RETRY
 
 
-def _truncate(partition: Partition, offset: int, *, fully: bool) -> Steps[None]:
+def _truncate(partition: LocalPartition, offset: int, *, fully: bool) -> Steps[None]:
     while partition.log.truncate_step(offset, fully=fully):
         partition.replica.on_truncated(partition.log.log_end_offset)
         partition.replica.on_log_start_moved()

@@ -6,27 +6,27 @@ from collections.abc import Iterable
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.partition.partition import Partition
-from odradek.node.replication.follower.fetch_schedule import Followed
-from odradek.node.replication.follower.fetch_tracks import Track
-from odradek.node.replication.follower.follower import FollowerPorts, Source
+from odradek.node.partition.partition import LocalPartition
+from odradek.node.replication.follower.fetcher_kinds import FetcherKind
+from odradek.node.replication.follower.follower import FollowerPorts, LeaderFetchers
+from odradek.node.replication.follower.session_handler import FetchState
 
 
-class Fetchers:
+class FetcherManager:
     """The loops of all sources. Those of a source start with its first partition, and end with its last."""
 
     def __init__(self, ports: FollowerPorts) -> None:
         self._ports = ports
-        self._sources: dict[tuple[int, str], Source] = {}
+        self._sources: dict[tuple[int, str], LeaderFetchers] = {}
         """By the node that leads and the path of the log directory here."""
-        self._source_of: dict[Partition, Source] = {}
+        self._source_of: dict[LocalPartition, LeaderFetchers] = {}
         self._wait_ms_max: int | None = None
         self._is_stopped = False
 
     def __len__(self) -> int:
         return len(self._sources)
 
-    def follow(self, partition: Partition) -> None:
+    def follow(self, partition: LocalPartition) -> None:
         """Follow the leader that the partition has now, if it has one."""
         leader = partition.replica.leader
         key = (leader, partition.log.log_dir.path)
@@ -39,24 +39,24 @@ class Fetchers:
             return
         source = self._sources.get(key)
         if source is None:
-            source = self._sources[key] = Source(leader, self._ports, self._wait_ms_max)
+            source = self._sources[key] = LeaderFetchers(leader, self._ports, self._wait_ms_max)
         self._source_of[partition] = source
-        for fetcher in source.tracks:
+        for fetcher in source.by_kind:
             fetcher.unfollow(partition)
-        track = Track.MAIN if self._ports.node_id in partition.replica.isr else Track.LAGGING
-        source.tracks[track].follow(partition, Followed(partition.topic_id, partition.index, track))
+        kind = FetcherKind.MAIN if self._ports.node_id in partition.replica.isr else FetcherKind.LAGGING
+        source.by_kind[kind].follow(partition, FetchState(partition.topic_id, partition.index, kind))
 
-    def unfollow(self, partition: Partition) -> None:
+    def unfollow(self, partition: LocalPartition) -> None:
         source = self._source_of.pop(partition, None)
         if source is None:
             return
-        for fetcher in source.tracks:
+        for fetcher in source.by_kind:
             fetcher.unfollow(partition)
         if not len(source):
             source.stop()
             self._sources = {key: one for key, one in self._sources.items() if one is not source}
 
-    def hurry(self, wait_ms_max: int | None) -> None:
+    def limit_max_wait(self, wait_ms_max: int | None) -> None:
         """Bound how long sources may wait, while many partitions are about to follow; None for no bound."""
         self._wait_ms_max = wait_ms_max
         for source in self._sources.values():
@@ -70,16 +70,16 @@ class Fetchers:
     def _end_delays(self) -> Steps[None]:
         for partition in list(self._source_of):
             if (source := self._source_of.get(partition)) is not None:
-                for fetcher in source.tracks:
+                for fetcher in source.by_kind:
                     fetcher.end_delay(partition)
             yield
 
-    def on_log_dir_failure(self, partitions: Iterable[Partition]) -> None:
+    def on_log_dir_failure(self, partitions: Iterable[LocalPartition]) -> None:
         """Stop following these partitions, whose disk has failed."""
         if self._source_of:
             slices.spawn(self._unfollow_each(partitions))
 
-    def _unfollow_each(self, partitions: Iterable[Partition]) -> Steps[None]:
+    def _unfollow_each(self, partitions: Iterable[LocalPartition]) -> Steps[None]:
         for partition in partitions:
             self.unfollow(partition)
             yield

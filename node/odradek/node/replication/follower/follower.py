@@ -8,7 +8,7 @@ Fetch. So the offset that it asks for tells the leader what this node has on dis
   request. Otherwise its positions could reach the leader out of order, and the high watermark would stand still.
 * When the metadata names another leader, the partition moves to the loop of that leader at once. Late answers of the
   old leader are ignored.
-* A leader that cannot be reached is retried as long as it leads anything, and `on_source_lost` is called.
+* A leader that cannot be reached is retried as long as it leads anything, and `on_leader_unreachable` is called.
 
 Source: Kafka's ReplicaFetcherThread and AbstractFetcherThread, for the rules.
 """
@@ -26,11 +26,15 @@ from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
 from odradek.node.net.peer import Peers
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.config import ReplicationConfig
-from odradek.node.replication.follower.catch_up import CatchUp, Step
-from odradek.node.replication.follower.fetch_schedule import Ask, FetchSchedule, Followed
-from odradek.node.replication.follower.fetch_tracks import HAND_OVER_MS, NEW_LOGS_MAX, LaggingPace, Track
+from odradek.node.replication.follower.catch_up import ApplyResult, CatchUp
+from odradek.node.replication.follower.fetcher_kinds import (
+    HAND_OVER_MS,
+    NEW_LOGS_MAX,
+    FetcherKind,
+    LaggingPace,
+)
 from odradek.node.replication.follower.replica_fetch import (
     EARLIEST,
     FETCH_VERSION,
@@ -42,9 +46,14 @@ from odradek.node.replication.follower.replica_fetch import (
     list_offsets_request,
     listed_offset,
 )
-from odradek.node.replication.follower.truncation import Rounds
+from odradek.node.replication.follower.session_handler import (
+    FetchRequestData,
+    FetchSessionHandler,
+    FetchState,
+)
+from odradek.node.replication.follower.truncation import TruncationBackoff
 from odradek.node.replication.throttle import ReplicationThrottle
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset
 from odradek.storage.log.purge_point import PurgePoint
@@ -61,7 +70,7 @@ _SESSION_ERRORS: Final = frozenset(
         ErrorCode.FETCH_SESSION_TOPIC_ID_ERROR,
     )
 )
-_OF_A_MOVE: Final = frozenset(
+_STALE_METADATA_ERRORS: Final = frozenset(
     (
         ErrorCode.NOT_LEADER_OR_FOLLOWER,
         ErrorCode.FENCED_LEADER_EPOCH,
@@ -75,7 +84,7 @@ _OF_A_MOVE: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class FollowerPorts:
-    """What the loops of all sources share. `on_source_lost` is called with a source that could not be reached."""
+    """What all fetchers share. `on_leader_unreachable` is called with a source that could not be reached."""
 
     node_id: int
     broker_epoch: Callable[[], int]
@@ -85,10 +94,10 @@ class FollowerPorts:
     catch_up: CatchUp
     throttle: ReplicationThrottle
     monotonic: Callable[[], int]
-    on_source_lost: Callable[[int], None]
+    on_leader_unreachable: Callable[[int], None]
 
 
-class Source:
+class LeaderFetchers:
     """The loops for one node that leads and one log directory here."""
 
     def __init__(self, node_id: int, ports: FollowerPorts, wait_ms_max: int | None) -> None:
@@ -98,31 +107,31 @@ class Source:
         self.refusals = RateLimitedLog(log)
         self.main_returns_soon = asyncio.Event()
         self.main_returns_soon.set()
-        self.tracks = [SourceFetcher(self, track, ports) for track in Track]
+        self.by_kind = [ReplicaFetcher(self, kind, ports) for kind in FetcherKind]
 
     def __len__(self) -> int:
-        return sum(map(len, self.tracks))
+        return sum(map(len, self.by_kind))
 
     def stop(self) -> None:
-        while self.tracks:
-            self.tracks.pop().stop()
+        while self.by_kind:
+            self.by_kind.pop().stop()
 
 
-class SourceFetcher:
+class ReplicaFetcher:
     """The loop of one track of a source."""
 
-    def __init__(self, source: Source, track: Track, ports: FollowerPorts) -> None:
+    def __init__(self, source: LeaderFetchers, kind: FetcherKind, ports: FollowerPorts) -> None:
         self.source_id = source.node_id
         self._source = source
-        self._track = track
+        self._kind = kind
         self._ports = ports
         config = ports.config
-        self.schedule = FetchSchedule(config.fetch_wait_ms_max, config.backoff_ms_max)
-        self._pace = LaggingPace(config.response_bytes_max) if track is Track.LAGGING else None
-        self._partitions: dict[Followed, Partition] = {}
-        self._of: dict[Partition, Followed] = {}
-        self._unsynced: dict[Partition, None] = {}
-        self._claim = Claim(ports.memory)
+        self.session = FetchSessionHandler(config.fetch_wait_ms_max, config.backoff_ms_max)
+        self._pace = LaggingPace(config.response_bytes_max) if kind is FetcherKind.LAGGING else None
+        self._partitions: dict[FetchState, LocalPartition] = {}
+        self._of: dict[LocalPartition, FetchState] = {}
+        self._unsynced: dict[LocalPartition, None] = {}
+        self._claim = MemoryClaim(ports.memory)
         """It never waits for room: the Produce requests that hold the memory may wait for replication."""
         self._news = asyncio.Event()
         self._synced = asyncio.Event()
@@ -132,19 +141,19 @@ class SourceFetcher:
     def __len__(self) -> int:
         return len(self._of)
 
-    def follow(self, partition: Partition, followed: Followed) -> None:
+    def follow(self, partition: LocalPartition, followed: FetchState) -> None:
         """From the end of its log on, once that is durable."""
         self._of[partition] = followed
         self._partitions[followed] = partition
-        self.schedule.add(followed)
+        self.session.add(followed)
         partition.on_durable = self._on_durable
-        self._tell_when_durable(partition, followed)
+        self._report_when_durable(partition, followed)
 
-    def unfollow(self, partition: Partition) -> None:
+    def unfollow(self, partition: LocalPartition) -> None:
         followed = self._of.pop(partition, None)
         if followed is not None:
             del self._partitions[followed]
-            self.schedule.remove(followed)
+            self.session.remove(followed)
             partition.on_durable = None
             self._no_longer_unsynced(partition)
 
@@ -153,36 +162,36 @@ class SourceFetcher:
         del self._task  # its exception refers to this object
         self._unsynced.clear()
 
-    def end_delay(self, partition: Partition) -> None:
+    def end_delay(self, partition: LocalPartition) -> None:
         followed = self._of.get(partition)
         if followed is not None and followed.is_delayed:
-            self._tell_when_durable(partition, followed)
+            self._report_when_durable(partition, followed)
 
     # -- durability
 
-    def _on_durable(self, partition: Partition) -> None:
+    def _on_durable(self, partition: LocalPartition) -> None:
         """More of a log is durable. Once all of it is, the next Fetch may ask for what follows."""
         if (
             partition in self._unsynced
             and partition.log.log_end_offset <= partition.log.offsets.acknowledgeable_end
         ):
-            self._tell(partition, self._of[partition])
+            self._report(partition, self._of[partition])
             self._no_longer_unsynced(partition)
 
-    def _tell_when_durable(self, partition: Partition, followed: Followed) -> None:
+    def _report_when_durable(self, partition: LocalPartition, followed: FetchState) -> None:
         if partition.log.log_end_offset <= partition.log.offsets.acknowledgeable_end:
-            self._tell(partition, followed)
+            self._report(partition, followed)
         else:
-            self.schedule.hold(followed)
+            self.session.hold(followed)
             self._unsynced[partition] = None
 
-    def _tell(self, partition: Partition, followed: Followed) -> None:
-        if followed.track is not self._track:
+    def _report(self, partition: LocalPartition, followed: FetchState) -> None:
+        if followed.kind is not self._kind:
             self.unfollow(partition)
-            self._source.tracks[followed.track].follow(partition, followed)
+            self._source.by_kind[followed.kind].follow(partition, followed)
             return
         store = partition.log
-        self.schedule.moved(
+        self.session.set_position(
             followed,
             partition.replica.leader_epoch,
             store.log_end_offset,
@@ -191,10 +200,10 @@ class SourceFetcher:
         )
         until_ms = max(followed.held_until_ms, self._ports.throttle.ask_at_ms(partition))
         if until_ms > self._ports.monotonic():
-            self.schedule.delay(followed, until_ms)
+            self.session.delay(followed, until_ms)
         self._news.set()
 
-    def _no_longer_unsynced(self, partition: Partition) -> None:
+    def _no_longer_unsynced(self, partition: LocalPartition) -> None:
         self._unsynced.pop(partition, None)
         if not self._unsynced:
             self._synced.set()
@@ -205,18 +214,18 @@ class SourceFetcher:
         pause_ms = _RETRY_MS_MIN
         while True:
             try:
-                if self._track is not Track.MAIN:
+                if self._kind is not FetcherKind.MAIN:
                     # This request may bring a partition into the ISR, and writes then wait for the main track.
                     await self._source.main_returns_soon.wait()
                 await self._wait_for_syncs()
                 wait_ms_max = self._source.wait_ms_max
-                if self._track is Track.MAIN and any(self._source.tracks[1:]):
+                if self._kind is FetcherKind.MAIN and any(self._source.by_kind[1:]):
                     wait_ms_max = wait_ms_max or HAND_OVER_MS
                 broker_epoch = self._ports.broker_epoch()
                 if broker_epoch != self._sent_broker_epoch:
-                    self.schedule.start_over()  # the leader notes the epoch for each partition
+                    self.session.start_over()  # the leader notes the epoch for each partition
                     self._sent_broker_epoch = broker_epoch
-                ask = self.schedule.next_ask(self._ports.monotonic(), wait_ms_max)
+                ask = self.session.next_request(self._ports.monotonic(), wait_ms_max)
                 if ask is None:
                     await self._wait_for_news()
                     continue
@@ -230,11 +239,11 @@ class SourceFetcher:
                     self.source_id,
                     str(error) or "no answer in time",
                 )
-                self.schedule.start_over()
-                self._ports.on_source_lost(self.source_id)
+                self.session.start_over()
+                self._ports.on_leader_unreachable(self.source_id)
             except Exception:  # the boundary of this task: a bug must not end replication for good
                 log.exception("replication from node %d failed", self.source_id)
-                self.schedule.start_over()
+                self.session.start_over()
             finally:
                 self._claim.release()
             await asyncio.sleep(pause_ms / 1000)
@@ -247,7 +256,7 @@ class SourceFetcher:
 
     async def _wait_for_news(self) -> None:
         self._news.clear()
-        due_ms = self.schedule.next_deadline_ms()
+        due_ms = self.session.next_deadline_ms()
         if due_ms is None:
             await self._news.wait()
             return
@@ -257,10 +266,10 @@ class SourceFetcher:
         except TimeoutError:
             return
 
-    async def _fetch(self, ask: Ask, broker_epoch: int) -> FetchResponse:
+    async def _fetch(self, ask: FetchRequestData, broker_epoch: int) -> FetchResponse:
         ports, config = self._ports, self._ports.config
         max_bytes = config.response_bytes_max if self._pace is None else self._pace.next_bytes()
-        is_long = self._track is Track.MAIN and ask.max_wait_ms > HAND_OVER_MS
+        is_long = self._kind is FetcherKind.MAIN and ask.max_wait_ms > HAND_OVER_MS
         if is_long:
             self._source.main_returns_soon.clear()
         try:
@@ -274,11 +283,11 @@ class SourceFetcher:
         assert isinstance(response, FetchResponse), f"{response!r} to a fetch"
         return response
 
-    async def _ask(self, ask: Ask, broker_epoch: int) -> bool:
+    async def _ask(self, ask: FetchRequestData, broker_epoch: int) -> bool:
         """Send a request and handle its response. False if the source rejected the request."""
         response = await self._fetch(ask, broker_epoch)
         error = ErrorCode(response.error_code)
-        self.schedule.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
+        self.session.on_answer(response.session_id, is_session_lost=error in _SESSION_ERRORS)
         if error is not ErrorCode.NONE and error not in _SESSION_ERRORS:
             log.warning("node %d rejected a replica fetch: %s", self.source_id, error.name)
             return False
@@ -286,15 +295,15 @@ class SourceFetcher:
             await self._find_range(followed)
         return True
 
-    def _take_all(self, response: FetchResponse) -> Steps[list[Followed]]:
+    def _take_all(self, response: FetchResponse) -> Steps[list[FetchState]]:
         """Returns the partitions that are out of range."""
         out_of_range = []
         written = new_logs = 0
         for topic in response.responses:
             for answer in topic.partitions:
                 yield
-                followed = self.schedule.get((topic.topic_id, answer.partition_index))
-                if followed is None or not self.schedule.is_told(followed):
+                followed = self.session.get((topic.topic_id, answer.partition_index))
+                if followed is None or not self.session.is_sent(followed):
                     continue  # asked for when it followed otherwise
                 partition = self._partitions[followed]
                 is_new_log = bool(answer.records) and partition.log.is_blank
@@ -307,20 +316,24 @@ class SourceFetcher:
                     diverging = EpochEndOffset(
                         answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset
                     )
-                    yield from self._cut(
+                    yield from self._truncate(
                         partition, followed, self._ports.catch_up.truncate(partition, diverging)
                     )
-                elif is_new_log and new_logs > NEW_LOGS_MAX and self._track is Track.MAIN:
-                    followed.track = Track.NEW_LOGS  # which fetches these records again
-                    self._tell_when_durable(partition, followed)
+                elif is_new_log and new_logs > NEW_LOGS_MAX and self._kind is FetcherKind.MAIN:
+                    followed.kind = FetcherKind.NEW_LOGS  # which fetches these records again
+                    self._report_when_durable(partition, followed)
                 else:
                     written += bool(answer.records)
-                    is_bulk = written > _BULK_FROM or self._track is not Track.MAIN
+                    is_bulk = written > _BULK_FROM or self._kind is not FetcherKind.MAIN
                     yield from self._take(partition, followed, answer, is_bulk)
         return out_of_range
 
     def _take(
-        self, partition: Partition, followed: Followed, answer: FetchResponse.PartitionData, is_bulk: bool
+        self,
+        partition: LocalPartition,
+        followed: FetchState,
+        answer: FetchResponse.PartitionData,
+        is_bulk: bool,
     ) -> Steps[None]:
         records, high_watermark, bulk = answer.records, answer.high_watermark, self if is_bulk else None
         if records:
@@ -329,60 +342,64 @@ class SourceFetcher:
             answer.log_start_offset,
             PurgePoint(*answer.purge_point) if answer.purge_point else None,
         )
-        work = self._ports.catch_up.take(partition, records, high_watermark, start, bulk, purged)
-        step = yield from self._while_told(followed, work)
-        if step is Step.MOVED or step is Step.STAYED:
+        work = self._ports.catch_up.apply(partition, records, high_watermark, start, bulk, purged)
+        step = yield from self._while_current(followed, work)
+        if step is ApplyResult.MOVED or step is ApplyResult.STAYED:
             end = partition.log.log_end_offset
             if self._pace is not None and followed.high_watermark >= 0:
                 self._pace.note(end - followed.fetch_offset, high_watermark - followed.high_watermark)
             followed.high_watermark = high_watermark
-            followed.track = Track.LAGGING if end < high_watermark else Track.MAIN
-            if followed.track is not self._track:
-                step = Step.MOVED
+            followed.kind = FetcherKind.LAGGING if end < high_watermark else FetcherKind.MAIN
+            if followed.kind is not self._kind:
+                step = ApplyResult.MOVED
         self._settle(partition, followed, step)
 
-    def _while_told(self, followed: Followed, work: Steps[Step]) -> Steps[Step | None]:
+    def _while_current(self, followed: FetchState, work: Steps[ApplyResult]) -> Steps[ApplyResult | None]:
         """Change the log as long as the leader's answer counts. None if the partition left during a pause."""
         with closing(work):
-            while self.schedule.is_told(followed):
+            while self.session.is_sent(followed):
                 try:
                     next(work)
                 except StopIteration as end:
-                    step: Step = end.value
+                    step: ApplyResult = end.value
                     return step
                 yield
         return None
 
-    def _on_error(self, partition: Partition, followed: Followed, error: ErrorCode) -> None:
-        if error in _OF_A_MOVE:
+    def _on_error(self, partition: LocalPartition, followed: FetchState, error: ErrorCode) -> None:
+        if error in _STALE_METADATA_ERRORS:
             log.debug("%s: node %d: %s", partition, self.source_id, error.name)
         else:
             text = "%s is not replicated from node %d: %s"
             self._source.refusals.warn(error.name, text, partition, self.source_id, error.name)
-        self._settle(partition, followed, Step.RETRY)
+        self._settle(partition, followed, ApplyResult.RETRY)
 
-    def _settle(self, partition: Partition, followed: Followed, step: Step | None) -> None:
-        if step is Step.MOVED:
-            self._tell_when_durable(partition, followed)
-        elif step is Step.RETRY:
-            self.schedule.back_off(followed, self._ports.monotonic())
-        elif step is Step.FAILED:
+    def _settle(self, partition: LocalPartition, followed: FetchState, step: ApplyResult | None) -> None:
+        if step is ApplyResult.MOVED:
+            self._report_when_durable(partition, followed)
+        elif step is ApplyResult.RETRY:
+            self.session.back_off(followed, self._ports.monotonic())
+        elif step is ApplyResult.FAILED:
             self.unfollow(partition)
 
-    def _cut(self, partition: Partition, followed: Followed, work: Steps[Step]) -> Steps[None]:
+    def _truncate(
+        self, partition: LocalPartition, followed: FetchState, work: Steps[ApplyResult]
+    ) -> Steps[None]:
         before = partition.log.log_end_offset
-        step = yield from self._while_told(followed, work)
-        if step is Step.MOVED:
-            followed.rounds = followed.rounds or Rounds(self._ports.config.backoff_ms_max)
-            pause_ms = followed.rounds.on_cut(before, partition.log.log_end_offset)
+        step = yield from self._while_current(followed, work)
+        if step is ApplyResult.MOVED:
+            followed.truncations = followed.truncations or TruncationBackoff(
+                self._ports.config.backoff_ms_max
+            )
+            pause_ms = followed.truncations.on_truncated(before, partition.log.log_end_offset)
             followed.held_until_ms = self._ports.monotonic() + pause_ms
         self._settle(partition, followed, step)
 
-    def _start_at(self, partition: Partition, followed: Followed, offset: int) -> Steps[None]:
-        step = yield from self._while_told(followed, self._ports.catch_up.start_at(partition, offset))
+    def _start_at(self, partition: LocalPartition, followed: FetchState, offset: int) -> Steps[None]:
+        step = yield from self._while_current(followed, self._ports.catch_up.start_at(partition, offset))
         self._settle(partition, followed, step)
 
-    async def _find_range(self, followed: Followed) -> None:
+    async def _find_range(self, followed: FetchState) -> None:
         """This log ends after the leader's, or before that begins. Ask for both ends to find where to go on."""
         partition = self._partitions.get(followed)
         if partition is None:
@@ -393,7 +410,7 @@ class SourceFetcher:
             return  # it has another leader by now
         own_end = partition.log.log_end_offset
         if isinstance(end, ErrorCode) or isinstance(start, ErrorCode):
-            step = Step.RETRY
+            step = ApplyResult.RETRY
         elif end < own_end:
             log.warning(
                 "%s: the leader's log ends at offset %d, and the log of this replica at %d",
@@ -401,7 +418,9 @@ class SourceFetcher:
                 end,
                 own_end,
             )
-            await slices.run(self._cut(partition, followed, self._ports.catch_up.truncate_to(partition, end)))
+            await slices.run(
+                self._truncate(partition, followed, self._ports.catch_up.truncate_to(partition, end))
+            )
             return
         elif start > own_end:
             await slices.run(self._start_at(partition, followed, start))
@@ -410,7 +429,7 @@ class SourceFetcher:
             step = self._ports.catch_up.repair_epochs(partition)
         self._settle(partition, followed, step)
 
-    async def _listed(self, partition: Partition, position: int) -> int | ErrorCode:
+    async def _listed(self, partition: LocalPartition, position: int) -> int | ErrorCode:
         ports = self._ports
         request = list_offsets_request(partition, ports.node_id, position)
         timeout_ms = ports.config.request_timeout_ms

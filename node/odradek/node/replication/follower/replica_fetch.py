@@ -8,9 +8,9 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.config import ReplicationConfig
-from odradek.node.replication.follower.fetch_schedule import Ask
+from odradek.node.replication.follower.session_handler import FetchRequestData
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 from odradek.proto.kafka.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
@@ -24,7 +24,7 @@ EARLIEST: Final = -2
 
 
 def fetch_request(
-    ask: Ask, node_id: int, broker_epoch: int, config: ReplicationConfig, max_bytes: int
+    ask: FetchRequestData, node_id: int, broker_epoch: int, config: ReplicationConfig, max_bytes: int
 ) -> Steps[FetchRequest]:
     topics: dict[bytes, FetchRequest.FetchTopic] = {}
     for one in ask.mentioned:
@@ -61,7 +61,7 @@ def fetch_request(
     )
 
 
-def list_offsets_request(partition: Partition, node_id: int, position: int) -> ListOffsetsRequest:
+def list_offsets_request(partition: LocalPartition, node_id: int, position: int) -> ListOffsetsRequest:
     """For the leader's log end (LATEST) or log start (EARLIEST)."""
     asked = ListOffsetsRequest.ListOffsetsPartition(
         partition_index=partition.index,

@@ -6,7 +6,7 @@ epoch ends with either. Where the follower does not know that epoch, it goes bac
 and asks again, with that epoch; each round drops at least one epoch, so this ends.
 
 A leader that contradicts itself (its file of epochs is damaged) would have it cut what it sends, for ever: a round that
-does not go below all before it is followed by a pause, which grows (`Rounds`).
+does not go below all before it is followed by a pause, which grows (`TruncationBackoff`).
 
 Does not decide whether records below the high watermark are lost by it: the shell says so loudly, and goes on.
 
@@ -36,7 +36,7 @@ def truncation_offset(diverging: EpochEndOffset, own: EpochEndOffset, log_end_of
     return min(own.end_offset, diverging.end_offset, log_end_offset)
 
 
-class Rounds:
+class TruncationBackoff:
     """The cuts that one leader, in one leader epoch, has a replica make."""
 
     def __init__(self, pause_ms_max: int) -> None:
@@ -44,7 +44,7 @@ class Rounds:
         self._pause_ms = 0
         self._lowest: int | None = None
 
-    def on_cut(self, before: int, end: int) -> int:
+    def on_truncated(self, before: int, end: int) -> int:
         """The log end offsets before and after a cut; how many ms to wait before the next question."""
         if end < before and (self._lowest is None or end < self._lowest):
             self._lowest = end

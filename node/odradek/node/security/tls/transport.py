@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from odradek.node.security.tls.certificates import Certificates
 
 if TYPE_CHECKING:
-    from odradek.node.net.listener import Connection
+    from odradek.node.net.listener import KafkaConnection
     from odradek.node.security.tls.contexts import TlsContexts
 
 HANDSHAKE_TIMEOUT_S = 30
@@ -44,7 +44,7 @@ class _PerThread(threading.local):
 _received = _PerThread()
 
 
-def serve(certificates: Certificates, listener: str, connection: Connection) -> asyncio.BaseProtocol:
+def serve(certificates: Certificates, listener: str, connection: KafkaConnection) -> asyncio.BaseProtocol:
     """Wraps an accepted connection in TLS. Without SASL, the handshake sets `connection.principal`."""
     tls = certificates.of(listener)
 
@@ -198,7 +198,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         if small:
             encrypt(small)
             pieces.append(take())
-        if type(self._socket).__module__.startswith("uvloop"):  # see `Connection.connection_made`
+        if type(self._socket).__module__.startswith("uvloop"):  # see `KafkaConnection.connection_made`
             self._socket.writelines(pieces)
         else:
             self._socket.write(b"".join(pieces))

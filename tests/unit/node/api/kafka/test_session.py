@@ -11,10 +11,10 @@ from odradek.common.durations import SUM, new_durations
 from odradek.node.api.kafka.session import KafkaSession
 from odradek.node.api.kafka.table import TABLE
 from odradek.node.net.limits import ConnectionLimits
-from odradek.node.net.listener import Listener
+from odradek.node.net.listener import SocketListener
 from odradek.node.requests.api import CloseConnection, Route
 from odradek.node.runtime.deferred import Deferred
-from odradek.node.runtime.memory_limit import Claim, MemoryLimit
+from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.api import request_class
 from odradek.proto.kafka.headers import RequestHeader, encode_request_frame
 from odradek.proto.kafka.messages.metadata import MetadataRequest, MetadataResponse
@@ -73,7 +73,7 @@ async def peer():
         quotas = SimpleNamespace(is_used=False, is_node=lambda context: peer.may_be_node)
         return KafkaSession(connection, peer.routes, lambda _, name: SimpleNamespace(client_id=name), quotas)
 
-    listener = Listener("PLAINTEXT", limits, open_session, MemoryLimit(1 << 30))
+    listener = SocketListener("PLAINTEXT", limits, open_session, MemoryLimit(1 << 30))
     peer.memory = listener.memory
     await listener.bind("127.0.0.1", 0)
     await listener.accept()
@@ -177,7 +177,7 @@ async def test_a_large_request_counts_with_its_objects_until_it_is_answered(peer
 
 async def test_a_small_request_with_a_long_response_waits_for_memory(peer):
     peer.memory.limit_bytes = 1
-    listing, encoding = Claim(peer.memory), Claim(peer.memory)
+    listing, encoding = MemoryClaim(peer.memory), MemoryClaim(peer.memory)
     await listing.reserved(16 << 20, "METADATA")
     await encoding.reserved(16 << 20, "METADATA response to a client")
     peer.writer.writelines(
@@ -203,7 +203,7 @@ async def test_above_the_limit_a_long_response_waits_until_the_last_one_is_read(
         MetadataResponse(topics=[MetadataResponse.MetadataResponseTopic(name="t" * 4000)] * 6000)
     )
     size = int.from_bytes(await peer.reader.readexactly(4))
-    following = Claim(peer.memory)
+    following = MemoryClaim(peer.memory)
     is_node = client_id == "odradek" and may_be_node
     assert following.reserve(16 << 20, "FETCH response to a client", lambda: None) == is_node
     assert peer.memory.used_bytes > size

@@ -80,7 +80,7 @@ async def test_a_follower_whose_log_ends_before_its_leaders_begins_starts_over(c
     cluster.fence(3, fenced=False)
     await cluster.until(lambda: cluster.nodes[3].partition().log.log_start_offset == 6)
     assert cluster.nodes[3].partition().log.log_end_offset == 6
-    await cluster.until(lambda: 3 in cluster.place().isr, ms_per_turn=1)
+    await cluster.until(lambda: 3 in cluster.partition_image().isr, ms_per_turn=1)
 
 
 async def test_a_follower_with_more_than_a_leader_that_has_lost_its_disk_is_cut(cluster):
@@ -92,7 +92,7 @@ async def test_a_follower_with_more_than_a_leader_that_has_lost_its_disk_is_cut(
     cluster.restart(1)
     cluster.elect(1, (1,))  # as an unclean election does it
     await cluster.until(lambda: cluster.nodes[2].partition().log.log_end_offset == 0, ms_per_turn=1)
-    await cluster.until(lambda: len(cluster.place().isr) == 3, ms_per_turn=1)
+    await cluster.until(lambda: len(cluster.partition_image().isr) == 3, ms_per_turn=1)
     assert (await cluster.result(cluster.nodes[1].produce(batch()))).base_offset == 0
 
 
@@ -131,8 +131,8 @@ async def test_a_disk_that_hangs_holds_up_its_own_partitions_only():
     for _ in range(3):
         assert (await cluster.result(leader.produce(batch(), index=good.index))).error is ErrorCode.NONE
     assert not waiting.done
-    await cluster.until(lambda: cluster.place(index=slow.index).isr == (1,), ms_per_turn=100)
-    assert cluster.place(index=good.index).isr == (1, 3)
+    await cluster.until(lambda: cluster.partition_image(index=slow.index).isr == (1,), ms_per_turn=100)
+    assert cluster.partition_image(index=good.index).isr == (1, 3)
     cluster.stop()
 
 
@@ -165,13 +165,13 @@ async def test_a_throttled_follower_is_brought_up_slowly(cluster):
     cluster.change(replicas=(1, 2, 3))
     await cluster.until(lambda: cluster.nodes[3].replicas.get("t", 0) is not None, ms_per_turn=1)
     await cluster.until(lambda: cluster.nodes[3].partition().log.log_end_offset == 4)
-    followed = next(iter(cluster.nodes[3].replication.fetchers._sources.values())).tracks[0].schedule
+    followed = next(iter(cluster.nodes[3].replication.fetchers._sources.values())).by_kind[0].session
     await cluster.until(lambda: followed.next_deadline_ms() is not None)
     due_ms = followed.next_deadline_ms()
     assert due_ms is not None and 2_000 < due_ms - cluster.now_ms < 4_000
-    assert cluster.place().isr == (1, 2)
+    assert cluster.partition_image().isr == (1, 2)
     cluster.pass_time(4_000)
-    await cluster.until(lambda: 3 in cluster.place().isr, ms_per_turn=1)
+    await cluster.until(lambda: 3 in cluster.partition_image().isr, ms_per_turn=1)
 
 
 @pytest.mark.parametrize("is_rate", [True, False])
@@ -186,14 +186,14 @@ async def test_a_throttle_that_is_removed_holds_nothing_back(cluster, is_rate):
     replication.throttle.set_rates(2**63 - 1, 1)
     cluster.change(replicas=(1, 2, 3))
     await cluster.until(lambda: len(replication.fetchers) == 1, ms_per_turn=1)
-    schedule = next(iter(replication.fetchers._sources.values())).tracks[0].schedule
+    schedule = next(iter(replication.fetchers._sources.values())).by_kind[0].session
     await cluster.until(lambda: (schedule.next_deadline_ms() or 0) > cluster.now_ms + 10**7)
     if is_rate:
         delta = Delta(cluster.image, {}, {}, {(BROKER, "3"): None}, {}, set())
         replication.on_image(delta, cluster.image)
     else:
         cluster.configure("t", free)
-    await cluster.until(lambda: 3 in cluster.place().isr, ms_per_turn=1)
+    await cluster.until(lambda: 3 in cluster.partition_image().isr, ms_per_turn=1)
 
 
 async def test_deleted_records_are_deleted_on_all_live_replicas(cluster):
@@ -246,7 +246,7 @@ async def test_a_follower_joins_a_leader_whose_log_starts_inside_a_batch(cluster
         deletion = leader.delete_records(start)
         await cluster.until(deletion.done)
         cluster.restart(2)
-        await cluster.until(lambda: cluster.place().isr == (1, 2), ms_per_turn=1)
+        await cluster.until(lambda: cluster.partition_image().isr == (1, 2), ms_per_turn=1)
         log = cluster.nodes[2].partition().log
         assert (log.log_start_offset, log.log_end_offset) == (start, start + 5)
         assert cluster.nodes[2].content() == leader.content()
@@ -273,10 +273,10 @@ async def test_damaged_records_are_refused_and_other_partitions_go_on(cluster):
     leader.disk.flip_bit("d/t-0/00000000000000000000.log", 70)
     for name in ("t", "u"):
         cluster.change(name, replicas=(1, 2, 3))
-    await cluster.until(lambda: 3 in cluster.place("u").isr, ms_per_turn=1)
+    await cluster.until(lambda: 3 in cluster.partition_image("u").isr, ms_per_turn=1)
     await cluster.result(leader.produce(batch(), "u"))
     assert follower.partition("u").log.log_end_offset == 4
-    assert follower.partition("t").log.log_end_offset == 0 and cluster.place("t").isr == (1, 2)
+    assert follower.partition("t").log.log_end_offset == 0 and cluster.partition_image("t").isr == (1, 2)
 
 
 async def test_a_follower_with_a_damaged_leader_epoch_fetches_again(cluster):
@@ -292,7 +292,7 @@ async def test_a_follower_with_a_damaged_leader_epoch_fetches_again(cluster):
     disk.flip_bit("d/t-0/00000000000000000000.log", 13)  # no checksum covers it
     await cluster.result(leader.produce(batch(2)))
     cluster.restart(2)
-    await cluster.until(lambda: cluster.place().isr == (1, 2), ms_per_turn=1)
+    await cluster.until(lambda: cluster.partition_image().isr == (1, 2), ms_per_turn=1)
     assert cluster.nodes[2].content() == leader.content()
 
 

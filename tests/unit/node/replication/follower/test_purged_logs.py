@@ -27,18 +27,20 @@ class Table(ClusterWorld):
         return self.nodes[node_id].dirs.open("t", 0, self.image.topic("t").topic_id, COMPACT)
 
     async def write(self, function, *arguments, **options):
-        place = self.place()
-        leader = self.nodes[place.leader]
-        function(self.log(place.leader), *arguments, leader_epoch=place.leader_epoch, **options)
+        partition_image = self.partition_image()
+        leader = self.nodes[partition_image.leader]
+        function(
+            self.log(partition_image.leader), *arguments, leader_epoch=partition_image.leader_epoch, **options
+        )
         leader.replicas.note_change(leader.partition(), APPENDED)
-        await self.agreed(*place.isr)
+        await self.agreed(*partition_image.isr)
 
     async def fill(self):
         for pair in FILLERS:
             await self.write(produce, [pair])
 
     async def agreed(self, *node_ids):
-        end = self.log(self.place().leader).log_end_offset
+        end = self.log(self.partition_image().leader).log_end_offset
         await self.until(lambda: all(self.log(one).high_watermark == end for one in node_ids), 100)
 
     async def clean(self, node_id, *, purges=True):
@@ -126,7 +128,7 @@ async def test_a_copy_is_as_purged_as_its_source(table):
     table.disks[2].remove_tree("d/t-0")
     table.change(isr=(1,))
     table.restart(2)
-    await table.until(lambda: table.place().isr == (1, 2), 100)
+    await table.until(lambda: table.partition_image().isr == (1, 2), 100)
     table.elect(2, (1, 2))
     await table.check_copy()
 

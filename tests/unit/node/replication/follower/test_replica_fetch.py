@@ -4,7 +4,6 @@ from tests.support.in_process.data_path import World
 from tests.support.in_process.replication_config import replication_config
 
 from odradek.common.slices import finish
-from odradek.node.replication.follower.fetch_schedule import Ask, Followed
 from odradek.node.replication.follower.replica_fetch import (
     FETCH_VERSION,
     LATEST,
@@ -16,18 +15,21 @@ from odradek.node.replication.follower.replica_fetch import (
     list_offsets_request,
     listed_offset,
 )
+from odradek.node.replication.follower.session_handler import FetchRequestData, FetchState
 from odradek.proto.kafka.codec import decode, encode
 from odradek.proto.kafka.errors import ErrorCode
 
 
 def one(topic, index):
-    followed = Followed(topic * 16, index)
+    followed = FetchState(topic * 16, index)
     followed.leader_epoch, followed.fetch_offset, followed.last_epoch, followed.log_start_offset = 5, 10, 4, 2
     return followed
 
 
 def test_positions_are_told_by_topic_id_with_the_replica_and_its_broker_epoch():
-    ask = Ask(77, 3, [one(b"a", 0), one(b"b", 1), one(b"a", 2)], [(b"c" * 16, 4), (b"c" * 16, 5)], 250)
+    ask = FetchRequestData(
+        77, 3, [one(b"a", 0), one(b"b", 1), one(b"a", 2)], [(b"c" * 16, 4), (b"c" * 16, 5)], 250
+    )
     request = finish(fetch_request(ask, 2, 99, replication_config(fetch_bytes_max=1_000), 5_000))
     request = decode(FetchRequest, FETCH_VERSION, bytearray(b"".join(encode(request, FETCH_VERSION))))
     assert (request.replica_state.replica_id, request.replica_state.replica_epoch) == (2, 99)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from odradek.node.replication.follower.truncation import Rounds, truncation_offset
+from odradek.node.replication.follower.truncation import TruncationBackoff, truncation_offset
 from odradek.storage.log.leader_epoch_cache import EpochEndOffset, LeaderEpochCache
 
 
@@ -63,9 +63,9 @@ def test_the_rounds_end_in_a_common_history(data):
 
 
 def test_rounds_that_go_down_do_not_wait_and_others_wait_longer_each_time():
-    rounds = Rounds(pause_ms_max=50)
-    assert [rounds.on_cut(20, 15), rounds.on_cut(15, 10)] == [0, 0]
-    assert [rounds.on_cut(30, 10) for _ in range(4)] == [10, 20, 40, 50]
-    assert rounds.on_cut(30, 12) == 50
-    assert [rounds.on_cut(30, 9), rounds.on_cut(9, 9)] == [0, 10]
-    assert Rounds(pause_ms_max=0).on_cut(5, 5) == 10
+    truncations = TruncationBackoff(pause_ms_max=50)
+    assert [truncations.on_truncated(20, 15), truncations.on_truncated(15, 10)] == [0, 0]
+    assert [truncations.on_truncated(30, 10) for _ in range(4)] == [10, 20, 40, 50]
+    assert truncations.on_truncated(30, 12) == 50
+    assert [truncations.on_truncated(30, 9), truncations.on_truncated(9, 9)] == [0, 10]
+    assert TruncationBackoff(pause_ms_max=0).on_truncated(5, 5) == 10

@@ -17,7 +17,7 @@ from odradek.common import slices
 from odradek.node.api.kafka.leader_hints import add_leader_hint
 from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.cluster.addresses import GRPC_LISTENER
-from odradek.node.dataplane.fetch import Fetch
+from odradek.node.dataplane.fetch import FetchOperation
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_RACK, FIRST_WITH_TOPIC_IDS, READ_COMMITTED
 from odradek.node.net.outbox import DIRECT_BYTES_MAX, PIECE_BYTES
 from odradek.node.node import Node
@@ -46,7 +46,7 @@ def fetch(
     return pending.response
 
 
-class _PendingFetch(Fetch):
+class _PendingFetch(FetchOperation):
     """A Fetch request that the handler serves, until it has its response.
 
     The response has the records as bytes. Only a local gRPC call gets file regions (`gateway/partition_requests`).
@@ -84,7 +84,9 @@ def _copy(region: Region) -> slices.Steps[Buffer]:
     return records
 
 
-def _fill(response: FetchResponse, node: Node, context: RequestContext, done: Fetch) -> slices.Steps[None]:
+def _fill(
+    response: FetchResponse, node: Node, context: RequestContext, done: FetchOperation
+) -> slices.Steps[None]:
     """Empties `done.reads`, so that they are freed in steps too."""
     topics: list[FetchResponse.FetchableTopicResponse] = []
     response.error_code, response.session_id = done.plan.error, done.plan.session_id
@@ -152,7 +154,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath:
     return take
 
 
-class _FetchReply(Fetch, Reply):
+class _FetchReply(FetchOperation, Reply):
     node: Node
     copied_bytes_max = DIRECT_BYTES_MAX
 

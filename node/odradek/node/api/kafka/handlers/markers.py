@@ -15,7 +15,7 @@ from odradek.node.groups.records import OffsetMarkerRecord
 from odradek.node.groups.shard import GroupShard
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.error_responses import error_response_steps
@@ -88,10 +88,10 @@ class _MarkerWrite(Deferred[ErrorCode]):
     """The marker of one partition."""
 
     def __init__(
-        self, node: Node, marker: _Marker, found: Partition | ErrorCode, *, is_numbered: bool
+        self, node: Node, marker: _Marker, found: LocalPartition | ErrorCode, *, is_numbered: bool
     ) -> None:
         super().__init__()
-        if not isinstance(found, Partition):
+        if not isinstance(found, LocalPartition):
             self.resolve(found)
         elif not (is_numbered and _is_superseded(found, marker)) and (error := _append(node, marker, found)):
             self.resolve(error)
@@ -104,14 +104,14 @@ class _MarkerWrite(Deferred[ErrorCode]):
         else:  # also for a duplicate, whose original a new leader may lack
             found.produce_waiters.add(end_offset, self)
 
-    def on_passed(self, partition: Partition) -> None:
+    def on_passed(self, partition: LocalPartition) -> None:
         self.resolve(ErrorCode.NONE)
 
-    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+    def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         self.resolve(error)
 
 
-def _end_offset(partition: Partition, marker: _Marker) -> int:
+def _end_offset(partition: LocalPartition, marker: _Marker) -> int:
     """The offset behind the marker. With busy producers, no repetition might see the log's end replicated."""
     entry = partition.log.producer(marker.producer_id)
     if entry is None:
@@ -119,7 +119,7 @@ def _end_offset(partition: Partition, marker: _Marker) -> int:
     return max(entry.marker_offset, entry.last_offset) + 1
 
 
-def _is_superseded(partition: Partition, marker: _Marker) -> bool:
+def _is_superseded(partition: LocalPartition, marker: _Marker) -> bool:
     """Whether the log has this marker or something later. An open transaction is then not the marker's own."""
     entry = partition.log.producer(marker.producer_id)
     return entry is not None and (
@@ -127,7 +127,7 @@ def _is_superseded(partition: Partition, marker: _Marker) -> bool:
     )
 
 
-def _append(node: Node, marker: _Marker, partition: Partition) -> ErrorCode:
+def _append(node: Node, marker: _Marker, partition: LocalPartition) -> ErrorCode:
     end = EndTxnMarker(marker.transaction_result, marker.coordinator_epoch)
     producer = marker.producer_id, marker.producer_epoch
     return node.replicas.append_marker(partition, *producer, end, marker.transaction_version, node.wall_ms())

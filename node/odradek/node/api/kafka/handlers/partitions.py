@@ -9,7 +9,7 @@ from typing import Final
 
 from odradek.common.slices import Steps, collect, release, run
 from odradek.node.node import Node
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
 from odradek.proto.kafka.error_responses import error_response_steps
@@ -65,7 +65,7 @@ def _list_offset(
 ) -> Steps[_Listed]:
     is_debugger = request.replica_id == _DEBUGGER
     yield from node.replicas.prepare(topic, at.partition_index)
-    partition = (node.replicas.find_own if is_debugger else node.replicas.find)(topic, at.partition_index)
+    partition = (node.replicas.find_local if is_debugger else node.replicas.find)(topic, at.partition_index)
     if isinstance(partition, ErrorCode):
         if node.internal_topics.has(topic, at.partition_index):
             is_bound = at.timestamp in (_LATEST, _EARLIEST, _EARLIEST_LOCAL)
@@ -89,7 +89,7 @@ def _list_offset(
     return found
 
 
-def _look_up(partition: Partition, timestamp: int, end: int) -> Steps[_Listed]:
+def _look_up(partition: LocalPartition, timestamp: int, end: int) -> Steps[_Listed]:
     """`end` is where the log ends for this client."""
     log, epoch = partition.log, partition.replica.leader_epoch
     if timestamp == _LATEST:
@@ -185,7 +185,7 @@ class _Deletion(Deferred[None]):
         if error := partition if isinstance(partition, ErrorCode) else self._delete(partition, offset):
             self._end(error, -1)
 
-    def _delete(self, partition: Partition, offset: int) -> ErrorCode:
+    def _delete(self, partition: LocalPartition, offset: int) -> ErrorCode:
         if partition.log.is_offline:
             return ErrorCode.KAFKA_STORAGE_ERROR
         if partition.log.config.cleanup_policy == {"compact"}:
@@ -201,10 +201,10 @@ class _Deletion(Deferred[None]):
             partition.start_waiters.add(partition.log.log_start_offset, self)
         return ErrorCode.NONE
 
-    def on_passed(self, partition: Partition) -> None:
+    def on_passed(self, partition: LocalPartition) -> None:
         self._end(ErrorCode.NONE, self._replicas.low_watermark(partition))
 
-    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+    def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         self._end(error, -1)
 
     def _end(self, error: ErrorCode, low_watermark: int) -> None:

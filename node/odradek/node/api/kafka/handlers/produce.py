@@ -24,7 +24,7 @@ from odradek.node.api.kafka.replies import FastPath, Reply, SessionRoute
 from odradek.node.dataplane.produce import SMALL_BYTES, Records
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.node import Node
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.api import CloseConnection, Outcome
 from odradek.node.requests.context import RequestContext
 from odradek.node.runtime.deferred import Deferred
@@ -78,7 +78,7 @@ class _PendingProduce(Deferred[Outcome]):
         self._is_appended = False
         self._topics: list[_Topic] = []
         self._results: list[AppendResult] = []
-        self._waiting: dict[Partition, int] = {}  # -> its index in `_results`
+        self._waiting: dict[LocalPartition, int] = {}  # -> its index in `_results`
         self._timed_out: list[int] = []
         self._verified: Verified | None = None
 
@@ -135,7 +135,7 @@ class _PendingProduce(Deferred[Outcome]):
 
     def append_all(self, request: ProduceRequest) -> Steps[None]:
         produces, by_id = self._node.produce, self._version >= _FIRST_WITH_TOPIC_IDS
-        seen: set[Partition] = set()
+        seen: set[LocalPartition] = set()
         for topic in request.topic_data:
             name = self._name_of(topic)
             self._topics.append((name, topic.topic_id, []))
@@ -168,7 +168,7 @@ class _PendingProduce(Deferred[Outcome]):
             self._end()
 
     def _append(
-        self, partition: Partition, records: Records | None, checked: Validated | Rejected | None
+        self, partition: LocalPartition, records: Records | None, checked: Validated | Rejected | None
     ) -> None:
         if partition.is_closed and isinstance(checked, Rejected):
             self._results.append(AppendResult(checked.error))
@@ -188,11 +188,11 @@ class _PendingProduce(Deferred[Outcome]):
             self._waiting[partition] = len(self._results)
         self._results.append(result)
 
-    def on_passed(self, partition: Partition) -> None:
+    def on_passed(self, partition: LocalPartition) -> None:
         if self._waiting.pop(partition, None) is not None and not self._waiting:
             self._end()
 
-    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+    def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         at = self._waiting.get(partition)
         if at is not None:
             self._results[at] = replace(self._results[at], error=error)
@@ -294,7 +294,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
     # How this version writes a null string and a count of one, and how many counts of tagged fields end it.
     null, one, tags = (0, 2, 3) if is_flexible else (-1, 1, 0)
     length_at = body_at + (8 if is_flexible else 13)
-    produces, led, topic_name = node.produce, node.replicas.led, node.topic_name
+    produces, get_leader, topic_name = node.produce, node.replicas.get_leader, node.topic_name
     appending, connection_id = produces.appending, route.context.connection_id
     may_write = None
     if node.access.is_enabled:
@@ -326,7 +326,7 @@ def fast_path(node: Node, route: SessionRoute) -> FastPath | None:
         end = at + size
         if size < 0 or end + tags != len(frame) or (tags and (frame[-3] or frame[-2] or frame[-1])):
             return None
-        partition = led(name or "", index)
+        partition = get_leader(name or "", index)
         if partition is None or produces.check(partition, topic if by_id else None, acks) is not partition:
             last_topic = None  # the id may be of a deleted topic, or of one that is not known yet
             return None
@@ -361,17 +361,17 @@ class _ProduceReply(Reply):
     __slots__ = ("acks", "node", "partition", "result", "success")
 
     node: Node
-    partition: Partition
+    partition: LocalPartition
     acks: int
     result: AppendResult
     success: tuple[bytes, ...]
 
-    def on_passed(self, partition: Partition) -> None:
+    def on_passed(self, partition: LocalPartition) -> None:
         if self.node.produce.finish(self):
             self.buffers = self.success
             self.route.complete(self)
 
-    def on_failed(self, partition: Partition, error: ErrorCode) -> None:
+    def on_failed(self, partition: LocalPartition, error: ErrorCode) -> None:
         if self.node.produce.finish(self):
             self.resolve(self.failure(error))
 

@@ -18,9 +18,9 @@ from __future__ import annotations
 from odradek.node.metadata.image import PartitionImage
 
 
-def must_step_aside(place: PartitionImage, node_id: int, damaged_offset: int) -> bool:
+def must_leave_isr(partition_image: PartitionImage, node_id: int, damaged_offset: int) -> bool:
     """Whether this node's replica counts as complete, is not, and another one counts as well."""
     if damaged_offset < 0:
         return False
-    complete = {*place.isr, *place.eligible_leader_replicas}
+    complete = {*partition_image.isr, *partition_image.eligible_leader_replicas}
     return node_id in complete and len(complete) > 1

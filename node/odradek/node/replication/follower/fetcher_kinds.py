@@ -18,7 +18,7 @@ HAND_OVER_MS: Final = 10
 LAGGING_BYTES_MIN: Final = 1024 * 1024
 
 
-class Track(IntEnum):
+class FetcherKind(IntEnum):
     MAIN = 0
     """Partitions whose log has reached the leader's high watermark."""
     LAGGING = 1

@@ -5,7 +5,7 @@ from tests.support.in_process.replication_config import replication_config
 from tests.support.in_process.replication_world import ClusterWorld, batch
 from tests.unit.node.replication.follower.fetches import asked_by, following
 
-from odradek.node.replication.follower.fetch_tracks import (
+from odradek.node.replication.follower.fetcher_kinds import (
     HAND_OVER_MS,
     LAGGING_BYTES_MIN,
     NEW_LOGS_MAX,
@@ -35,16 +35,16 @@ def hold_syncs(log):
     return release
 
 
-def tracks(cluster):
+def by_kind(cluster):
     (source,) = cluster.nodes[3].replication.fetchers._sources.values()
-    return [len(track) for track in source.tracks]
+    return [len(kind) for kind in source.by_kind]
 
 
 @pytest.mark.parametrize("is_restarted", [True, False])
 async def test_a_lagging_partition_is_fetched_apart_until_it_has_caught_up(cluster, is_restarted):
     leader = cluster.nodes[1]
     cluster.create("lags")
-    await cluster.until(lambda: tracks(cluster) == [2, 0, 0])
+    await cluster.until(lambda: by_kind(cluster) == [2, 0, 0])
     cluster.part(1, 3)
     cluster.fence(3)
     cluster.change("lags", isr=(1, 2))
@@ -65,8 +65,8 @@ async def test_a_lagging_partition_is_fetched_apart_until_it_has_caught_up(clust
         assert (await cluster.result(leader.produce(batch()))).error is ErrorCode.NONE
     assert log.log_end_offset < 9 and asked_by(cluster, 3)[-1].max_wait_ms == HAND_OVER_MS
     release()
-    await cluster.until(lambda: 3 in cluster.place("lags").isr, ms_per_turn=1)
-    assert tracks(cluster) == [2, 0, 0] and len(leader.fetches.sessions) <= 2 + is_restarted
+    await cluster.until(lambda: 3 in cluster.partition_image("lags").isr, ms_per_turn=1)
+    assert by_kind(cluster) == [2, 0, 0] and len(leader.fetches.sessions) <= 2 + is_restarted
 
 
 async def test_many_new_logs_are_made_apart(cluster):
@@ -74,7 +74,7 @@ async def test_many_new_logs_are_made_apart(cluster):
     cluster.part(1, 3)
     for name in names:
         cluster.create(name)
-    await cluster.until(lambda: tracks(cluster) == [len(names) + 1, 0, 0])
+    await cluster.until(lambda: by_kind(cluster) == [len(names) + 1, 0, 0])
     written = [leader.produce(batch(), name) for name in names]
     await cluster.until(lambda: all(leader.replicas.find(name, 0).log.log_end_offset for name in names))
     log = cluster.nodes[3].partition(names[-1]).log
@@ -86,7 +86,7 @@ async def test_many_new_logs_are_made_apart(cluster):
     release()
     await cluster.until(lambda: all(one.done for one in written), ms_per_turn=1)
     assert {one.value[0].error for one in written} == {ErrorCode.NONE}
-    assert tracks(cluster) == [len(names) + 1, 0, 0]
+    assert by_kind(cluster) == [len(names) + 1, 0, 0]
 
 
 def test_the_lagging_track_asks_for_more_only_while_it_gains_too_little():
@@ -104,8 +104,8 @@ async def test_a_leader_does_not_read_every_lagging_partition_for_each_response(
         await cluster.result(leader.produce(batch(), name))
     read = leader.fetches.reader.read
     monkeypatch.setattr(leader.fetches.reader, "read", lambda *asked: reads.append(1) or read(*asked))
-    monkeypatch.setattr("odradek.node.replication.follower.fetch_tracks.LAGGING_BYTES_MIN", len(batch()) + 1)
+    monkeypatch.setattr("odradek.node.replication.follower.fetcher_kinds.LAGGING_BYTES_MIN", len(batch()) + 1)
     for name in names:
         cluster.change(name, replicas=(1, 3))
-    await cluster.until(lambda: all(3 in cluster.place(name).isr for name in names), ms_per_turn=1)
+    await cluster.until(lambda: all(3 in cluster.partition_image(name).isr for name in names), ms_per_turn=1)
     assert len(reads) < 6 * len(names)

@@ -1,28 +1,28 @@
 """The follower's side of a fetch session."""
 
-from odradek.node.replication.follower.fetch_schedule import (
+from odradek.node.replication.follower.session_handler import (
     ADDED_MAX,
     BACKOFF_MS_MIN,
-    FetchSchedule,
-    Followed,
+    FetchSessionHandler,
+    FetchState,
 )
 
 TOPIC = b"t" * 16
 
 
 def schedule():
-    return FetchSchedule(wait_ms_max=500, backoff_ms_max=1_000)
+    return FetchSessionHandler(wait_ms_max=500, backoff_ms_max=1_000)
 
 
 def followed(plan, index, offset=0, epoch=1):
-    one = Followed(TOPIC, index)
+    one = FetchState(TOPIC, index)
     plan.add(one)
-    plan.moved(one, epoch, offset, -1, 0)
+    plan.set_position(one, epoch, offset, -1, 0)
     return one
 
 
 def ask(plan, now_ms=0):
-    found = plan.next_ask(now_ms)
+    found = plan.next_request(now_ms)
     assert found is not None
     return found
 
@@ -39,15 +39,15 @@ def test_everything_is_mentioned_once_and_then_only_what_moved():
     plan.on_answer(77, is_session_lost=False)
     assert ask(plan)[:4] == (77, 1, [], [])
     plan.on_answer(77, is_session_lost=False)
-    plan.moved(first, 1, 5, 1, 0)
+    plan.set_position(first, 1, 5, 1, 0)
     third = ask(plan)
     assert (third.session_epoch, indices(third), third.mentioned[0].fetch_offset) == (2, [0], 5)
 
 
 def test_nothing_is_asked_before_there_is_a_position():
     plan = schedule()
-    plan.add(Followed(TOPIC, 0))
-    assert plan.next_ask(0) is None and len(plan) == 1
+    plan.add(FetchState(TOPIC, 0))
+    assert plan.next_request(0) is None and len(plan) == 1
 
 
 def test_what_leaves_is_forgotten():
@@ -69,18 +69,18 @@ def test_what_leaves_and_comes_back_is_mentioned_and_not_forgotten():
     plan.on_answer(77, is_session_lost=False)
     plan.remove(first)
     again = followed(plan, 0, offset=9, epoch=2)
-    assert not plan.is_told(again)
+    assert not plan.is_sent(again)
     found = ask(plan)
-    assert (indices(found), found.forgotten) == ([0], []) and plan.is_told(again)
+    assert (indices(found), found.forgotten) == ([0], []) and plan.is_sent(again)
 
 
 def test_an_answer_is_not_for_whoever_has_not_asked_with_its_position():
     plan = schedule()
     first = followed(plan, 0)
     ask(plan)
-    assert plan.is_told(first)
-    plan.moved(first, 1, 5, 1, 0)
-    assert not plan.is_told(first)
+    assert plan.is_sent(first)
+    plan.set_position(first, 1, 5, 1, 0)
+    assert not plan.is_sent(first)
 
 
 def test_a_lost_session_begins_anew():
@@ -102,7 +102,7 @@ def test_a_source_without_a_session_to_spare_is_asked_for_everything_each_time()
     plan.on_answer(0, is_session_lost=False)
     for _ in range(3):
         found = ask(plan)
-        assert found[:2] == (0, 0) and set(found.mentioned) == set(every) and plan.is_told(every[-1])
+        assert found[:2] == (0, 0) and set(found.mentioned) == set(every) and plan.is_sent(every[-1])
         plan.on_answer(0, is_session_lost=False)
 
 
@@ -123,7 +123,7 @@ def test_errors_put_a_partition_off_for_longer_each_time():
     for _ in range(20):
         plan.back_off(first, 0)
     assert plan.next_deadline_ms() == 1_000
-    plan.moved(first, 1, 3, 1, 0)
+    plan.set_position(first, 1, 3, 1, 0)
     assert first.backoff_ms == BACKOFF_MS_MIN and plan.next_deadline_ms() is None
 
 
@@ -131,8 +131,8 @@ def test_a_partition_that_waits_for_its_disk_is_not_asked_for():
     plan = schedule()
     first = followed(plan, 0)
     plan.hold(first)
-    assert plan.next_ask(0) is None
-    plan.moved(first, 1, 4, 1, 0)
+    assert plan.next_request(0) is None
+    plan.set_position(first, 1, 4, 1, 0)
     assert ask(plan).mentioned[0].fetch_offset == 4
 
 
@@ -140,10 +140,10 @@ def test_old_news_of_a_partition_that_has_left_is_nothing():
     plan = schedule()
     first = followed(plan, 0)
     plan.remove(first)
-    plan.moved(first, 1, 4, 1, 0)
+    plan.set_position(first, 1, 4, 1, 0)
     plan.back_off(first, 0)
     plan.hold(first)
-    assert plan.next_ask(0) is None and plan.next_deadline_ms() is None and not len(plan)
+    assert plan.next_request(0) is None and plan.next_deadline_ms() is None and not len(plan)
 
 
 def test_the_same_key_is_followed_once():
@@ -169,14 +169,14 @@ def test_a_session_grows_bit_by_bit_and_its_partitions_do_not_wait_for_that():
         plan.start_over()
         first = ask(plan)
         assert (len(first.mentioned), first.max_wait_ms) == (ADDED_MAX, 0)
-        assert sum(plan.is_told(one) for one in every) == ADDED_MAX
+        assert sum(plan.is_sent(one) for one in every) == ADDED_MAX
         plan.on_answer(77, is_session_lost=False)
         busy = first.mentioned[0]
         plan.hold(busy)
-        plan.moved(busy, 1, 5, 1, 0)
+        plan.set_position(busy, 1, 5, 1, 0)
         assert busy in ask(plan).mentioned
         plan.on_answer(77, is_session_lost=False)
-        assert ask(plan).max_wait_ms == 500 and all(plan.is_told(one) for one in every)
+        assert ask(plan).max_wait_ms == 500 and all(plan.is_sent(one) for one in every)
 
 
 def test_a_session_ends_with_its_last_partition():
@@ -187,4 +187,4 @@ def test_a_session_ends_with_its_last_partition():
     plan.remove(only)
     assert ask(plan)[:4] == (77, 1, [], [(TOPIC, 0)])
     plan.on_answer(0, is_session_lost=False)
-    assert plan.next_ask(0) is None
+    assert plan.next_request(0) is None

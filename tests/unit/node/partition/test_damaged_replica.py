@@ -4,7 +4,7 @@ import pytest
 from tests.support.in_process.replication_world import ClusterWorld, Place, batch
 
 from odradek.node.metadata.image import LOST_DIRECTORY
-from odradek.node.partition.damaged import must_step_aside
+from odradek.node.partition.damaged_replica import must_leave_isr
 from odradek.proto.kafka.errors import ErrorCode
 
 DIRECTORY, OTHER = b"d" * 16, b"x" * 16
@@ -24,9 +24,9 @@ FIRST = "d/t-0/00000000000000000000.log"
     ],
 )
 def test_it_steps_aside_for_another_that_counts(isr, eligible, steps_aside):
-    place = Place((1, 2, 3), isr, -1, eligible_leader_replicas=eligible)
-    assert must_step_aside(place, 3, 0) is steps_aside
-    assert not must_step_aside(place, 3, -1)
+    partition_image = Place((1, 2, 3), isr, -1, eligible_leader_replicas=eligible)
+    assert must_leave_isr(partition_image, 3, 0) is steps_aside
+    assert not must_leave_isr(partition_image, 3, -1)
 
 
 @pytest.fixture
@@ -56,7 +56,7 @@ async def test_it_tells_the_controller_and_is_filled_by_the_others(cluster):
     cluster.change(leader=1, isr=(1, 2), directories=(OTHER, OTHER, LOST_DIRECTORY))
     assert {told[3] for told in cluster.told} == {DIRECTORY}
     cluster.change(directories=(OTHER, OTHER, DIRECTORY))
-    await cluster.until(lambda: 3 in cluster.place().isr, ms_per_turn=1)
+    await cluster.until(lambda: 3 in cluster.partition_image().isr, ms_per_turn=1)
     assert node.content() == cluster.nodes[1].content() and len(node.content()) == 3
 
 
@@ -68,7 +68,7 @@ async def test_if_no_other_counts_it_leads_and_the_others_keep_what_it_lacks(clu
     await cluster.result(node.produce(batch(2), acks=1))
     await cluster.until(lambda: cluster.nodes[1].partition().log.log_end_offset == 8)
     assert cluster.nodes[1].content()[:3] == whole
-    await cluster.until(lambda: len(cluster.place().isr) > 1, ms_per_turn=1)
+    await cluster.until(lambda: len(cluster.partition_image().isr) > 1, ms_per_turn=1)
     assert {told[3] for told in cluster.told} == {LOST_DIRECTORY}, "it is time to step aside"
 
 
@@ -120,5 +120,5 @@ async def test_a_leader_whose_batch_a_follower_cannot_take_steps_aside(cluster, 
         lambda: (1, LOST_DIRECTORY) in {(told[0], told[3]) for told in cluster.told}, ms_per_turn=5
     )
     cluster.elect(2, (2,))
-    await cluster.until(lambda: len(cluster.place().isr) == 3, ms_per_turn=5)
+    await cluster.until(lambda: len(cluster.partition_image().isr) == 3, ms_per_turn=5)
     assert [node.content() for node in cluster.nodes.values()] == [whole] * 3

@@ -13,7 +13,7 @@ from typing import Final
 
 from odradek.common.slices import Steps, begin
 from odradek.node.partition.isr import FollowerProgress, IsrAnswer, IsrOutcome, IsrProposal
-from odradek.node.partition.partition import Partition
+from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.ports import ReplicationPorts
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.replicas import Replicas
@@ -26,7 +26,7 @@ _REFUSED_AGAIN_MS: Final = 500
 """After a refusal, when to see whether it would be accepted now."""
 
 
-class InSync:
+class IsrManager:
     """Times are monotonic ms."""
 
     def __init__(self, replicas: Replicas, lag_ms_max: int, ports: ReplicationPorts) -> None:
@@ -34,7 +34,7 @@ class InSync:
         self._image = ports.image
         self._broker_epoch = ports.broker_epoch
         self._lag_ms_max = lag_ms_max
-        self._deadlines: Deadlines[Partition] = Deadlines()
+        self._deadlines: Deadlines[LocalPartition] = Deadlines()
         self._timer = ports.new_timer(self._on_due)
         self._is_stopped = False
         self.publisher = IsrPublisher(
@@ -47,7 +47,7 @@ class InSync:
 
     def on_follower_fetch(
         self,
-        partition: Partition,
+        partition: LocalPartition,
         broker_id: int,
         broker_epoch: int,
         fetch_offset: int,
@@ -59,30 +59,30 @@ class InSync:
         if replica.on_follower_fetch(broker_id, fetch_offset, log_start_offset, now_ms, broker_epoch):
             self._replicas.advance(partition)
         if not replica.is_maximal_member(broker_id):
-            self._consider(partition, broker_id, now_ms)
+            self._maybe_add(partition, broker_id, now_ms)
         if len(partition.start_waiters):
             self._replicas.check_starts(partition)
 
-    def reconsider(self, partition: Partition) -> None:
+    def maybe_expand_isr(self, partition: LocalPartition) -> None:
         """Something that decides who may join has changed."""
         replica = partition.replica
         if replica.is_leader and len(replica.isr) <= len(replica.followers):
             now_ms = self._timer.monotonic_ms()
             for broker_id in replica.followers:
                 if broker_id not in replica.isr:
-                    self._consider(partition, broker_id, now_ms, is_asking=False)
+                    self._maybe_add(partition, broker_id, now_ms, is_asking=False)
 
     def on_brokers_changed(self, broker_ids: Collection[int]) -> None:
         """Brokers came, went, or were fenced or unfenced."""
         if any(broker_id != self._replicas.node_id for broker_id in broker_ids):
             self._visit(list(self._replicas.opened().values()), self._check_followers)
 
-    def _check_followers(self, partition: Partition) -> None:
-        self.reconsider(partition)
+    def _check_followers(self, partition: LocalPartition) -> None:
+        self.maybe_expand_isr(partition)
         if len(partition.start_waiters):
             self._replicas.check_starts(partition)
 
-    def _visit(self, partitions: list[Partition], check: Callable[[Partition], None]) -> None:
+    def _visit(self, partitions: list[LocalPartition], check: Callable[[LocalPartition], None]) -> None:
         """Check in slices those that this node still leads."""
 
         def steps() -> Steps[None]:
@@ -95,7 +95,7 @@ class InSync:
 
         begin(steps(), unpaused=4)
 
-    def on_answer(self, partition: Partition, proposal: IsrProposal, answer: IsrAnswer) -> bool:
+    def on_answer(self, partition: LocalPartition, proposal: IsrProposal, answer: IsrAnswer) -> bool:
         """The controller's word on a proposal. True when it is to be asked again."""
         replica = partition.replica
         before = len(replica.isr)
@@ -105,7 +105,7 @@ class InSync:
             self._replicas.isr_shrinks += len(replica.isr) < before
             log.info("%s: the ISR is %s", partition, list(answer.isr))
             self._replicas.after_isr_change(partition, advanced=replica.advance())
-            self.reconsider(partition)
+            self.maybe_expand_isr(partition)
             self._rewatch(partition)
         elif outcome is IsrOutcome.REFUSED:
             log.info(
@@ -120,25 +120,27 @@ class InSync:
             )
         return outcome is IsrOutcome.RETRY
 
-    def watch(self, partition: Partition) -> None:
+    def watch(self, partition: LocalPartition) -> None:
         """Followers have something to fetch: look whether they did when the time is up."""
         if not partition.is_lag_watched:
             now_ms = self._timer.monotonic_ms()
             due_ms = partition.replica.lag_deadline_ms(self._lag_ms_max)
             self._look_again(partition, now_ms + self._lag_ms_max if due_ms is None else max(due_ms, now_ms))
 
-    def _rewatch(self, partition: Partition) -> None:
+    def _rewatch(self, partition: LocalPartition) -> None:
         due_ms = partition.replica.lag_deadline_ms(self._lag_ms_max)
         if due_ms is not None:
             self._look_again(partition, due_ms)
 
-    def _look_again(self, partition: Partition, due_ms: int) -> None:
+    def _look_again(self, partition: LocalPartition, due_ms: int) -> None:
         self._deadlines.discard(partition)
         partition.is_lag_watched = True
         self._deadlines.add(partition, due_ms)
-        self._timer.announce(due_ms)
+        self._timer.schedule(due_ms)
 
-    def _consider(self, partition: Partition, broker_id: int, now_ms: int, *, is_asking: bool = True) -> None:
+    def _maybe_add(
+        self, partition: LocalPartition, broker_id: int, now_ms: int, *, is_asking: bool = True
+    ) -> None:
         replica = partition.replica
         follower = replica.followers[broker_id]
         proposal = replica.propose_join(
@@ -177,7 +179,7 @@ class InSync:
         self._visit(due, lambda partition: self._check_lag(partition, now_ms))
         return self._deadlines.next_deadline_ms()
 
-    def _check_lag(self, partition: Partition, now_ms: int) -> None:
+    def _check_lag(self, partition: LocalPartition, now_ms: int) -> None:
         replica = partition.replica
         proposal = replica.propose_shrink(self._broker_epoch(), now_ms, self._lag_ms_max)
         if replica.advance():
@@ -188,5 +190,5 @@ class InSync:
             )
             self.publisher.propose(partition, proposal)
         elif replica.proposal is None:
-            self.reconsider(partition)
+            self.maybe_expand_isr(partition)
             self._rewatch(partition)

@@ -17,8 +17,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final, NamedTuple
 
-from odradek.node.replication.follower.fetch_tracks import Track
-from odradek.node.replication.follower.truncation import Rounds
+from odradek.node.replication.follower.fetcher_kinds import FetcherKind
+from odradek.node.replication.follower.truncation import TruncationBackoff
 from odradek.node.runtime.deadlines import Deadlines
 
 Key = tuple[bytes, int]
@@ -28,7 +28,7 @@ BACKOFF_MS_MIN: Final = 8
 ADDED_MAX: Final = 200
 
 
-class Followed:
+class FetchState:
     """One partition that follows a source: from where on, as its log says. Offsets of records, leader epochs."""
 
     __slots__ = (
@@ -39,19 +39,19 @@ class Followed:
         "index",
         "is_delayed",
         "key",
+        "kind",
         "last_epoch",
         "leader_epoch",
         "log_start_offset",
-        "rounds",
         "topic_id",
-        "track",
+        "truncations",
     )
 
-    def __init__(self, topic_id: bytes, index: int, track: Track = Track.MAIN) -> None:
+    def __init__(self, topic_id: bytes, index: int, kind: FetcherKind = FetcherKind.MAIN) -> None:
         self.topic_id = topic_id
         self.index = index
         self.key: Key = (topic_id, index)
-        self.track = track
+        self.kind = kind
         """Where its next position is told."""
         self.leader_epoch = -1
         self.fetch_offset = 0
@@ -61,35 +61,35 @@ class Followed:
         """Of the source's last answer."""
         self.is_delayed = False
         self.backoff_ms = BACKOFF_MS_MIN
-        self.rounds: Rounds | None = None
+        self.truncations: TruncationBackoff | None = None
         """Of a log that had to be cut."""
         self.held_until_ms = 0
 
 
-class Ask(NamedTuple):
+class FetchRequestData(NamedTuple):
     """One request: its session, the partitions whose positions it mentions, and those that it forgets."""
 
     session_id: int
     session_epoch: int
-    mentioned: list[Followed]
+    mentioned: list[FetchState]
     forgotten: list[Key]
     max_wait_ms: int
 
 
-class FetchSchedule:
+class FetchSessionHandler:
     """The partitions that follow one source. Times are monotonic ms."""
 
     def __init__(self, wait_ms_max: int, backoff_ms_max: int) -> None:
         self._wait_ms_max = wait_ms_max
         self._backoff_ms_max = backoff_ms_max
-        self._followed: dict[Key, Followed] = {}
+        self._followed: dict[Key, FetchState] = {}
         # A partition that may be asked for is in one of these three.
-        self._told: dict[Followed, None] = {}
-        self._untold: dict[Followed, None] = {}
+        self._told: dict[FetchState, None] = {}
+        self._untold: dict[FetchState, None] = {}
         """In the session with another position."""
-        self._to_add: dict[Followed, None] = {}
+        self._to_add: dict[FetchState, None] = {}
         self._forgotten: dict[Key, None] = {}
-        self._delayed: Deadlines[Followed] = Deadlines()
+        self._delayed: Deadlines[FetchState] = Deadlines()
         self._is_session_refused = False
         self._session_id = 0
         self._session_epoch = 0
@@ -97,28 +97,33 @@ class FetchSchedule:
     def __len__(self) -> int:
         return len(self._followed)
 
-    def get(self, key: Key) -> Followed | None:
+    def get(self, key: Key) -> FetchState | None:
         return self._followed.get(key)
 
-    def is_told(self, followed: Followed) -> bool:
+    def is_sent(self, followed: FetchState) -> bool:
         """Whether the source knows this very position."""
         return followed in self._told
 
-    def add(self, followed: Followed) -> None:
+    def add(self, followed: FetchState) -> None:
         """It follows this source from now on; asked for once it is `moved` to a position."""
         earlier = self._followed.get(followed.key)
         if earlier is not None:
             self.remove(earlier)
         self._followed[followed.key] = followed
 
-    def remove(self, followed: Followed) -> None:
+    def remove(self, followed: FetchState) -> None:
         """It follows another source, or nobody."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
             del self._followed[followed.key]
 
-    def moved(
-        self, followed: Followed, leader_epoch: int, fetch_offset: int, last_epoch: int, log_start_offset: int
+    def set_position(
+        self,
+        followed: FetchState,
+        leader_epoch: int,
+        fetch_offset: int,
+        last_epoch: int,
+        log_start_offset: int,
     ) -> None:
         """Everything before `fetch_offset` is here and durable."""
         if self._followed.get(followed.key) is not followed:
@@ -130,25 +135,25 @@ class FetchSchedule:
         followed.backoff_ms = BACKOFF_MS_MIN
         self._make_ready(followed)
 
-    def back_off(self, followed: Followed, now_ms: int) -> None:
+    def back_off(self, followed: FetchState, now_ms: int) -> None:
         """It could not be answered: ask again after a while, which grows."""
         if self._followed.get(followed.key) is followed:
             self.delay(followed, now_ms + followed.backoff_ms)
             followed.backoff_ms = min(2 * followed.backoff_ms, max(self._backoff_ms_max, BACKOFF_MS_MIN))
 
-    def delay(self, followed: Followed, until_ms: int) -> None:
+    def delay(self, followed: FetchState, until_ms: int) -> None:
         """Do not ask for it before `until_ms`."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
             followed.is_delayed = True
             self._delayed.add(followed, until_ms)
 
-    def hold(self, followed: Followed) -> None:
+    def hold(self, followed: FetchState) -> None:
         """Do not ask for it before it `moved`."""
         if self._followed.get(followed.key) is followed:
             self._withdraw(followed)
 
-    def next_ask(self, now_ms: int, wait_ms_max: int | None = None) -> Ask | None:
+    def next_request(self, now_ms: int, wait_ms_max: int | None = None) -> FetchRequestData | None:
         """The next request; None while there is nothing to ask for. Taken as sent."""
         for one in self._delayed.pop_due(now_ms):
             self._make_ready(one)
@@ -179,7 +184,7 @@ class FetchSchedule:
         due_ms = now_ms if self._to_add else self.next_deadline_ms()
         if due_ms is not None:
             wait_ms = min(wait_ms, max(0, due_ms - now_ms))
-        return Ask(self._session_id, self._session_epoch, mentioned, forgotten, wait_ms)
+        return FetchRequestData(self._session_id, self._session_epoch, mentioned, forgotten, wait_ms)
 
     def next_deadline_ms(self) -> int | None:
         """When a partition that was put off may be asked for again."""
@@ -202,11 +207,11 @@ class FetchSchedule:
 
     # -- inside
 
-    def _make_ready(self, followed: Followed) -> None:
+    def _make_ready(self, followed: FetchState) -> None:
         self._withdraw(followed)
         (self._untold if followed.key in self._forgotten else self._to_add)[followed] = None
 
-    def _withdraw(self, followed: Followed) -> None:
+    def _withdraw(self, followed: FetchState) -> None:
         self._untold.pop(followed, None)
         self._to_add.pop(followed, None)
         if followed.is_delayed:

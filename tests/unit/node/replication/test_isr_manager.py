@@ -21,13 +21,13 @@ async def cluster():
 
 
 async def test_an_idle_partition_is_not_looked_at(cluster):
-    deadlines = cluster.nodes[1].replication.in_sync._deadlines
+    deadlines = cluster.nodes[1].replication.isr_manager._deadlines
     assert len(deadlines) == 0
     await cluster.result(cluster.nodes[1].produce(batch()))
     await cluster.settle()
     assert len(deadlines) == 1
     cluster.pass_time(LAG_MS + 10)
-    assert len(deadlines) == 0 and cluster.place().isr == (1, 2, 3)
+    assert len(deadlines) == 0 and cluster.partition_image().isr == (1, 2, 3)
 
 
 async def test_a_fenced_follower_joins_when_it_is_unfenced(cluster):
@@ -36,9 +36,9 @@ async def test_a_fenced_follower_joins_when_it_is_unfenced(cluster):
     await cluster.result(cluster.nodes[1].produce(batch()))
     await cluster.until(lambda: cluster.nodes[3].partition().log.log_end_offset == 1)
     await cluster.settle()
-    assert cluster.place().isr == (1, 2)
+    assert cluster.partition_image().isr == (1, 2)
     cluster.fence(3, fenced=False)
-    await cluster.until(lambda: set(cluster.place().isr) == {1, 2, 3})
+    await cluster.until(lambda: set(cluster.partition_image().isr) == {1, 2, 3})
 
 
 async def test_a_follower_with_a_full_disk_is_not_waited_for(cluster):
@@ -49,16 +49,16 @@ async def test_a_follower_with_a_full_disk_is_not_waited_for(cluster):
     cluster.change(isr=(1, 2), directories=tuple(full))
     await cluster.settle()
     leader = cluster.nodes[1].partition().replica
-    assert cluster.place().isr == (1, 2) and leader.proposal is None
+    assert cluster.partition_image().isr == (1, 2) and leader.proposal is None
     assert not leader.followers[3].is_joining
     cluster.agree(brokers={**cluster.image.brokers, 3: broker})
-    await cluster.until(lambda: set(cluster.place().isr) == {1, 2, 3})
+    await cluster.until(lambda: set(cluster.partition_image().isr) == {1, 2, 3})
 
 
 async def test_a_follower_from_before_its_restart_does_not_join(cluster):
     """Its fetches are those of a registration that is over (KIP-903)."""
     cluster.change(isr=(1, 2))
-    await cluster.until(lambda: len(cluster.place().isr) == 3)
+    await cluster.until(lambda: len(cluster.partition_image().isr) == 3)
     broker = cluster.image.brokers[3]
     cluster.deaf.add(3)
     cluster.agree(brokers={**cluster.image.brokers, 3: type(broker)(broker.epoch + 1)})
@@ -67,10 +67,10 @@ async def test_a_follower_from_before_its_restart_does_not_join(cluster):
     await cluster.result(cluster.nodes[1].produce(batch()))
     await cluster.until(lambda: cluster.nodes[3].partition().log.log_end_offset == 1)
     await cluster.settle()
-    assert cluster.place().isr == (1, 2)
+    assert cluster.partition_image().isr == (1, 2)
     cluster.listen(3)
     await cluster.result(cluster.nodes[1].produce(batch()))
-    await cluster.until(lambda: len(cluster.place().isr) == 3)
+    await cluster.until(lambda: len(cluster.partition_image().isr) == 3)
 
 
 async def test_a_refused_proposal_is_made_again_when_it_may_be_taken(cluster):
@@ -79,13 +79,13 @@ async def test_a_refused_proposal_is_made_again_when_it_may_be_taken(cluster):
     cluster.change(isr=(1, 2))
     leader = cluster.nodes[1].partition()
     cluster.now_ms += 1
-    leader.replica.become_leader(cluster.place(), cluster.now_ms)
-    cluster.nodes[1].replication.in_sync.reconsider(leader)
+    leader.replica.become_leader(cluster.partition_image(), cluster.now_ms)
+    cluster.nodes[1].replication.isr_manager.maybe_expand_isr(leader)
     await cluster.until(lambda: leader.replica.proposal is None)
-    assert cluster.place().isr == (1, 2)
+    assert cluster.partition_image().isr == (1, 2)
     cluster.fence(3, fenced=False)
     cluster.pass_time(600)
-    await cluster.until(lambda: set(cluster.place().isr) == {1, 2, 3})
+    await cluster.until(lambda: set(cluster.partition_image().isr) == {1, 2, 3})
 
 
 async def test_a_new_leader_looks_after_those_who_do_not_fetch_from_it(cluster):
@@ -101,7 +101,7 @@ async def test_a_new_leader_looks_after_those_who_do_not_fetch_from_it(cluster):
     assert leader.replica.high_watermark == 0
     cluster.pass_time(LAG_MS + 20)
     await cluster.settle(200)
-    assert set(cluster.place().isr) == {1, 2} and leader.replica.high_watermark == 1
+    assert set(cluster.partition_image().isr) == {1, 2} and leader.replica.high_watermark == 1
 
 
 async def test_who_lags_is_looked_at_again_when_an_image_has_overtaken_the_proposal(cluster):
@@ -120,4 +120,4 @@ async def test_who_lags_is_looked_at_again_when_an_image_has_overtaken_the_propo
         cluster.pass_time(LAG_MS + 20)
         await cluster.settle(200)
     assert (await cluster.result(waiting)).error is ErrorCode.NONE
-    assert cluster.place().isr == (1, 2)
+    assert cluster.partition_image().isr == (1, 2)
